@@ -1,1 +1,1 @@
-"""The only room that knows pytest: options, selection, order, verdicts, plan."""
+"""The only package that depends on pytest: options, selection, order, verdicts and plans."""

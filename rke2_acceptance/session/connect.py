@@ -1,4 +1,4 @@
-"""The asker of a run: one bastion connection, its progress on the live line."""
+"""Creates the client of a run, which uses one bastion connection and shows its progress."""
 
 from __future__ import annotations
 
@@ -15,14 +15,16 @@ if TYPE_CHECKING:
 
 
 def create_client(cluster: Cluster, live: LiveLine) -> RemoteClient:
-    """An asker that connects when it is first asked; what it learns is redacted everywhere."""
-    ask, learn = get_passphrase_prompt(), REDACTOR.add_secret
+    """Return a client that connects on first use and registers its secrets for redaction."""
+    prompt, register_secret = get_passphrase_prompt(), REDACTOR.add_secret
 
     def passphrase(path: str) -> str:
         live.clear()
-        return ask(path) if ask else ""
+        return prompt(path) if prompt else ""
 
-    link = BastionTransport(
-        cluster, prompt_passphrase=passphrase if ask else None, register_secret=learn
+    transport = BastionTransport(
+        cluster, prompt_passphrase=passphrase if prompt else None, register_secret=register_secret
     )
-    return RemoteClient(cluster, link, progress=live.show_progress, register_secret=learn)
+    return RemoteClient(
+        cluster, transport, progress=live.show_progress, register_secret=register_secret
+    )

@@ -1,7 +1,7 @@
-"""The entry point: in every pytest run of the environment, and so light.
+"""The pytest entry point. Every pytest run in the environment loads it, so it imports little.
 
-It registers the options, loads the session where a cluster may be meant, and sees to it that
-testinfra's `host` is never this workstation by default.
+It registers the options, loads the session plugin if a cluster may be targeted, and prevents
+testinfra's `host` from defaulting to the workstation.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _FIXTURE_MODULES: Final = (
 _MARKERS: Final = (
     "nodes(*names): the roles or hosts on which a test that takes `host` runs",
     "drill: stops, moves, reboots, drains or restores something; needs --authorize",
-    "destructive: the whole F6 group",
+    "destructive: all gates of phase F6",
 )
 _WORKER_ERROR_KEY: Final = "rke2_refused"
 
@@ -41,14 +41,15 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     """Register the options."""
     options.register_options(parser)
     pluginmanager.register(health_hooks)
-    # pytest would rewrite each module of an installation, at each run if it is read-only; no
-    # verdict comes from an `assert` in them.
+    # pytest would rewrite the assertions in every installed module, on every run if the
+    # installation is read-only. That is unnecessary, because no verdict comes from an `assert` in
+    # them.
     getattr(pluginmanager.rewrite_hook, "_must_rewrite", set()).discard(PACKAGE_DIR.name)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object]:
-    """Outside the checkout no conftest.py of ours loads the session."""
+    """Load the session plugin if needed, which no conftest.py does outside the checkout."""
     if invocation.has_cluster_options(config) or invocation.find_inventory(config):
         config.pluginmanager.import_plugin(SESSION_PLUGIN)
         config.pluginmanager.import_plugin("rke2_acceptance.lab.plugin")
@@ -56,7 +57,7 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Outside the checkout the suite's configuration is not read."""
+    """Register the markers, because the suite's configuration is not read outside the checkout."""
     for marker in _MARKERS:
         if marker not in config.getini("markers"):
             config.addinivalue_line("markers", marker)
@@ -64,19 +65,23 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Load `fixtures/` by file: after every plugin, before any conftest.py; the last one wins."""
+    """Load the files in `fixtures/`, so that they override plugins but not a conftest.py."""
     config, plugins = session.config, session.config.pluginmanager
     if not plugins.hasplugin(SESSION_PLUGIN) or (
         invocation.has_testinfra_target(config) and not invocation.is_suite_run(config)
     ):
         return
-    # A run that may be nobody's business here keeps its other plugins' `snapshot` or `api`.
+    # A run that may be unrelated to the suite keeps other plugins' fixtures, such as `snapshot`.
     others = (
         []
         if invocation.is_suite_run(config)
-        else [each for name, each in plugins.list_name_plugin() if not name.endswith("conftest.py")]
+        else [
+            plugin
+            for name, plugin in plugins.list_name_plugin()
+            if not name.endswith("conftest.py")
+        ]
     )
-    taken = {name for each in others for name in _list_fixture_names(each)} - {"host"}
+    taken = {name for plugin in others for name in _list_fixture_names(plugin)} - {"host"}
     for name in _FIXTURE_MODULES:
         spec = importlib.util.spec_from_file_location(
             f"{invocation.FIXTURES_PACKAGE}.{name}", SUITE_DIR / "fixtures" / f"{name}.py"
@@ -85,21 +90,21 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         assert spec.loader is not None
         module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
         spec.loader.exec_module(module)
-        for each in taken & _list_fixture_names(module):
-            delattr(module, each)
+        for fixture_name in taken & _list_fixture_names(module):
+            delattr(module, fixture_name)
         plugins.register(module, spec.name)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_finish(session: pytest.Session) -> Generator[None]:
-    """Refuse tests that ask for a cluster when there is none, once `-k` and `-m` have chosen."""
+    """Reject selected tests that need a cluster if there is none, or if xdist is in use."""
     config, refusal = session.config, None
     worker = getattr(config, "workeroutput", None)
     if not invocation.is_listing_only(config):
         if any(map(_is_missing_target, session.items)):
             refusal = invocation.NO_INVENTORY_MESSAGE
         elif worker is not None and any(map(invocation.uses_cluster, session.items)):
-            refusal = "-n (xdist): a cluster is asked over one connection, one test after the other"
+            refusal = "-n (xdist): tests that query a cluster share one connection and run in order"
     if refusal and worker is not None:
         worker[_WORKER_ERROR_KEY] = refusal
         session.items.clear()
@@ -110,12 +115,13 @@ def pytest_collection_finish(session: pytest.Session) -> Generator[None]:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_testnodedown(node: Any) -> None:
-    """Under xdist only workers collect: say what they refused."""
+    """Raise the usage error of an xdist worker, because only the workers collect tests."""
     if refusal := getattr(node, "workeroutput", {}).get(_WORKER_ERROR_KEY):
         raise pytest.UsageError(refusal)
 
 
 def _is_missing_target(item: pytest.Item) -> bool:
+    """Return whether a test needs a host or a cluster although none was specified."""
     if not isinstance(item, pytest.Function):
         return False
     if "_testinfra_host" in item.fixturenames:
@@ -127,5 +133,9 @@ def _is_missing_target(item: pytest.Item) -> bool:
 
 
 def _list_fixture_names(plugin: object) -> set[str]:
-    kind = type(pytest.fixture(_list_fixture_names))
-    return {name for name, each in getattr(plugin, "__dict__", {}).items() if type(each) is kind}
+    fixture_type = type(pytest.fixture(_list_fixture_names))
+    return {
+        name
+        for name, value in getattr(plugin, "__dict__", {}).items()
+        if type(value) is fixture_type
+    }

@@ -1,4 +1,4 @@
-"""Around every part of a gate's test: an interrupt becomes its UNKNOWN, undo is never cut."""
+"""Hooks that turn an interrupt into an UNKNOWN verdict and keep it from cutting an undo short."""
 
 from __future__ import annotations
 
@@ -22,36 +22,38 @@ if TYPE_CHECKING:
 
 
 def get_run(item: pytest.Item) -> Run | None:
-    """The run a gate or a check belongs to; None for any other test."""
+    """Return the run that a gate or a check belongs to, or None for any other test."""
     return item.config.stash.get(RUN, None) if get_gate_or_check(item) else None
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None]:
-    """Turn an interrupt into the gate's UNKNOWN."""
+    """Turn an interrupt during setup into an UNKNOWN verdict for the gate."""
     try:
         return (yield)
     except KeyboardInterrupt as signal:
         if get_run(item) is None:
             raise
         raise _handle_interrupt(item, signal) from None
-    except RunInterruptedError as end:
-        item.session.shouldstop = str(end)
+    except RunInterruptedError as error:
+        item.session.shouldstop = str(error)
         raise
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
-    """Turn an interrupt into the gate's UNKNOWN; keep what was asked as its evidence."""
+    """Turn an interrupt into an UNKNOWN verdict, and keep the gate's results as evidence."""
     run = get_run(item)
     if run is None or run.current is None:
         return (yield)
-    # A check has no safe points at which it would look for a signal.
-    changing = run.current.gate.needs_authorization and not run.current.gate.is_custom
-    later = item.config.stash[SIGNAL_HANDLER].defer_signals(run.drills.format_signal_response)
-    run.client.quiet = changing
+    # A custom check has no safe points at which it would poll for a deferred signal.
+    is_drill = run.current.gate.needs_authorization and not run.current.gate.is_custom
+    deferred_signals = item.config.stash[SIGNAL_HANDLER].defer_signals(
+        run.drills.format_signal_response
+    )
+    run.client.quiet = is_drill
     try:
-        with later if changing else nullcontext():
+        with deferred_signals if is_drill else nullcontext():
             result = yield
     except KeyboardInterrupt as signal:
         raise _handle_interrupt(item, signal) from None
@@ -63,42 +65,46 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         raise
     finally:
         run.client.quiet = False
-        # Day after day, lists of everybody's objects: the findings say what was in them.
-        daily = item.get_closest_marker("health_check")
+        # Health checks would store large object lists on every run. Their findings are enough.
+        is_health_check = item.get_closest_marker("health_check")
         run.current.results = [
-            replace(each, body=b"")
-            if daily and isinstance(each, HttpResponse) and each.status == 200
-            else each
-            for each in run.client.pop_evidence()
+            replace(evidence, body=b"")
+            if is_health_check and isinstance(evidence, HttpResponse) and evidence.status == 200
+            else evidence
+            for evidence in run.client.pop_evidence()
         ]
-        if seen := item.config.stash[SIGNAL_HANDLER].received_signal:
-            item.session.shouldstop = f"interrupted by {seen}"
+        if signal_name := item.config.stash[SIGNAL_HANDLER].received_signal:
+            item.session.shouldstop = f"interrupted by {signal_name}"
     run.current.call_completed = True
     return result
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
-    """Hold signals until what a gate has to undo is undone."""
+    """Defer signals until the gate's teardown has undone its changes."""
     if get_run(item) is None:
         return (yield)
-    interruptions = item.config.stash[SIGNAL_HANDLER]
+    signal_handler = item.config.stash[SIGNAL_HANDLER]
     try:
-        with interruptions.defer_signals("undo in progress, stopping after it"):
+        with signal_handler.defer_signals("undo in progress, stopping after it"):
             return (yield)
     finally:
-        if interruptions.received_signal:
-            item.session.shouldstop = f"interrupted by {interruptions.received_signal}"
+        if signal_handler.received_signal:
+            item.session.shouldstop = f"interrupted by {signal_handler.received_signal}"
 
 
 def _find_stop_error(error: BaseException | None) -> StopRequestedError | None:
-    """What ended a drill early, also when its undo failed or the cluster is frozen."""
+    """Return the `StopRequestedError` in an exception's chain of causes, or None.
+
+    A failed undo or a FREEZE can hide the stop request that ended the drill.
+    """
     while error is not None and not isinstance(error, StopRequestedError):
         error = error.__cause__ or error.__context__
     return error
 
 
 def _handle_interrupt(item: pytest.Item, signal: KeyboardInterrupt) -> RunInterruptedError:
+    """Tell pytest to stop the session, and return the error that makes the gate UNKNOWN."""
     name = str(signal) or "SIGINT"
     item.session.shouldstop = f"interrupted by {name}"
-    return RunInterruptedError(f"interrupted by {name} before it was decided")
+    return RunInterruptedError(f"interrupted by {name} before there was a verdict")

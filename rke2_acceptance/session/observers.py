@@ -1,4 +1,4 @@
-"""Which observer a fixture's name stands for; each is imported when it is first asked for."""
+"""Maps fixture names to observer classes, each of which is imported on first use."""
 
 from __future__ import annotations
 
@@ -63,6 +63,6 @@ OBSERVERS: Final = {
 
 @cache
 def get_observer_class(fixture_name: str) -> type[Observer]:
-    """The class behind that fixture."""
-    found: type[Observer] = resolve_name(f"rke2_acceptance.{OBSERVERS[fixture_name]}")
-    return found
+    """Import and return the observer class for a fixture name."""
+    observer_class: type[Observer] = resolve_name(f"rke2_acceptance.{OBSERVERS[fixture_name]}")
+    return observer_class

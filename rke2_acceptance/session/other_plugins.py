@@ -1,4 +1,4 @@
-"""No other plugin repeats a gate or cuts it short. What would is known by what it does."""
+"""Keeps other plugins from repeating a gate or timing it out, whatever their names are."""
 
 from __future__ import annotations
 
@@ -23,29 +23,29 @@ _SETUP_STARTED: Final = pytest.StashKey[bool]()
 
 
 def prevent_rerun(item: pytest.Item, run: Run) -> None:
-    """Called at each set-up: a second one is refused, and so is a second call of the body."""
-    refusal = f"another plugin wanted to repeat {get_gate_key(item)}: its first verdict stands"
+    """Reject a second setup of the test, and a second call of its function."""
+    refusal = f"another plugin tried to repeat {get_gate_key(item)}: only its first verdict counts"
     if _SETUP_STARTED in item.stash:
         run.add_note(refusal)
         pytest.fail(refusal, pytrace=False)
     item.stash[_SETUP_STARTED] = True
-    claim = get_gate_or_check(item)
-    if not isinstance(item, pytest.Function) or not claim or (claim.is_custom and not claim.drill):
+    gate = get_gate_or_check(item)
+    if not isinstance(item, pytest.Function) or not gate or (gate.is_custom and not gate.drill):
         return
     _cancel_plugin_timeouts(run)
-    body, ended = item.obj, list[BaseException]()
+    body, errors = item.obj, list[BaseException]()
 
     @wraps(body)
     def once(*args: Any, **kwargs: Any) -> Any:
-        if ended or run.current is None or run.current.not_run:
+        if errors or run.current is None or run.current.not_run:
             run.add_note(refusal)
-            raise ended[-1] if ended else InconclusiveError(refusal)
-        ended.append(InconclusiveError(refusal))
+            raise errors[-1] if errors else InconclusiveError(refusal)
+        errors.append(InconclusiveError(refusal))
         _cancel_plugin_timeouts(run)
         try:
             return body(*args, **kwargs)
         except BaseException as error:
-            ended.append(error)
+            errors.append(error)
             raise
 
     item.obj = once
@@ -53,20 +53,19 @@ def prevent_rerun(item: pytest.Item, run: Run) -> None:
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
-    """Undo and recording follow."""
+    """Cancel other plugins' timeouts, which must not interrupt the undo or the recording."""
     if run := get_run(item):
         _cancel_plugin_timeouts(run)
     return (yield)
 
 
 def _cancel_plugin_timeouts(run: Run) -> None:
+    """Cancel all interval timers, timer threads and the faulthandler timeout in this process."""
     clocks = (signal.ITIMER_REAL, signal.ITIMER_VIRTUAL, signal.ITIMER_PROF)
-    left = [signal.setitimer(clock, 0)[0] for clock in clocks]
-    timers = [each for each in threading.enumerate() if isinstance(each, threading.Timer)]
+    remaining = [signal.setitimer(clock, 0)[0] for clock in clocks]
+    timers = [thread for thread in threading.enumerate() if isinstance(thread, threading.Timer)]
     for timer in timers:
         timer.cancel()
     faulthandler.cancel_dump_traceback_later()
-    if (timers or any(left)) and not (run.current and run.current.gate.is_custom):
-        run.add_note(
-            "another plugin's time limit was switched off: gates use the inventory's limits"
-        )
+    if (timers or any(remaining)) and not (run.current and run.current.gate.is_custom):
+        run.add_note("another plugin's timeout was disabled: gates use the inventory's limits")

@@ -1,4 +1,4 @@
-"""The hooks: which gates run, in which order, on which cluster, and what becomes of each."""
+"""The session's main hooks: they select the gates, order them, run them and record verdicts."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ EXIT_LOG_UNWRITABLE = 3
 
 
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
-    """Declare the one hook a lab implements, and register the session's other parts."""
+    """Declare the hook that the lab implements, and register the session's other plugins."""
     pluginmanager.add_hookspecs(hookspecs)
-    parts = (
+    plugins = (
         interrupt_hooks,
         other_plugins,
         collection,
@@ -49,12 +49,12 @@ def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
         html_report,
         terminal,
     )
-    for part in (*parts, health_selection):
-        pluginmanager.register(part)
+    for plugin in (*plugins, health_selection):
+        pluginmanager.register(plugin)
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Read the inventory and say where the report will be, before anything is collected."""
+    """Read the inventory and choose the report's path, before anything is collected."""
     if not config.pluginmanager.hasplugin("rke2_acceptance"):
         raise pytest.UsageError(
             "the suite's options are not registered: install the checkout with "
@@ -69,25 +69,27 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> bool | None:
-    """`--ping`, `--clear-latch` and `--release-lock` decide no gate: nothing is collected."""
+    """Run `--ping`, `--clear-latch` or `--release-lock` instead of collecting tests."""
     if not invocation.list_command_options(session.config):
         return None
     if CLUSTER not in session.config.stash:
         raise pytest.UsageError(invocation.NO_INVENTORY_MESSAGE)
     if session.config.option.ping:
-        from rke2_acceptance.session.commands.ping import (
-            run_ping_command as run_maintenance_command,
-        )
+        from rke2_acceptance.session.commands import ping
+
+        run_command = ping.run_ping_command
     else:
-        from rke2_acceptance.session.commands.maintenance import run_maintenance_command
+        from rke2_acceptance.session.commands import maintenance
+
+        run_command = maintenance.run_maintenance_command
     with terminal.show_command_output_only(session):
-        session.config.stash[COMMAND_FAILED] = not run_maintenance_command(session.config)
+        session.config.stash[COMMAND_FAILED] = not run_command(session.config)
     return True
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Put the gates into the runbook's order, whatever any other plugin did to them."""
+    """Sort the gates into the runbook's order, even if another plugin has reordered them."""
     config, option = session.config, session.config.option
     if selection.REQUESTED_PATHS in config.stash:
         selection.add_missing_prerequisites(session)
@@ -105,14 +107,16 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     attesting.require_statements_usable(attesting.parse_attest_options(option.attest), ids, cluster)
     if cluster:
         for item, gate in gates.items():
-            needed = list_prerequisite_keys(gate, get_node(item), cluster)
-            mark = pytest.mark.dependency(name=get_gate_key(item), depends=needed, scope="session")
+            prerequisites = list_prerequisite_keys(gate, get_node(item), cluster)
+            mark = pytest.mark.dependency(
+                name=get_gate_key(item), depends=prerequisites, scope="session"
+            )
             item.add_marker(mark)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session: pytest.Session) -> bool | None:
-    """Open the log before the first gate; print the plan instead when asked to."""
+    """Open the log before the first gate, or print the plan if `--plan` is given."""
     config = session.config
     gates = config.stash.get(SELECTED_ITEMS, [])
     if config.option.collectonly or not gates:
@@ -130,15 +134,15 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     from rke2_acceptance.session.output.live import LiveLine
 
     live = LiveLine()
-    interruptions = config.stash[SIGNAL_HANDLER] = SignalHandler(live.print_notice)
-    interruptions.install()
-    # From its first line on, a run has an end.
-    with interruptions.defer_signals("opening the log, stopping after it"):
-        config.stash[RUN] = run = startup.start_run(config, gates, interruptions)
+    signal_handler = config.stash[SIGNAL_HANDLER] = SignalHandler(live.print_notice)
+    signal_handler.install()
+    # Once a run has logged its start, it must also be able to log its end.
+    with signal_handler.defer_signals("opening the log, stopping after it"):
+        config.stash[RUN] = run = startup.start_run(config, gates, signal_handler)
         run.live = live
         terminal.start_screen(session, run)
-    if interruptions.received_signal:
-        raise session.Interrupted(f"interrupted by {interruptions.received_signal}")
+    if signal_handler.received_signal:
+        raise session.Interrupted(f"interrupted by {signal_handler.received_signal}")
     return None
 
 
@@ -164,11 +168,11 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Keep what each part of the test did; decide and record the gate after its teardown."""
+    """Store the result of each test stage, and record the gate's verdict after teardown."""
     run = get_run(item)
     if run is None or run.current is None:
         return (yield)
-    # pytest's traceback is replaced below, and costs more than most gates.
+    # pytest's traceback is replaced below, and formatting it takes longer than most gates.
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(item, "_repr_failure_py", lambda *_, **__: "")
         report = yield
@@ -199,33 +203,33 @@ def pytest_runtest_protocol(
         admission.repeat_before_drill(item, run)
         if item.session.shouldstop:
             raise item.session.Interrupted(item.session.shouldstop)
-    done = yield
+    result = yield
     if run is not None and run.failed_undo is not None:
         from rke2_acceptance.session.output import reporting
 
         reporting.report_failed_undo(item, run)
     if run is not None:
         admission.repeat_after_phase(item, nextitem, run)
-    return done
+    return result
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """Write the run's end and give the contract's exit status, before reports are written."""
+    """Log the end of the run and set the exit status, before the reports are written."""
     if COMMAND_FAILED in session.config.stash and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
         session.exitstatus = int(session.config.stash[COMMAND_FAILED])
     run = session.config.stash.get(RUN, None)
     if run is None:
         return
-    interruptions = session.config.stash[SIGNAL_HANDLER]
-    with interruptions.defer_signals("writing the end of the run"):
+    signal_handler = session.config.stash[SIGNAL_HANDLER]
+    with signal_handler.defer_signals("writing the end of the run"):
         if run.current is not None:
             run.finish_gate(run.current)
         verdicts = [run.verdicts.get(key) for _, _, key in run.selected]
         status = compute_exit_status(
-            exitstatus, verdicts, interrupted=interruptions.received_signal is not None
+            exitstatus, verdicts, interrupted=signal_handler.received_signal is not None
         )
-        # A test that is neither gate nor check may have failed beside them.
+        # A test that is neither gate nor check may also have failed.
         status = status or int(bool(session.testsfailed))
         if not status and session.config.option.rke2_fail_on == "warning":
             status = _apply_fail_on_warning(run)
@@ -247,7 +251,7 @@ def _apply_fail_on_warning(run: Run) -> int:
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
-    """Give the signals back and close what is open, also after an internal error."""
+    """Restore the signal handlers and close the run, even after an internal error."""
     if SIGNAL_HANDLER in config.stash:
         config.stash[SIGNAL_HANDLER].restore()
     if RUN in config.stash:

@@ -1,4 +1,4 @@
-"""What is recorded of a decided gate."""
+"""Builds the log record of a gate that has its verdict."""
 
 from __future__ import annotations
 
@@ -34,16 +34,16 @@ _MAX_LOGGED_ITEMS = 50
 def build_gate_record(
     attempt: GateAttempt, cluster: Cluster, identity: str | None, folder: Path
 ) -> GateRecord:
-    """Its verdict with the evidence; long streams become files in the log's folder."""
+    """Return the gate's record with its evidence. Long output is written to files in `folder`."""
     verdict, summary = decide_verdict(attempt)
-    answers = keep_first_and_last_results(attempt.results)
+    results = keep_first_and_last_results(attempt.results)
     return GateRecord(
         gate=attempt.gate.id,
         node=attempt.node.name if attempt.node else attempt.host,
         verdict=verdict,
         summary=summary,
         identity=identity,
-        evidence=evidence.build_evidence(answers, cluster.limits.evidence_cap_bytes, folder=folder),
+        evidence=evidence.build_evidence(results, cluster.limits.evidence_cap_bytes, folder=folder),
         facts=attempt.facts,
         started=attempt.started,
         seconds=round(attempt.seconds, 3),
@@ -58,7 +58,7 @@ def build_gate_record(
 
 
 def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateRecord:
-    """The failed undo of that drill."""
+    """Return the record for a drill's failed undo."""
     return replace(
         drill_record,
         gate=f"{drill_record.gate}{UNDO_SUFFIX}",
@@ -72,13 +72,13 @@ def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateR
 
 
 def serialize_findings(text: str) -> dict[str, Any]:
-    """A message as the log keeps it beside the summary, which is cut."""
-    whole = cast("FindingsMessage", format_findings([text]))
-    kept = map(Finding, filter(None, whole.findings[:_MAX_LOGGED_ITEMS]))
-    findings = [_serialize_finding(finding) for finding in kept]
-    more = len(whole.findings[_MAX_LOGGED_ITEMS:])
+    """Return a message's findings as redacted log fields, which supplement the short summary."""
+    message = cast("FindingsMessage", format_findings([text]))
+    logged = map(Finding, filter(None, message.findings[:_MAX_LOGGED_ITEMS]))
+    findings = [_serialize_finding(finding) for finding in logged]
+    omitted = len(message.findings[_MAX_LOGGED_ITEMS:])
     parts = _drop_empty_fields(
-        findings=findings, since=whole.since, consequence=whole.consequence, more=more
+        findings=findings, since=message.since, consequence=message.consequence, more=omitted
     )
     return REDACTOR.redact_fields(parts)
 
@@ -102,12 +102,14 @@ def _drop_empty_fields(**fields: Any) -> dict[str, Any]:
 
 
 def keep_first_and_last_results(results: Sequence[Result]) -> list[Result]:
-    """Of what a wait asked again and again, the first answer and the last, as they are shown."""
+    """Return only the first and last result of each request, with user data withheld."""
     by_request: dict[Request, list[Result]] = {}
-    for answer in results:
-        by_request.setdefault(answer.request, []).append(answer)
-    ends = {id(each) for found in by_request.values() for each in (found[0], found[-1])}
-    return [_withhold_from_result(answer) for answer in results if id(answer) in ends]
+    for result in results:
+        by_request.setdefault(result.request, []).append(result)
+    kept_ids = {
+        id(result) for attempts in by_request.values() for result in (attempts[0], attempts[-1])
+    }
+    return [_withhold_from_result(result) for result in results if id(result) in kept_ids]
 
 
 def _withhold_from_result(result: Result) -> Result:

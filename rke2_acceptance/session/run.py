@@ -1,4 +1,4 @@
-"""One run against one cluster: what it asks with, what it records, what stands so far."""
+"""The state of one run against one cluster: its client, its log and its verdicts so far."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _UNLOGGED_RESTORE_MESSAGE = (
-    "STOP: etcd was restored outside this log. Find out why, then ask again from phase B."
+    "STOP: etcd was restored outside this log. Find out why, then re-run from phase B."
 )
 
 
 @dataclass
 class Run:
-    """State of a run in which gates are decided."""
+    """The state of a run that executes gates or checks."""
 
     cluster: Cluster
     ledger: Ledger
@@ -82,7 +82,7 @@ class Run:
     _earlier_records: Mapping[str, GateRecord] = field(default_factory=dict)
     _facts: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     applied_before: frozenset[str] = frozenset()
-    """Control planes recorded as applied earlier; all of them once phase C passed."""
+    """The control-plane nodes recorded as applied earlier, or all once phase C has passed."""
     _namespaces_swept: bool = False
 
     def __post_init__(self) -> None:
@@ -90,27 +90,27 @@ class Run:
 
     @property
     def mode(self) -> str:
-        """`lab` for a rehearsal's inventory, else `real`."""
+        """Return `lab` if the inventory is for a rehearsal, or else `real`."""
         return "lab" if self.cluster.rehearsal else "real"
 
     @cached_property
     def client(self) -> RemoteClient:
-        """The one bastion connection; importing it is left until something is asked."""
+        """Return the client for the bastion connection, which is imported on first use."""
         from rke2_acceptance.session.connect import create_client
 
         return create_client(self.cluster, self.live)
 
     def send_log_anchor(self) -> None:
-        """Keep a real log's head on the bastion, where the log's writer cannot change it."""
+        """Store the last hash of a real cluster's log on the bastion, to make tampering evident."""
         bastion = self.cluster.bastion.name
 
         def send(command: str) -> None:
             request = HostCommand(bastion, command, self.cluster.limits.command)
-            answer = self.client.refresh([request])[request]
-            if not isinstance(answer, CommandResult):
-                raise InconclusiveError("no answer")
-            if answer.rc != 0:
-                raise InconclusiveError(answer.stderr_text or f"exit {answer.rc}")
+            result = self.client.refresh([request])[request]
+            if not isinstance(result, CommandResult):
+                raise InconclusiveError("no response")
+            if result.rc != 0:
+                raise InconclusiveError(result.stderr_text or f"exited with status {result.rc}")
 
         try:
             if self.mode == "real":
@@ -119,12 +119,12 @@ class Run:
             self.add_note(f"{bastion} has no copy of the log's last hash: {error}")
 
     def add_note(self, text: str | None) -> None:
-        """Tell the operator, once."""
+        """Add a note for the operator, unless it is empty or was already added."""
         if text and text not in self.notes:
             self.notes.append(text)
 
     def unlock(self) -> None:
-        """Release the lock, if this run has it."""
+        """Release the drill lock if this run holds it."""
         self.add_note(self.drills.release_lock())
 
     def close(self) -> None:
@@ -136,7 +136,7 @@ class Run:
         self.live.clear()
 
     def write_log(self, kind: LineKind, **fields: Any) -> bool:
-        """Append a line; a log that cannot be written ends the run, whatever else happens."""
+        """Append a line to the log, and return whether that succeeded. A failure ends the run."""
         if self.log_error:
             return False
         try:
@@ -146,16 +146,19 @@ class Run:
         return self.log_error is None
 
     def log_step(self, description: str, /, **fields: Any) -> bool:
-        """Append a `step` line, of no gate unless one is named."""
+        """Append a `step` line, optionally for a `gate`, and return whether that succeeded."""
         return self.write_log(LineKind.STEP, step=description, **{"gate": None} | fields)
 
     def record_fact(self, name: str, value: Any) -> None:
-        """Put a fact into the running gate's line and report."""
+        """Add a fact to the running gate's log line and report."""
         if self.current is not None:
             self.current.facts[name] = value
 
     def begin_phase(self, phase: Phase) -> None:
-        """Ask everything the phase's selected gates need, at once, and see which cluster it is."""
+        """Send the queries of the phase's selected gates in one batch, and identify the cluster.
+
+        The first phase of a run also cleans up after dead runs.
+        """
         first, self.phase = self.phase is None, phase
         self.timeouts.reset()
         self.client.clear_cache()
@@ -166,11 +169,11 @@ class Run:
         for gate, node, _ in self.selected:
             if gate.phase is phase:
                 requests |= dict.fromkeys(list_prefetch_requests(gate, node, self.cluster))
-        sweeps = (
+        namespace_requests = (
             () if self._namespaces_swept else objects.list_namespace_requests(phase, self.cluster)
         )
-        self.client.send([*requests, *sweeps])
-        if sweeps:
+        self.client.send([*requests, *namespace_requests])
+        if namespace_requests:
             self._namespaces_swept = True
             if objects.remove_leftover_namespaces(self):
                 self.client.clear_cache()
@@ -178,19 +181,19 @@ class Run:
         if first:
             self.send_log_anchor()
         self.identify_cluster()
-        if why := blocked.describe_order_deviation(self, phase):
-            self.write_log(LineKind.DEVIATION, gate=phase.value, deviation=why)
-            self.add_note(f"deviation: {why}")
+        if deviation := blocked.describe_order_deviation(self, phase):
+            self.write_log(LineKind.DEVIATION, gate=phase.value, deviation=deviation)
+            self.add_note(f"deviation: {deviation}")
         self.client.pop_evidence()
         self.live.clear()
 
     def identify_cluster(self) -> None:
-        """Bind the run to the cluster it sees; what was recorded of another one does not count.
+        """Read the cluster's identity, so that records of another cluster do not count.
 
-        Any control plane can tell: the first one is asked with the batch, the others only when it
-        could not be asked.
+        Any control-plane node can provide it. The first is queried in the phase's batch, and the
+        others only if that fails.
         """
-        before, self.identity, self.identity_error = self.identity, None, None
+        previous_identity, self.identity, self.identity_error = self.identity, None, None
         observer = Identity(self.cluster, self.client)
         for node in self.cluster.control_planes:
             try:
@@ -199,43 +202,54 @@ class Run:
                 break
             except InconclusiveError as error:
                 self.identity_error = self.identity_error or str(error)
-        seen = observer.get_node_summary() if self.identity else {}
-        census = {name: each for name, each in seen.items() if name != "revisions"}
-        if self.identity != before or self.identity_error or census != self._cluster_summary:
+        node_summary = observer.get_node_summary() if self.identity else {}
+        summary = {name: value for name, value in node_summary.items() if name != "revisions"}
+        if (
+            self.identity != previous_identity
+            or self.identity_error
+            or summary != self._cluster_summary
+        ):
             self._verdicts_without_identity.clear()
             self.write_log(
-                LineKind.IDENTITY, identity=self.identity, reason=self.identity_error, **seen
+                LineKind.IDENTITY,
+                identity=self.identity,
+                reason=self.identity_error,
+                **node_summary,
             )
-        self._cluster_summary, book = census, self.ledger.read().current
-        if book.manual_restore_line and book.manual_restore_line.run == self.ledger.run:
+        self._cluster_summary, current = summary, self.ledger.read().current
+        if current.manual_restore_line and current.manual_restore_line.run == self.ledger.run:
             self.add_note(_UNLOGGED_RESTORE_MESSAGE)
-        self._earlier_records = records = dict(book.get_records(self.identity))
+        self._earlier_records = records = dict(current.get_records(self.identity))
         self._facts = {key: record.facts for key, record in records.items()}
-        applied = book.applied_servers if book.identity in {None, self.identity} else ()
+        applied = current.applied_servers if current.identity in {None, self.identity} else ()
         quorum = history.is_phase_satisfied(Phase.C, records, self.nodes_by_role)
         self.applied_before = frozenset(
             self.nodes_by_role[Role.CONTROL_PLANE] if quorum else applied
         )
 
     def require_statement(self) -> Attestation:
-        """What a named human states of the running gate, now or earlier; else undecided."""
+        """Return the running gate's attestation from this or an earlier run, and record it.
+
+        Raises:
+            InconclusiveError: There is no attestation.
+        """
         assert self.current is not None
         gate = self.current.gate
-        found = self.statements.get(gate.id) or attesting.get_recorded_statement(
+        statement = self.statements.get(gate.id) or attesting.get_recorded_statement(
             self._earlier_records.get(gate.id)
         )
         if adopted := self.adoption.get(gate.id):
-            found, self.current.facts["adopted"] = adopted.statement, adopted.details
+            statement, self.current.facts["adopted"] = adopted.statement, adopted.details
         elif gate.id not in self.statements and (details := self.get_fact(gate.id, "adopted")):
             self.current.facts["adopted"] = details
-        if found is None:
+        if statement is None:
             raise attesting.missing_statement_error(gate)
         self.current.attested = True
-        self.current.facts[ATTESTATION_FACT] = found.to_log_fields()
-        return found
+        self.current.facts[ATTESTATION_FACT] = statement.to_log_fields()
+        return statement
 
     def is_attested_instead_of_run(self, gate: Gate) -> bool:
-        """Whether it was done before this log existed, is stated so, and is not done now."""
+        """Return whether the gate is attested as done before this log began, and is not run."""
         if gate.id in self.adoption:
             return gate.adoptable
         if not gate.attestable_retroactively or self.drills.is_in_scope(gate):
@@ -246,16 +260,16 @@ class Run:
         ):
             return False
         return gate.drill or all(
-            self.effective_verdicts.get(each) is Verdict.ATTESTED for each in gate.depends_on
+            self.effective_verdicts.get(gate_id) is Verdict.ATTESTED for gate_id in gate.depends_on
         )
 
     def get_fact(self, key: str, name: str) -> Any:
-        """What the last record of that gate, of this cluster, says; None if it says nothing."""
+        """Return a fact from the gate's latest record for this cluster, or None."""
         return self._facts.get(key, {}).get(name)
 
     @property
     def effective_verdicts(self) -> dict[str, Verdict]:
-        """What the log and this run say of each gate now."""
+        """Return the current verdict for each gate key, from the log and from this run."""
         logged = {
             key: record.verdict
             for key, record in self.ledger.read().current.get_records(self.identity).items()
@@ -265,32 +279,32 @@ class Run:
 
     @cached_property
     def nodes_by_role(self) -> dict[str, list[str]]:
-        """The inventory's node names by role."""
+        """Return the inventory's node names by role."""
         return group_nodes_by_role(self.cluster)
 
     @property
     def gate_statuses(self) -> StatusEvaluator:
-        """Says which of those verdicts no longer count, and why."""
+        """Return an evaluator that says which verdicts are no longer valid, and why."""
         return StatusEvaluator(self.ledger.read(), self.nodes_by_role)
 
     def is_in_drill(self) -> bool:
-        """Whether what runs now is a drill, authorized and admitted."""
+        """Return whether the running test is an authorized and admitted drill."""
         return self.current is not None and self.current.drill_admitted
 
     def finish_gate(self, attempt: GateAttempt) -> GateRecord:
-        """Decide the gate, once, and write its line."""
+        """Decide the gate's verdict, write it to the log, and return the record."""
         record = self.recorder.record(attempt)
         self.verdicts[attempt.key] = record.verdict
         if record.verdict.supersedes_earlier and not attempt.gate.is_custom:
             self._facts[attempt.key] = record.facts
             if self.identity is None:
-                # No later run may build on it; the rest of this phase may.
+                # The rest of this phase may rely on this verdict, but no later run may.
                 self._verdicts_without_identity[attempt.key] = record.verdict
         self.current = None
         return record
 
     def record_failed_undo(self, drill_record: GateRecord, error: UndoFailedError) -> GateRecord:
-        """A failed undo is a line of its own, beside its drill's."""
+        """Log a failed undo as a separate record after that of its drill, and return it."""
         record = build_undo_record(drill_record, error)
         self.records.append(record)
         self.write_log(LineKind.GATE, identity=self.identity, **record.to_fields())
@@ -308,7 +322,7 @@ class Run:
                 *self.client.list_login_noise_warnings(),
             ]
         counts = Counter(map(str, self.verdicts.values()))
-        found = {each.value: counts[each] for each in Verdict if counts[each]}
-        self.recorder.write_end(status=status, verdicts=found)
+        totals = {verdict.value: counts[verdict] for verdict in Verdict if counts[verdict]}
+        self.recorder.write_end(status=status, verdicts=totals)
         if self.phase is not None or self.identity:
             self.send_log_anchor()

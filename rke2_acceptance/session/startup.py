@@ -1,4 +1,4 @@
-"""How a run starts: the log is opened and says who starts what against which cluster."""
+"""Starts a run: opens the log, and records who runs which gates against which cluster."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ if TYPE_CHECKING:
 
 
 def start_run(config: pytest.Config, gates: list[pytest.Item], signals: SignalHandler) -> Run:
-    """Start the run that the command line describes, or refuse it before any contact."""
+    """Start the run that the command line describes, or raise `UsageError` before any contact."""
     option, cluster = config.option, config.stash[CLUSTER]
-    chosen = [
+    selected = [
         (gate, get_node(item), get_gate_key(item))
         for item in gates
         if (gate := get_gate_or_check(item))
     ]
-    drills = (gate.id for gate, _, _ in chosen if gate.needs_authorization)
+    drills = (gate.id for gate, _, _ in selected if gate.needs_authorization)
     scope = frozenset(parse_gate_ids(option.scope, "--scope") or drills)
     texts = attesting.parse_attest_options(option.attest)
     try:
-        run = Run(cluster, target.open_ledger(config), chosen, get_operator_name(option.operator))
+        run = Run(cluster, target.open_ledger(config), selected, get_operator_name(option.operator))
         attesting.require_drills_attestable(
             texts, scope if option.authorize else (), run.ledger.read()
         )
@@ -76,6 +76,7 @@ def start_run(config: pytest.Config, gates: list[pytest.Item], signals: SignalHa
 
 
 def _record_start(run: Run, report: str | None) -> None:
+    """Mark the run as alive, and write its `run-start` line to the log."""
     run.command = shlex.join([COMMAND.gates, *sys.argv[1:]])
     run.notes += run.ledger.notes
     run.notes += other_runs.describe_local_runs(run)
@@ -95,7 +96,7 @@ def _record_start(run: Run, report: str | None) -> None:
 
 
 def get_operator_name(explicit_name: str | None) -> str:
-    """The operator as given, else `$USER@host`."""
+    """Return the given name of the operator, or else `$USER@host`."""
     if explicit_name:
         return explicit_name
     try:
@@ -106,9 +107,12 @@ def get_operator_name(explicit_name: str | None) -> str:
 
 
 def get_suite_version() -> str:
-    """The suite's own commit, `-dirty` when the checkout has changes; `unknown` outside git."""
+    """Return the installed version, or else the checkout's commit, or `unknown` outside git.
+
+    The commit has the suffix `-dirty` if the checkout has uncommitted changes.
+    """
     if IS_INSTALLED:
-        # Whatever repository the environment lies in is somebody else's.
+        # A git repository that contains the environment belongs to another project.
         return f"{COMMAND_NAME} {version(COMMAND_NAME)}"
     git = ["git", "-C", str(PACKAGE_DIR), "describe", "--always", "--dirty", "--abbrev=12"]
     try:

@@ -1,4 +1,4 @@
-"""Where the session keeps its state on pytest's config."""
+"""The keys under which the session stores its state in pytest's config."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
@@ -25,8 +25,8 @@ SUITE_ACTIVE: pytest.StashKey[bool] = pytest.StashKey()
 
 
 def require_current_run(config: pytest.Config) -> Run:
-    """The run that asks the cluster; there is none if no test was seen to need one."""
+    """Return the current run, or raise `InconclusiveError` if no test was found to need one."""
     if RUN not in config.stash:
-        look = "take the fixture as an argument of the test"
-        raise InconclusiveError(Finding("no cluster is being asked", hint=look))
+        hint = Fix("take the fixture as an argument of the test")
+        raise InconclusiveError(Finding("this run is not connected to a cluster", hint=hint))
     return config.stash[RUN]

@@ -1,4 +1,4 @@
-"""Which cluster this run asks: its inventory is read, its report is placed."""
+"""Loads the inventory of the run's cluster, opens its log, and chooses the report's path."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
 
 def load_cluster(config: pytest.Config) -> Cluster | None:
-    """The cluster of the chosen inventory, read once; None if there is no target."""
+    """Return the cluster from the chosen inventory, which is read once, or None without one."""
     if CLUSTER not in config.stash and (chosen := invocation.find_inventory(config)):
         from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 
@@ -44,7 +44,7 @@ def load_cluster(config: pytest.Config) -> Cluster | None:
 
 @contextmanager
 def convert_to_usage_error(error_type: type[Exception]) -> Iterator[None]:
-    """Such an error ends the run with its sentence and exit 4."""
+    """Turn errors of this type inside the block into a `UsageError`, which exits with status 4."""
     try:
         yield
     except error_type as error:
@@ -52,7 +52,7 @@ def convert_to_usage_error(error_type: type[Exception]) -> Iterator[None]:
 
 
 def open_ledger(config: pytest.Config) -> Ledger:
-    """The cluster's apply log, opened once; refused if it cannot be written or is broken."""
+    """Return the cluster's apply log, or raise `UsageError` if it is unwritable or corrupt."""
     from rke2_acceptance.applylog.ledger import Ledger
 
     if _LEDGER not in config.stash:
@@ -63,37 +63,37 @@ def open_ledger(config: pytest.Config) -> Ledger:
 
 
 def read_log(config: pytest.Config) -> LogState:
-    """What it says; a run that only plans or lists does not open it for writing."""
+    """Return the state of the log. A run that only plans or lists opens it read-only."""
     from rke2_acceptance.applylog.state.log_state import LogReader
 
-    looks = config.option.plan or config.option.collectonly
+    read_only = config.option.plan or config.option.collectonly
     folder = Path(config.option.reports) / config.stash[CLUSTER].name
     with convert_to_usage_error(LedgerError):
-        return (LogReader(folder, "") if looks else open_ledger(config)).read()
+        return (LogReader(folder, "") if read_only else open_ledger(config)).read()
 
 
 def activate_suite(config: pytest.Config) -> None:
-    """Make the run ours: refuse what would weaken it, read the inventory, place the report."""
+    """Activate the suite: validate the options, read the inventory, and set the report's path."""
     config.stash[SUITE_ACTIVE] = True
     environment_secrets.register_environment_secrets(os.environ)
     if config.option.adopt or config.option.adopt_details:
         adopting.select_adopted_gates(config)
     validation.require_valid_options(config)
-    found = load_cluster(config)
-    if found and not (
+    cluster = load_cluster(config)
+    if cluster and not (
         invocation.is_listing_only(config)
         or config.option.plan
         or invocation.list_command_options(config)
     ):
         os.umask(0o077)
-        _configure_report_path(config, found.name)
+        _configure_report_path(config, cluster.name)
 
 
 def _configure_report_path(config: pytest.Config, cluster_name: str) -> None:
-    """Tell pytest-html where this run's report goes, unless the operator named a place."""
-    for name, switch in (("htmlpath", "--html"), ("xmlpath", "--junitxml")):
-        if named := getattr(config.option, name, None):
-            _require_writable(switch, named)
+    """Set the path of pytest-html's report, unless the operator has given one."""
+    for name, option_name in (("htmlpath", "--html"), ("xmlpath", "--junitxml")):
+        if filename := getattr(config.option, name, None):
+            _require_writable(option_name, filename)
     config.option.self_contained_html = True
     if config.option.htmlpath:
         return
@@ -101,7 +101,9 @@ def _configure_report_path(config: pytest.Config, cluster_name: str) -> None:
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise pytest.UsageError(f"--reports: {folder} cannot be made: {error.strerror}") from None
+        raise pytest.UsageError(
+            f"--reports: {folder} cannot be created: {error.strerror}"
+        ) from None
     option = config.option
     chosen = "adopt" if option.adopt else ",".join(option.gate) or option.markexpr
     name = "-".join(re.findall(r"[\w.]+", chosen))[:60] or "all"
@@ -138,7 +140,10 @@ def _get_reservation_file(report: Path) -> Path:
 
 
 def _require_writable(option_name: str, filename: str) -> None:
-    """Find out before the first gate: one report that fails at the end takes others with it."""
+    """Raise `UsageError` unless the report file can be written.
+
+    This is checked before the first gate, because one report failing at the end loses the others.
+    """
     path = Path(os.path.expandvars(filename)).expanduser()
     try:
         if path.exists() and not path.is_file():
@@ -155,7 +160,7 @@ def _require_writable(option_name: str, filename: str) -> None:
 
 
 def disable_html_report(config: pytest.Config) -> None:
-    """No gate is decided, so there is no report to write."""
+    """Unregister pytest-html, so that it writes no report."""
     for plugin in config.pluginmanager.get_plugins():
         if type(plugin).__module__.startswith("pytest_html."):
             config.pluginmanager.unregister(plugin)

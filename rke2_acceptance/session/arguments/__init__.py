@@ -1,1 +1,1 @@
-"""The command line: its options, which cluster it means, and what is refused of it."""
+"""The command line: its options, the choice of the cluster, and validation."""

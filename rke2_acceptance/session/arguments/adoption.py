@@ -1,4 +1,4 @@
-"""What `--adopt` and its file of details say."""
+"""Parses `--adopt` and the file that `--adopt-details` names."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 NOT_DONE: Final = "not done"
 _DRILLS_THAT_STOP_RKE2: Final = ("C.6", "F6-2", "F6-3", "F6-2R")
 _PARTLY_ATTESTED_GATES: Final = ("E.1", "F2.enc-i", "G.3")
-"""Measured as far as they can be; what came first is stated."""
+"""Gates that are measured as far as possible, while their history is attested."""
 _PLACEHOLDERS: Final = ("name", "reason", "where", "where it is written down")
 _ADOPT_PATTERN: Final = re.compile(
     r"([^=]+)=\s*(?:not done\s*:([^,]+),(.+)|(?!\s*not done)([^:]+):(.+))", re.IGNORECASE
@@ -36,7 +36,7 @@ _ADOPT_PATTERN: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class AdoptedGate:
-    """What a named human says of one gate that cannot be repeated."""
+    """A named person's attestation for a gate that cannot be repeated."""
 
     statement: Attestation
     details: dict[str, str]
@@ -45,83 +45,101 @@ class AdoptedGate:
 def parse_adopt_options(
     arguments: Sequence[str], details_file: str | None
 ) -> tuple[list[Phase], dict[str, AdoptedGate]]:
-    """The phases that are named, and by gate what is stated."""
-    said: dict[Phase, tuple[str, str, bool]] = {}
+    """Return the adopted phases and the attestation for each gate id, or raise `UsageError`."""
+    declarations: dict[Phase, tuple[str, str, bool]] = {}
     for text in arguments:
-        if not (found := _ADOPT_PATTERN.fullmatch(clean_option_text(text, "--adopt"))):
+        if not (match := _ADOPT_PATTERN.fullmatch(clean_option_text(text, "--adopt"))):
             raise pytest.UsageError(
                 "--adopt: expected 'b,c,e,d=NAME: where it is written down', or "
                 "'f6=not done: NAME, reason'"
             )
-        require_person_name(found[2] or f"{found[4]}:{found[5]}", "--adopt", has_colon=not found[2])
-        name, words = (_reject_placeholder(each) for each in found.groups()[1:] if each)
-        for word in found[1].split(","):
-            phase = _parse_phase(word.strip(), done=not found[2])
-            if phase in said:
+        require_person_name(match[2] or f"{match[4]}:{match[5]}", "--adopt", has_colon=not match[2])
+        name, reference = (
+            _reject_placeholder(adopted_phase)
+            for adopted_phase in match.groups()[1:]
+            if adopted_phase
+        )
+        for phase_name in match[1].split(","):
+            phase = _parse_phase(phase_name.strip(), done=not match[2])
+            if phase in declarations:
                 raise pytest.UsageError(f"--adopt: phase {phase.value} is named twice")
-            said[phase] = name, words, not found[2]
-    once = [
-        g
-        for each in said
-        for g in list_phase_gates(each)
-        if g.adoptable or g.id in _PARTLY_ATTESTED_GATES
+            declarations[phase] = name, reference, not match[2]
+    attested_gates = [
+        gate
+        for adopted_phase in declarations
+        for gate in list_phase_gates(adopted_phase)
+        if gate.adoptable or gate.id in _PARTLY_ATTESTED_GATES
     ]
     details = (
-        _read_details_file(Path(details_file), [g.id for g in once if said[g.phase][2]])
+        _read_details_file(
+            Path(details_file), [gate.id for gate in attested_gates if declarations[gate.phase][2]]
+        )
         if details_file
         else {}
     )
-    return list(said), {
-        g.id: _build_adopted_gate(g, said[g.phase], details.get(g.id, {})) for g in once
+    return list(declarations), {
+        gate.id: _build_adopted_gate(gate, declarations[gate.phase], details.get(gate.id, {}))
+        for gate in attested_gates
     }
 
 
 def _reject_placeholder(text: str) -> str:
-    words = parse_required_text(text, "--adopt")
-    if words.strip("<>\"'.").casefold() in _PLACEHOLDERS:
-        raise pytest.UsageError(f'--adopt: "{words}" is a placeholder; replace it')
-    return words
+    """Return the cleaned text, or raise `UsageError` if it is a placeholder from the help."""
+    cleaned = parse_required_text(text, "--adopt")
+    if cleaned.strip("<>\"'.").casefold() in _PLACEHOLDERS:
+        raise pytest.UsageError(f'--adopt: "{cleaned}" is a placeholder; replace it')
+    return cleaned
 
 
 def _parse_phase(name: str, *, done: bool) -> Phase:
-    known = {
-        e.value.lower(): e for e in Phase if done or any(g.adoptable for g in list_phase_gates(e))
+    """Return the named phase. Unless it is `done`, it must have adoptable gates."""
+    phases = {
+        phase.value.lower(): phase
+        for phase in Phase
+        if done or any(gate.adoptable for gate in list_phase_gates(phase))
     }
-    if name.lower() not in known:
-        which = "phase" if done else "phase with drills that can be `not done`"
-        raise pytest.UsageError(f'--adopt: "{name}" is no {which}: {", ".join(known)}')
-    return known[name.lower()]
+    if name.lower() not in phases:
+        expected = "phase" if done else "phase whose drills can be `not done`"
+        raise pytest.UsageError(
+            f'--adopt: "{name}" is not a {expected}; expected one of: {", ".join(phases)}'
+        )
+    return phases[name.lower()]
 
 
 def _build_adopted_gate(
     gate: Gate, declaration: tuple[str, str, bool], given_details: dict[str, str]
 ) -> AdoptedGate:
-    name, words, done = declaration
-    details, text = {"result": NOT_DONE}, f"{NOT_DONE}: {words}"
+    """Return a gate's attestation from its phase's name, text and whether it was done."""
+    name, reference, done = declaration
+    details, text = {"result": NOT_DONE}, f"{NOT_DONE}: {reference}"
     if done:
         details = dict.fromkeys(_get_detail_keys(gate.id), "not stated") | given_details
-        told = ", ".join(f"{key} {each}" for key, each in details.items())
-        text = f"done before this log began ({told}): {words}"
+        summary = ", ".join(f"{key} {value}" for key, value in details.items())
+        text = f"done before this log began ({summary}): {reference}"
     return AdoptedGate(create_statement(gate.id, text, name), details)
 
 
 def _get_detail_keys(gate_id: str) -> tuple[str, ...]:
+    """Return the keys that the details file accepts for a gate."""
     return (
         ("date", "result", "stopped") if gate_id in _DRILLS_THAT_STOP_RKE2 else ("date", "result")
     )
 
 
 def _read_details_file(path: Path, gate_ids: Sequence[str]) -> dict[str, dict[str, str]]:
+    """Return the details for each gate id from a YAML file, or raise `UsageError`."""
     try:
         expected = "details by gate, such as `F6-2: {date: 2026-08-30, result: passed}`"
         data = document.read_document(path.expanduser(), expected=expected)
-        top = document.parse_document(data, str(path), expected=expected).as_table(tuple(gate_ids))
+        table = document.parse_document(data, str(path), expected=expected).as_table(
+            tuple(gate_ids)
+        )
         return {
             gate: {
-                key: _parse_detail(key, each)
-                for key, each in row.as_table(_get_detail_keys(gate)).entries.items()
+                key: _parse_detail(key, value)
+                for key, value in row.as_table(_get_detail_keys(gate)).entries.items()
             }
-            for gate, row in top.entries.items()
+            for gate, row in table.entries.items()
         }
     except document.InventoryError as error:
         raise pytest.UsageError(f"--adopt-details: {error}") from None
@@ -134,5 +152,5 @@ def _parse_detail(key: str, value: document.YamlValue) -> str:
         # A drill that failed is a STOP, which no adoption lifts.
         return values.read_choice(value, ("passed", "PASS"))
     if (day := values.read_date(value)) > datetime.now(UTC).date():
-        raise value.location.error(f"{day} is still to come")
+        raise value.location.error(f"{day} is in the future")
     return str(day)

@@ -1,4 +1,4 @@
-"""Whether a run means a cluster of ours, and which inventory names it. It reads no file."""
+"""Determines whether a run targets a cluster, and with which inventory. It reads no file."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _SUITE_TEST_DIRECTORIES: Final = ("tests", "selftests")
 
 
 def find_inventory(config: pytest.Config) -> tuple[Path, str] | None:
-    """The inventory file and where the choice came from, or None when nothing was chosen.
+    """Return the inventory file and how it was chosen, or None if there is none.
 
-    `--lab` beats `--inventory`: the lab's plugin has put its own inventory in that option.
+    `--lab` overrides `--inventory`, because the lab's plugin stores its inventory in that option.
     """
     option: str | None = config.option.inventory
     if config.option.lab:
@@ -33,14 +33,14 @@ def find_inventory(config: pytest.Config) -> tuple[Path, str] | None:
         return Path(option), "--inventory"
     if exported := os.environ.get("RKE2_INVENTORY"):
         return Path(exported), "$RKE2_INVENTORY"
-    for folder in (config.rootpath, config.invocation_params.dir, find_project_root()):
-        if (folder / DEFAULT_INVENTORY).exists():
-            return folder / DEFAULT_INVENTORY, str(DEFAULT_INVENTORY)
+    for directory in (config.rootpath, config.invocation_params.dir, find_project_root()):
+        if (directory / DEFAULT_INVENTORY).exists():
+            return directory / DEFAULT_INVENTORY, str(DEFAULT_INVENTORY)
     return None
 
 
 def has_cluster_options(config: pytest.Config) -> bool:
-    """Whether the command line itself speaks of a cluster."""
+    """Return whether the command line has an option that refers to a cluster."""
     option = config.option
     texts = (option.inventory, option.clear_latch, option.release_lock, option.authorize)
     switches = (option.lab, option.scenario, option.ping, option.plan, option.gate, option.adopt)
@@ -48,10 +48,10 @@ def has_cluster_options(config: pytest.Config) -> bool:
 
 
 def is_suite_run(config: pytest.Config) -> bool:
-    """Whether the run is ours before anything is collected: it names a cluster, or the gates.
+    """Return whether the command line names a cluster or the suite's tests.
 
-    Any other run becomes ours by selecting a test that asks the cluster: an exported
-    RKE2_INVENTORY takes over nobody's unit tests.
+    Any other run activates the suite only if it selects a test that queries the cluster. So an
+    exported RKE2_INVENTORY does not affect unrelated unit tests.
     """
     paths = _resolve_path_arguments(config)
     if paths and all(path.is_relative_to(SUITE_DIR / "selftests") for path in paths):
@@ -74,7 +74,9 @@ def list_custom_paths(config: pytest.Config) -> list[Path]:
         path
         for path in _resolve_path_arguments(config)
         if path != SUITE_DIR
-        and not any(path.is_relative_to(SUITE_DIR / ours) for ours in _SUITE_TEST_DIRECTORIES)
+        and not any(
+            path.is_relative_to(SUITE_DIR / directory) for directory in _SUITE_TEST_DIRECTORIES
+        )
     ]
 
 
@@ -91,34 +93,34 @@ def runs_custom_checks(config: pytest.Config) -> bool:
 
 
 def has_testinfra_target(config: pytest.Config) -> bool:
-    """Whether the command line names a target of testinfra's own."""
+    """Return whether the command line names hosts with one of testinfra's options."""
     return any(
-        config.getoption(each, None) for each in ("hosts", "connection", "ansible_inventory")
+        config.getoption(name, None) for name in ("hosts", "connection", "ansible_inventory")
     )
 
 
 def is_listing_only(config: pytest.Config) -> bool:
-    """Whether no test will run."""
-    lists = ("collectonly", "help", "markers", "showfixtures", "show_fixtures_per_test")
-    return any(config.getoption(each, None) for each in lists)
+    """Return whether pytest will only list something, and run no test."""
+    listing_options = ("collectonly", "help", "markers", "showfixtures", "show_fixtures_per_test")
+    return any(config.getoption(name, None) for name in listing_options)
 
 
 def uses_suite_fixture(item: pytest.Item, fixture_name: str) -> bool:
-    """Whether the test takes our fixture of that name, or an operator's own that wraps it."""
+    """Return whether the test uses the suite's fixture of this name, or a wrapper of it."""
     if isinstance(item, pytest.Function):
-        for each in reversed(item._fixtureinfo.name2fixturedefs.get(fixture_name, ())):
-            if each.func.__module__.startswith(FIXTURES_PACKAGE):
+        for definition in reversed(item._fixtureinfo.name2fixturedefs.get(fixture_name, ())):
+            if definition.func.__module__.startswith(FIXTURES_PACKAGE):
                 return True
-            if fixture_name not in each.argnames:
+            if fixture_name not in definition.argnames:
                 break
     return False
 
 
 def uses_cluster(item: pytest.Item) -> bool:
-    """Whether it takes any fixture of ours."""
+    """Return whether the test uses any of the suite's fixtures."""
     return any(uses_suite_fixture(item, name) for name in getattr(item, "fixturenames", ()))
 
 
 def list_command_options(config: pytest.Config) -> list[str]:
-    """The given options that contact hosts and decide no gate."""
+    """Return the given options that contact hosts but run no gate, such as `ping`."""
     return [name for name in ("ping", "clear_latch", "release_lock") if config.getoption(name)]

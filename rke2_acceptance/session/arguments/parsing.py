@@ -1,4 +1,4 @@
-"""What a human types into an option: it is read as it was meant, or refused (exit 4)."""
+"""Parses the free text in options. Ambiguous input is rejected with exit status 4."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import argparse
 
 MAX_TEXT_LENGTH: Final = 1_000
-"""Characters: a statement says where something is written down, it does not repeat it."""
+"""The limit in characters. An attestation should refer to a document, not repeat it."""
 
 _URL_PREFIX: Final = re.compile(r"[<(\"']?(?:[a-z][a-z0-9+.-]*://|www\.|mailto:)", re.IGNORECASE)
 _COLON_IN_A_REFERENCE: Final = re.compile(
@@ -25,34 +25,37 @@ _COLON_IN_A_REFERENCE: Final = re.compile(
 
 
 def clean_option_text(value: str, option_name: str) -> str:
-    """The words on one line, fit for the log. What is refused is not repeated as it was given."""
+    """Return the text as one line that is safe to log, or raise `UsageError`.
+
+    The error message shows rejected text only in redacted and escaped form.
+    """
     from rke2_acceptance.applylog.escaping import escape_invisible, to_single_line
     from rke2_acceptance.applylog.redaction.redact import redact
 
-    words = " ".join(value.split())
-    shown = f'{option_name}: "{to_single_line(redact(words))[:80]}"'
-    if escape_invisible(words) != words:
-        raise pytest.UsageError(f"{shown} has characters that cannot be seen. Type it again.")
-    if redact(words) != words:
+    text = " ".join(value.split())
+    prefix = f'{option_name}: "{to_single_line(redact(text))[:80]}"'
+    if escape_invisible(text) != text:
+        raise pytest.UsageError(f"{prefix} contains invisible characters. Type it again.")
+    if redact(text) != text:
         raise pytest.UsageError(
-            f"{shown} holds what looks like a secret. Leave it out, and treat it as exposed."
+            f"{prefix} contains what looks like a secret. Leave it out, and treat it as exposed."
         )
-    if len(words) > MAX_TEXT_LENGTH:
+    if len(text) > MAX_TEXT_LENGTH:
         raise pytest.UsageError(
-            f"{option_name}: {len(words):,} characters, at most {MAX_TEXT_LENGTH:,}. Say "
-            f"where it is written."
+            f"{option_name}: {len(text):,} characters, but the limit is {MAX_TEXT_LENGTH:,}. "
+            "Refer to the document instead of quoting it."
         )
-    return words
+    return text
 
 
 def parse_required_text(value: str, option_name: str) -> str:
-    """The words on one line, and there are some."""
-    words = clean_option_text(value, option_name)
-    if not any(char.isalnum() for char in words):
+    """Return the cleaned text, or raise `UsageError` if it has no letter or digit."""
+    text = clean_option_text(value, option_name)
+    if not any(char.isalnum() for char in text):
         raise pytest.UsageError(
-            f'{option_name}: "{words}" has no letter or digit; write it in words'
+            f'{option_name}: "{text}" has no letter or digit; write it in words'
         )
-    return words
+    return text
 
 
 def require_person_name(text: str, option_name: str, *, has_colon: bool) -> None:
@@ -69,33 +72,39 @@ def require_person_name(text: str, option_name: str, *, has_colon: bool) -> None
 
 
 def normalize_name_options(option: argparse.Namespace) -> None:
-    """Whoever is named in the log can be read there, and on one line."""
+    """Validate the options that put a person's name in the log, and clean them in place."""
     for name in ("operator", "authorize", "clear_latch", "release_lock"):
-        if given := getattr(option, name):
-            words = parse_required_text(given, format_option_name(name))
+        if value := getattr(option, name):
+            text = parse_required_text(value, format_option_name(name))
             require_person_name(
-                words, format_option_name(name), has_colon=name in {"clear_latch", "release_lock"}
+                text, format_option_name(name), has_colon=name in {"clear_latch", "release_lock"}
             )
-            # Of `NAME: reason` each; whether both are there is the switch's own affair.
-            for part in filter(None, words.split(":", 1)):
+            # Validate both parts of `NAME: reason`. The command itself requires that both exist.
+            for part in filter(None, text.split(":", 1)):
                 parse_required_text(part, format_option_name(name))
-            setattr(option, name, words)
+            setattr(option, name, text)
 
 
 def format_option_name(dest: str) -> str:
-    """`--clear-latch` of `clear_latch`."""
+    """Return the option for an argparse destination, such as `--clear-latch` for `clear_latch`."""
     return f"--{dest.replace('_', '-')}"
 
 
 def parse_gate_ids(values: list[str], option_name: str) -> list[str]:
-    """The ids in `--gate=C.1,F6-2`, as given; an unknown one is refused with the nearest."""
+    """Return the gate ids in comma-separated values such as `C.1,F6-2`, in the given order.
+
+    Raises:
+        pytest.UsageError: There is no id, or one is unknown. The message suggests the closest.
+    """
     ids = [part.strip() for value in values for part in value.split(",") if part.strip()]
     if values and not ids:
         raise pytest.UsageError(f"{option_name} names no gate")
-    known = {gate.id.casefold(): gate.id for gate in GATES}
-    for given in ids:
-        if given not in known.values():
-            near = difflib.get_close_matches(given.partition("[")[0].casefold(), known, n=1)
-            hint = f"; did you mean {known[near[0]]}?" if near else ""
-            raise pytest.UsageError(f"{option_name}: there is no gate {given}{hint}")
+    ids_by_lowercase = {gate.id.casefold(): gate.id for gate in GATES}
+    for gate_id in ids:
+        if gate_id not in ids_by_lowercase.values():
+            similar = difflib.get_close_matches(
+                gate_id.partition("[")[0].casefold(), ids_by_lowercase, n=1
+            )
+            hint = f"; did you mean {ids_by_lowercase[similar[0]]}?" if similar else ""
+            raise pytest.UsageError(f"{option_name}: there is no gate {gate_id}{hint}")
     return ids

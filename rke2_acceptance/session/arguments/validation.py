@@ -1,4 +1,4 @@
-"""What would weaken a check, or cannot be meant, is refused before any contact (exit 4)."""
+"""Rejects options that are invalid or would weaken a check, before any host is contacted."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _DISABLED_PLUGIN_PREFIXES = ("no:rke2_acceptance.", "no:fixtures.session.", "no:
 
 
 def require_valid_options(config: pytest.Config) -> None:
-    """Refuse the first thing that cannot be meant; else all that weakens a check, at once."""
+    """Raise `UsageError` for the first invalid option, or else for all unsafe options together."""
     for check in (_check_options_consistent, _check_options_complete):
         for mistake in check(config):
             raise pytest.UsageError(mistake)
@@ -41,32 +41,37 @@ def require_valid_options(config: pytest.Config) -> None:
 
 
 def _check_options_safe(config: pytest.Config) -> Iterator[str]:
-    given, has = vars(config.option).get, config.pluginmanager.hasplugin
-    if given("numprocesses") or given("tx") or given("dist", "no") != "no":
+    """Yield a message for each option that would make the verdicts unreliable."""
+    get_option, has_plugin = vars(config.option).get, config.pluginmanager.hasplugin
+    if get_option("numprocesses") or get_option("tx") or get_option("dist", "no") != "no":
         yield "-n (xdist), --dist: gates run one after the other, in the runbook's order"
     rules = {
-        "--reruns: a red gate is never retried blindly": given("reruns"),
-        "--ignore-unknown-dependency: gates could run early": given("ignore_unknown_dependency"),
-        "--assert=plain: a red gate must say what was seen": given("assertmode") == "plain",
-        "python -O: without assertions every gate is green": sys.flags.optimize,
-        "--setup-only, --setup-plan: they ask no gate": given("setuponly") or given("setupplan"),
-        "--runxfail: no gate is expected to fail": given("runxfail"),
-        "-p no:dependency: the order of the gates depends on it": not has("dependency"),
-        "-p no:html: every run leaves a report; --html=PATH moves it": not has("html"),
-        "-p no:metadata: the report needs it": not has("metadata"),
+        "--reruns: a failed gate must not be retried automatically": get_option("reruns"),
+        "--ignore-unknown-dependency: gates could run early": get_option(
+            "ignore_unknown_dependency"
+        ),
+        "--assert=plain: a failed gate must report what it observed": get_option("assertmode")
+        == "plain",
+        "python -O: without assertions every gate would pass": sys.flags.optimize,
+        "--setup-only, --setup-plan: they run no gate": get_option("setuponly")
+        or get_option("setupplan"),
+        "--runxfail: no gate is expected to fail": get_option("runxfail"),
+        "-p no:dependency: the order of the gates depends on it": not has_plugin("dependency"),
+        "-p no:html: every run writes a report; use --html=PATH to move it": not has_plugin("html"),
+        "-p no:metadata: the report needs it": not has_plugin("metadata"),
     }
     yield from filter(rules.get, rules)
-    for part in (
-        each for each in config.option.plugins if each.startswith(_DISABLED_PLUGIN_PREFIXES)
+    for plugin in (
+        name for name in config.option.plugins if name.startswith(_DISABLED_PLUGIN_PREFIXES)
     ):
-        if not part.endswith("lab.plugin"):
-            yield f"-p {part}: log or report would lose verdicts"
-        elif given("lab"):
-            yield f"-p {part}: --lab would ask the real cluster"
-    for name in filter(given, _UNSUPPORTED_TESTINFRA_OPTIONS):
-        yield f"{format_option_name(name)}: only the inventory says how hosts are reached"
+        if not plugin.endswith("lab.plugin"):
+            yield f"-p {plugin}: verdicts would be missing from the log or the report"
+        elif get_option("lab"):
+            yield f"-p {plugin}: --lab would query the real cluster"
+    for name in filter(get_option, _UNSUPPORTED_TESTINFRA_OPTIONS):
+        yield f"{format_option_name(name)}: only the inventory configures how hosts are reached"
     if not invocation.runs_custom_checks(config):
-        for name in filter(given, _CUSTOM_CHECK_OPTIONS):
+        for name in filter(get_option, _CUSTOM_CHECK_OPTIONS):
             yield (
                 f"{format_option_name(name)}: it applies to custom checks; for gates the "
                 f"inventory decides"
@@ -74,21 +79,23 @@ def _check_options_safe(config: pytest.Config) -> Iterator[str]:
 
 
 def _check_options_consistent(config: pytest.Config) -> Iterator[str]:
+    """Yield a message for each option that is empty or conflicts with another."""
     option = config.option
     for name in ("inventory", "reports", "clear_latch", "release_lock"):
-        if (given := getattr(option, name)) is not None and not given.strip():
-            yield f"{format_option_name(name)}= names nothing: is a variable unset?"
-    acts = list(map(format_option_name, invocation.list_command_options(config)))
-    quiet = ["--plan"] * option.plan + ["--collect-only"] * option.collectonly
-    if acts and option.attest:
-        yield f"{acts[0]} records no statement: give --attest in a run of its own"
-    if (acts and quiet) or (option.ping and len(acts) > 1):
-        yield f"{' and '.join(acts + quiet)} do different things: choose one"
-    if bare := [gate.id for gate in GATES if gate.id in config.args]:
-        yield f"{bare[0]} is a gate, not a file. Type: --gate={','.join(bare)}"
+        if (value := getattr(option, name)) is not None and not value.strip():
+            yield f"{format_option_name(name)}= is empty: is a variable unset?"
+    commands = list(map(format_option_name, invocation.list_command_options(config)))
+    listing_options = ["--plan"] * option.plan + ["--collect-only"] * option.collectonly
+    if commands and option.attest:
+        yield f"{commands[0]} records no attestation: use --attest in a separate run"
+    if (commands and listing_options) or (option.ping and len(commands) > 1):
+        yield f"{' and '.join(commands + listing_options)} do different things: choose one"
+    if gate_ids := [gate.id for gate in GATES if gate.id in config.args]:
+        yield f"{gate_ids[0]} is a gate, not a file. Type: --gate={','.join(gate_ids)}"
 
 
 def _check_options_complete(config: pytest.Config) -> Iterator[str]:
+    """Yield a message for each option that is malformed or lacks an option that it needs."""
     option = config.option
     if option.scenario and not option.lab:
         yield "--scenario needs --lab"
@@ -97,12 +104,12 @@ def _check_options_complete(config: pytest.Config) -> Iterator[str]:
     if option.window and not re.fullmatch(r"[1-9][0-9]*[smh]", option.window):
         yield f"--window={option.window}: expected a duration such as 45m"
     if option.authorize is not None and not option.authorize.strip():
-        yield "--authorize needs the name of a human: --authorize=NAME"
+        yield "--authorize needs a person's name: --authorize=NAME"
     normalize_name_options(option)
-    named = parse_gate_ids(option.gate, "--gate") + parse_gate_ids(option.scope, "--scope")
+    gate_ids = parse_gate_ids(option.gate, "--gate") + parse_gate_ids(option.scope, "--scope")
     if (option.scope or option.window) and not option.authorize:
         yield "--scope and --window need --authorize=NAME"
     if parse_attest_options(option.attest) and not option.operator:
         yield "--attest needs your name: --operator=NAME"
-    if option.authorize and not (named or option.markexpr or "::" in " ".join(config.args)):
+    if option.authorize and not (gate_ids or option.markexpr or "::" in " ".join(config.args)):
         yield "--authorize names no drills: select them with -m, --gate, a node id or --scope"

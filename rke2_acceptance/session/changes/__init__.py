@@ -1,1 +1,1 @@
-"""What a run hands to the gates that change something."""
+"""The services that a run provides to gates that change the cluster."""

@@ -1,4 +1,4 @@
-"""Before the first change to a real cluster: what will happen, who answers for it, time to stop."""
+"""Announces the first change to a real cluster, and gives the operator time to cancel it."""
 
 from __future__ import annotations
 
@@ -32,18 +32,19 @@ _MAX_COMMAND_LENGTH: Final = 100
 
 
 def count_down(live: LiveLine, cluster_name: str, seconds: float) -> None:
-    """Let the time pass in which nothing has been changed yet.
+    """Show a countdown to the first change.
 
     Raises:
-        RunInterruptedError: somebody stopped it.
+        RunInterruptedError: The operator cancelled the run during the countdown.
     """
-    end = time.monotonic() + seconds
+    deadline = time.monotonic() + seconds
     try:
-        while (left := end - time.monotonic()) > 0:
+        while (remaining := deadline - time.monotonic()) > 0:
             live.show_progress(
-                f"{cluster_name}: the first change in {left:.0f} s; Ctrl-C: nothing is changed"
+                f"{cluster_name}: first change in {remaining:.0f} s; Ctrl-C cancels without "
+                f"changing anything"
             )
-            time.sleep(min(left, 0.2))
+            time.sleep(min(remaining, 0.2))
     except KeyboardInterrupt as signal:
         raise RunInterruptedError(
             f"interrupted before the first change ({str(signal) or 'SIGINT'}): nothing was changed"
@@ -55,13 +56,13 @@ def count_down(live: LiveLine, cluster_name: str, seconds: float) -> None:
 def format_announcement(
     cluster: Cluster, authorization: Authorization, plan: Iterable[PlanSection]
 ) -> Iterator[str]:
-    """What the authorization covers and what will be changed, in short."""
-    what = (
+    """Yield the lines that summarize the authorization and the planned changes."""
+    scope = (
         f"{', '.join(sorted(authorization.scope))} until "
         f"{authorization.expires_at:%Y-%m-%d %H:%M:%S}Z"
     )
-    yield f"{cluster.name} is a real cluster. {authorization.name} authorizes {what}."
-    yield f"This run of {authorization.operator} changes:"
+    yield f"{cluster.name} is a real cluster. {authorization.name} authorizes {scope}."
+    yield f"This run by {authorization.operator} makes these changes:"
     for section in plan:
         if section.gate and section.gate.id in authorization.scope:
             yield f"{section.key}  {section.gate.title}"
@@ -70,17 +71,18 @@ def format_announcement(
 
 
 def _summarize_changes(section: PlanSection) -> Iterator[str]:
+    """Yield lines for a gate's changes, its expected outages and its undo."""
     for change in section.changes:
         for host, command in _list_host_commands([change]):
             if not _UNDO_TIMER_PATTERN.search(command):
                 yield f"{change.change}, {host}: {_shorten_command(command)}"
-    remarks = (entry for entry in section.entries if isinstance(entry, PlanNote))
-    yield from (f"expected: {remark.text}" for remark in remarks if remark.outage)
+    notes = (entry for entry in section.entries if isinstance(entry, PlanNote))
+    yield from (f"expected: {note.text}" for note in notes if note.outage)
     yield from _describe_undo(section)
 
 
 def _shorten_command(command: str) -> str:
-    """A command in short: of one that runs as a unit, what the unit does."""
+    """Return a command for display, without its `systemd-run` wrapper and truncated."""
     job = command.partition(_UNIT_COMMAND_SEPARATOR)[2] or command
     for kubectl in (KUBECTL, UNIT_KUBECTL):
         job = job.replace(kubectl, "kubectl")
@@ -88,20 +90,22 @@ def _shorten_command(command: str) -> str:
 
 
 def _describe_undo(section: PlanSection) -> Iterator[str]:
+    """Yield lines for a gate's undo timers and its conditional changes."""
     for host, command in _list_host_commands(section.changes):
         if timer := _UNDO_TIMER_PATTERN.search(command):
             yield f"undo: by this run; if it dies, by {host} itself within {timer['after']} s"
     conditions: dict[str, list[str]] = {}
-    for each in section.entries:
-        if isinstance(each, PlannedRequests) and each.change and each.only_if:
-            when = f"{'undo' if each.is_undo else 'only'}, if {each.only_if}"
-            hosts = ", ".join(host for host, _ in _list_host_commands([each]))
-            conditions.setdefault(when, []).append(f"{each.change} on {hosts}")
-    for when, steps in conditions.items():
-        yield f"{when}: {', '.join(steps)}"
+    for entry in section.entries:
+        if isinstance(entry, PlannedRequests) and entry.change and entry.only_if:
+            condition = f"{'undo' if entry.is_undo else 'only'}, if {entry.only_if}"
+            hosts = ", ".join(host for host, _ in _list_host_commands([entry]))
+            conditions.setdefault(condition, []).append(f"{entry.change} on {hosts}")
+    for condition, steps in conditions.items():
+        yield f"{condition}: {', '.join(steps)}"
 
 
 def _list_host_commands(entries: Iterable[PlannedRequests]) -> Iterator[tuple[str, str]]:
+    """Yield the host and the text of each command and Kubernetes change in the entries."""
     for entry in entries:
         for request in entry.requests:
             if isinstance(request, HostCommand):

@@ -1,4 +1,4 @@
-"""What a run needs beside reading: a named authorization, the lock, and a drill's surroundings."""
+"""Manages what drills need in a run: the authorization, the lock, and each drill's context."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ from rke2_acceptance.drills.notes import split_into_findings, summarize_finding
 from rke2_acceptance.drills.step import build_display_fields
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.findings import format_findings
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import Finding, format_findings
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.countdown import count_down, format_announcement
@@ -43,13 +44,13 @@ if TYPE_CHECKING:
 
 @dataclass
 class DrillManager:
-    """The drills of one run.
+    """Authorizes the drills of one run, and creates the objects that they work with.
 
     Attributes:
-        authorized_by: the human named by `--authorize`, or None.
-        scope: ids of the gates the authorization covers.
-        window: seconds it lasts.
-        plan: what the run will do; shown before its first change.
+        authorized_by: The person named by `--authorize`, or None.
+        scope: The ids of the gates that the authorization covers.
+        window: How many seconds the authorization is valid.
+        plan: Returns the run's plan, which is shown before the first change.
     """
 
     run: Run
@@ -67,7 +68,7 @@ class DrillManager:
 
     @property
     def locks(self) -> DrillLocks:
-        """Lock, STOP file and latch on the bastion."""
+        """Return the lock, the STOP file and the latch on the bastion."""
         if self._locks is None:
             run = self.run
             owner = {
@@ -82,14 +83,14 @@ class DrillManager:
         return self._locks
 
     def is_in_scope(self, gate: Gate) -> bool:
-        """Whether somebody authorizes that gate's drill in this run."""
+        """Return whether this run's authorization covers the gate."""
         return bool(self.authorized_by) and gate.id in self.scope
 
     def require_no_latch(self) -> None:
-        """A latch comes before anything else that may stand in a drill's way.
+        """Check for a latch or a STOP file, which take precedence over anything else that blocks.
 
         Raises:
-            NotRunError: BLOCKED, because it is set or cannot be read.
+            NotRunError: BLOCKED, because one of them is set or they cannot be read.
         """
         try:
             self.locks.require_no_latch_or_stop()
@@ -97,30 +98,31 @@ class DrillManager:
             raise NotRunError(Verdict.BLOCKED, str(reason)) from None
 
     def require_authorized(self, gate: Gate) -> None:
-        """Let an authorized gate run.
+        """Check that the gate is authorized, and announce the changes before the first drill.
 
         Raises:
-            NotRunError: UNAUTHORIZED, with how to authorize it.
-            RunInterruptedError: somebody stopped the countdown before the first change.
+            NotRunError: UNAUTHORIZED, or BLOCKED for phase F6 on a cluster with workers.
+            RunInterruptedError: The operator cancelled the countdown to the first change.
         """
         if not self.authorized_by and gate.phase is Phase.F6 and self.run.gate_statuses.has_workers:
             raise NotRunError(
-                Verdict.BLOCKED, "F6 is for a cluster without workers; this one has some"
+                Verdict.BLOCKED, "F6 requires a cluster without workers, but this one has workers"
             )
         if not self.authorized_by:
-            raise NotRunError(
-                Verdict.UNAUTHORIZED, "a drill needs a human's word: --authorize=NAME"
+            finding = Finding(
+                "a drill requires authorization: --authorize=NAME", code=FindingCode.NOT_AUTHORIZED
             )
+            raise NotRunError(Verdict.UNAUTHORIZED, finding)
         if self._authorization is None:
             self._authorization = self._record_authorization(self.authorized_by)
-        if why := self._authorization.find_refusal_reason(gate.id, self.run.identity):
-            raise NotRunError(Verdict.UNAUTHORIZED, why)
+        if reason := self._authorization.find_refusal_reason(gate.id, self.run.identity):
+            raise NotRunError(Verdict.UNAUTHORIZED, reason)
         if not self._announced:
             self._announced = True
             self._announce(self._authorization)
 
     def _announce(self, authorization: Authorization) -> None:
-        """Before the first change to a real cluster, whoever watches may still stop it."""
+        """Show the planned changes and a countdown, if the run is interactive and not a lab run."""
         run = self.run
         if run.mode != "real" or not Terminal.is_interactive:
             return
@@ -129,17 +131,19 @@ class DrillManager:
         count_down(run.live, run.cluster.name, run.cluster.limits.authorization_countdown)
 
     def _record_authorization(self, name: str) -> Authorization:
-        """Record the authorization, for the cluster that answers, before any change.
+        """Log the authorization for the identified cluster, and return it.
 
         Raises:
-            NotRunError: UNAUTHORIZED, because nobody knows which cluster it would be for.
+            NotRunError: UNAUTHORIZED, because the cluster is unidentified or the log is unwritable.
         """
         run = self.run
         if run.identity is None:
-            why = run.identity_error or "there is no cluster yet"
-            unknown = format_findings([why], "nobody knows which cluster the authorization is for")
-            raise NotRunError(Verdict.UNAUTHORIZED, unknown)
-        given = Authorization(
+            reason = run.identity_error or "there is no cluster yet"
+            message = format_findings(
+                [reason], "the cluster to be authorized could not be identified"
+            )
+            raise NotRunError(Verdict.UNAUTHORIZED, message)
+        authorization = Authorization(
             name=name,
             scope=self.scope,
             at=datetime.now(UTC),
@@ -147,24 +151,26 @@ class DrillManager:
             cluster=run.identity,
             operator=run.operator,
         )
-        if not run.write_log(LineKind.AUTHORIZATION, **given.to_log_fields()):
-            raise NotRunError(Verdict.UNAUTHORIZED, "the apply log is broken, and cannot record it")
+        if not run.write_log(LineKind.AUTHORIZATION, **authorization.to_log_fields()):
+            raise NotRunError(
+                Verdict.UNAUTHORIZED, "the authorization cannot be written to the apply log"
+            )
         run.send_log_anchor()
-        return given
+        return authorization
 
     def create_context(self, gate_id: str) -> DrillContext:
-        """What the drill of this gate works with."""
+        """Return a new context for this gate's drill."""
         assert self._authorization is not None
         run = self.run
 
-        def log(what: str, /, **fields: Any) -> bool:
-            if written := run.log_step(what, gate=gate_id, **fields):
-                narration.show_step(fields)
+        def log(title: str, /, **fields: Any) -> bool:
+            if written := run.log_step(title, gate=gate_id, **fields):
+                progress.show_step(fields)
             return written
 
-        def deviate(why: str) -> None:
-            run.write_log(LineKind.DEVIATION, gate=gate_id, deviation=why)
-            run.record_fact("deviation", why)
+        def record_deviation(reason: str) -> None:
+            run.write_log(LineKind.DEVIATION, gate=gate_id, deviation=reason)
+            run.record_fact("deviation", reason)
 
         context = self._context = DrillContext(
             cluster=run.cluster,
@@ -177,27 +183,27 @@ class DrillManager:
             log=log,
             get_pending_signal=lambda: self.signal_handler.received_signal,
             show_progress=run.live.show_progress,
-            record_deviation=deviate,
+            record_deviation=record_deviation,
             add_note=run.notes.append,
             checks=DRILL_HEALTH_CHECKS,
-            show_line=lambda said: narration.show_step(build_display_fields(said)),
+            show_line=lambda line: progress.show_step(build_display_fields(line)),
         )
-        narration = self.progress = DrillProgress(run.live, lambda: context.interrupt_message)
+        progress = self.progress = DrillProgress(run.live, lambda: context.interrupt_message)
         return context
 
     def format_signal_response(self) -> str:
-        """What a signal is answered while a drill is conducted."""
+        """Return the message that the operator sees when a signal arrives during a drill."""
         if self._context is None:
             return "stopping at the next safe point"
-        if (left := self._context.remaining_recovery_time) is None:
+        if (remaining := self._context.remaining_recovery_time) is None:
             return self._context.interrupt_message
-        return f"undo in progress, at most {left:.0f} s left; it is not cut"
+        return f"undo in progress, at most {remaining:.0f} s left; it cannot be interrupted"
 
     def create_watch(self, gate_id: str) -> AvailabilityMonitor:
-        """The availability sampler of this gate's drill."""
+        """Return a new availability monitor for this gate's drill."""
         run, client = self.run, self.run.client
 
-        def make(sink: RecordSink, on_change: RecordSink) -> Sampler:
+        def create_sampler(sink: RecordSink, on_change: RecordSink) -> Sampler:
             context = client.get_api_ssl_context()
             return Sampler.from_cluster(
                 run.cluster, client.bastion, context, sink=sink, on_change=on_change
@@ -205,41 +211,41 @@ class DrillManager:
 
         def log(**fields: Any) -> None:
             run.write_log(LineKind.SAMPLE, gate=gate_id, **fields)
-            if narration := self.progress:
-                narration.record_api_change(fields)
+            if progress := self.progress:
+                progress.record_api_change(fields)
 
         samples = SampleFile(run.ledger.folder, run.ledger.run, gate_id)
-        return AvailabilityMonitor(make, samples, log, run.record_fact)
+        return AvailabilityMonitor(create_sampler, samples, log, run.record_fact)
 
     def copy_file(
         self, *, source: str, path: str, size: int, target: str, folder: str, name: str
     ) -> None:
-        """Copy a file between two hosts through this process, with live progress.
+        """Copy a file between two hosts through this process, and show the progress.
 
         Raises:
-            InconclusiveError: it is not there whole.
+            InconclusiveError: The copy is incomplete.
         """
         run, limits = self.run, self.run.cluster.limits
 
-        def progress(there: int, whole: int, seconds: float) -> None:
+        def progress(copied_bytes: int, total_bytes: int, seconds: float) -> None:
             if signal := self.signal_handler.received_signal:
-                raise StopRequestedError(f"interrupted by {signal}; {name} is copied in part")
+                raise StopRequestedError(f"interrupted by {signal}; {name} was only partly copied")
             run.live.show_progress(
-                f"copied {there:,} of {whole:,} bytes of {name} in {seconds:.0f} s"
+                f"copied {copied_bytes:,} of {total_bytes:,} bytes of {name} in {seconds:.0f} s"
             )
 
         log = partial(run.log_step, "copy the snapshot", gate=run.current and run.current.gate.id)
 
-        def before(command: HostCommand) -> None:
+        def log_command(command: HostCommand) -> None:
             log(state="sending", host=command.host, command=command.command)
 
-        streamer = FileCopier(
+        copier = FileCopier(
             run.client.bastion,
             on_progress=progress,
-            before_change=before,
+            before_change=log_command,
             record_evidence=run.client.record_evidence,
         )
-        copied = streamer.copy(
+        copied = copier.copy(
             FileCopy(
                 source=source,
                 path=path,
@@ -259,20 +265,20 @@ class DrillManager:
         )
         if copied.backed_up_existing:
             run.notes.append(
-                f"{target}: another file {folder}/{name} was there; it is kept as {name}.~N~, "
-                "N the highest number there"
+                f"{target}: a different {folder}/{name} already existed; it was renamed to "
+                f"{name}.~N~, where N is the highest number in that directory"
             )
         run.live.clear()
 
     def release_lock(self) -> str | None:
-        """Release the lock, if this run took it; what to tell when that fails."""
+        """Release the lock if this run took it. Return a note if that fails, or else None."""
         if self._locks is None or not self._locks.locked:
             return None
         log = partial(self.run.log_step, "release the lock", host=self.run.cluster.bastion.name)
         log(state="sending")
         limits = self.run.cluster.limits
         try:
-            # A link that was just lost may be back in a moment; a lock that stays is a nuisance.
+            # Retry, because a lost connection may return soon and a stale lock blocks other runs.
             poll_until(
                 self._locks.unlock,
                 lambda _: True,
@@ -283,12 +289,12 @@ class DrillManager:
         except (DrillRefusedError, InconclusiveError) as error:
             self._locks.locked = False
             log(state="failed", why=str(error))
-            why = format_findings(map(summarize_finding, split_into_findings(error)))
-            return f"the lock is still there, the next drill says how to release it: {why}"
+            reason = format_findings(map(summarize_finding, split_into_findings(error)))
+            return f"the lock was not released (the next drill shows how to release it): {reason}"
         log(state="done")
         return None
 
 
 def parse_window_seconds(window: str) -> float:
-    """`45m`, `90s`, `2h` in seconds."""
+    """Return the number of seconds in a duration such as `90s`, `45m` or `2h`."""
     return float(window[:-1]) * {"s": 1, "m": 60, "h": 3600}[window[-1]]

@@ -1,4 +1,4 @@
-"""What a gate has at hand when a credential is exposed: its own log, and a named human's word."""
+"""Gives a gate the log access and the authorization that it needs for an exposed credential."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 def create_credential_cleanup(
     run: Run, record: Callable[[str, Any], None], blocked: Callable[[str], NoReturn]
 ) -> CredentialCleanup:
-    """What the running gate does about a credential that is exposed."""
+    """Return the object with which the running gate handles an exposed credential."""
     assert run.current is not None
     gate = run.current.gate
 
     def log(event: CleanupStopEvent, **fields: Any) -> bool:
-        about: dict[str, Any] = {
+        common_fields: dict[str, Any] = {
             "gate": gate.id,
             "step": CLEANUP_STOP_STEP,
             "identity": run.identity,
@@ -37,8 +37,8 @@ def create_credential_cleanup(
         if event is CleanupStopEvent.REVOKED:
             run.used_statements.add(gate.id)
         if event is CleanupStopEvent.SET:
-            about["voids"] = True
-        return run.write_log(LineKind.LATCH, state=event, **about, **fields)
+            common_fields["voids"] = True
+        return run.write_log(LineKind.LATCH, state=event, **common_fields, **fields)
 
     return CredentialCleanup(
         cluster=run.cluster,
@@ -59,37 +59,41 @@ def create_credential_cleanup(
 def list_cleanup_stop_events(
     lines: Iterable[LogLine], gate_id: str, identity: str | None
 ) -> Iterator[Mapping[str, Any]]:
-    """What the log holds of that gate's CLEANUP STOPs, oldest first.
+    """Yield the fields of the gate's CLEANUP STOP events in the log, oldest first.
 
-    Of another cluster's only what certainly is: a stop is rather one too many than one too few.
+    An event is left out only if it certainly belongs to another cluster, because an extra stop is
+    safer than a missed one.
     """
     for line in lines:
-        held = line.fields
-        if line.kind is not LineKind.LATCH or (held.get("gate"), held.get("step")) != (
+        fields = line.fields
+        if line.kind is not LineKind.LATCH or (fields.get("gate"), fields.get("step")) != (
             gate_id,
             CLEANUP_STOP_STEP,
         ):
             continue
-        of = held.get("identity")
-        if not (identity and of) or of == identity:
-            yield held
+        logged_identity = fields.get("identity")
+        if not (identity and logged_identity) or logged_identity == identity:
+            yield fields
 
 
 @contextmanager
 def open_authorized_context(run: Run, gate: Gate) -> Iterator[DrillContext | None]:
-    """What a change is made with that a gate makes only if a human has named it in `--scope`.
+    """Provide a drill context if `--scope` names the gate, or else None.
 
-    Inside, a signal ends nothing before its time. None if nobody has named the gate;
-    `InconclusiveError` after a latch, a STOP, a stopped countdown, or on another cluster.
+    Signals are deferred inside the block.
+
+    Raises:
+        InconclusiveError: A latch or a STOP file is set, the countdown was cancelled, or the
+            authorization is for another cluster.
     """
-    drilling = run.drills
-    if not drilling.is_in_scope(gate):
+    drills = run.drills
+    if not drills.is_in_scope(gate):
         yield None
         return
     try:
-        drilling.locks.require_no_latch_or_stop()
-        drilling.require_authorized(gate)
+        drills.locks.require_no_latch_or_stop()
+        drills.require_authorized(gate)
     except (RunInterruptedError, NotRunError, DrillRefusedError) as reason:
         raise InconclusiveError(str(reason)) from None
-    with drilling.signal_handler.defer_signals(drilling.format_signal_response):
-        yield drilling.create_context(gate.id)
+    with drills.signal_handler.defer_signals(drills.format_signal_response):
+        yield drills.create_context(gate.id)

@@ -1,4 +1,4 @@
-"""The health checks that the engine of drills is handed."""
+"""The health checks that the session passes to the drill engine."""
 
 from __future__ import annotations
 
@@ -18,8 +18,9 @@ if TYPE_CHECKING:
 
 
 def _check_only_control_planes(cluster: Cluster, client: Client) -> Findings:
-    seen = ClusterWorkloads(cluster, client).contents.refresh(cluster.first_control_plane)
-    return check_only_control_planes(seen, cluster)
+    """Return findings if the cluster has anything besides its control plane."""
+    contents = ClusterWorkloads(cluster, client).contents.refresh(cluster.first_control_plane)
+    return check_only_control_planes(contents, cluster)
 
 
 DRILL_HEALTH_CHECKS = HealthChecks(check_control_plane_health, _check_only_control_planes)

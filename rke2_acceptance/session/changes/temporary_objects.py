@@ -1,4 +1,4 @@
-"""Short-lived objects of the gates of a run: how they are made, and that they are removed."""
+"""Creates the temporary objects that gates need, and makes sure that they are removed."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ T = TypeVar("T")
 
 
 def open_sandbox(run: Run, wait: Wait) -> AbstractContextManager[Sandbox]:
-    """The running gate's trial; what it made is removed when the gate is over."""
+    """Return a context manager for the running gate's sandbox, which removes its objects."""
     assert run.current is not None
-    made = _create_sandbox(run, wait, run.current.gate.id)
-    return _remove_on_exit(run, made, made.clean_up)
+    sandbox = _create_sandbox(run, wait, run.current.gate.id)
+    return _remove_on_exit(run, sandbox, sandbox.clean_up)
 
 
 def open_test_volume(run: Run, wait: Wait) -> AbstractContextManager[VolumeLifecycle]:
-    """The volume of phase F2's gates; what is left of it is removed when the last one is over."""
-    life = VolumeLifecycle(_create_sandbox(run, wait, "F2.volume"))
-    return _remove_on_exit(run, life, life.close)
+    """Return a context manager for the test volume of phase F2, which removes what remains."""
+    lifecycle = VolumeLifecycle(_create_sandbox(run, wait, "F2.volume"))
+    return _remove_on_exit(run, lifecycle, lifecycle.close)
 
 
 def open_test_secret(run: Run) -> AbstractContextManager[ProbeSecret]:
-    """The running gate's Secret; it is removed when the gate is over."""
+    """Return a context manager for the running gate's test Secret, which removes it."""
     assert run.current is not None
     log = partial(_log_step, run, run.current.gate.id)
-    made = ProbeSecret(run.cluster, run.client, run.ledger.run, log)
-    return _remove_on_exit(run, made, made.remove)
+    secret = ProbeSecret(run.cluster, run.client, run.ledger.run, log)
+    return _remove_on_exit(run, secret, secret.remove)
 
 
 def _create_sandbox(run: Run, wait: Wait, gate_id: str) -> Sandbox:
@@ -49,12 +49,17 @@ def _create_sandbox(run: Run, wait: Wait, gate_id: str) -> Sandbox:
 
 
 def _log_step(run: Run, gate_id: str, description: str, /, **fields: Any) -> bool:
+    """Log a step for the running gate, or for `gate_id` if no gate is running."""
     return run.log_step(description, gate=run.current.gate.id if run.current else gate_id, **fields)
 
 
 @contextmanager
 def _remove_on_exit(run: Run, resource: T, remove: Callable[[], None]) -> Iterator[T]:
-    """Raises `InconclusiveError` at its end if something is still there, or nobody knows."""
+    """Provide the resource, and remove it afterwards.
+
+    Raises:
+        InconclusiveError: The resource is not confirmed to be gone.
+    """
     try:
         yield resource
     finally:
@@ -62,31 +67,34 @@ def _remove_on_exit(run: Run, resource: T, remove: Callable[[], None]) -> Iterat
             remove()
         finally:
             if run.current is not None:
-                # What the removal was answered is evidence of this gate, not of the next.
+                # The results of the removal are evidence for this gate, not for the next one.
                 run.current.results += run.client.pop_evidence()
             signal = run.drills.signal_handler.received_signal
             if signal and (
-                gone := describe_removed_objects(run.ledger.read().lines, run.ledger.run)
+                removed := describe_removed_objects(run.ledger.read().lines, run.ledger.run)
             ):
-                run.notes.append(f"interrupted by {signal}; undone: {gone}")
+                run.notes.append(f"interrupted by {signal}; undone: {removed}")
 
 
 def describe_removed_objects(lines: Iterable[LogLine], run_id: str) -> str:
-    """What a run has removed of what it made last, by its log; empty if that is nothing."""
-    inside: dict[str, None] = {}
-    gone: dict[str, None] = {}
+    """Return a sentence that names the objects which a run created last and has removed.
+
+    It is based on the log, and is empty if nothing was removed.
+    """
+    contents: dict[str, None] = {}
+    removed: dict[str, None] = {}
     for line in lines:
-        verb, _, what = str(line.fields.get("step", "")).partition(" ")
-        ours = line.run == run_id and line.fields.get("of", run_id) == run_id
-        if line.kind is not LineKind.STEP or not ours or not what[:1].isupper():
+        verb, _, object_name = str(line.fields.get("step", "")).partition(" ")
+        is_this_run = line.run == run_id and line.fields.get("of", run_id) == run_id
+        if line.kind is not LineKind.STEP or not is_this_run or not object_name[:1].isupper():
             continue
-        whole = what.startswith(("Namespace ", "Secret "))
-        if verb == "make" and whole:
-            inside, gone = {}, {}
+        is_top_level = object_name.startswith(("Namespace ", "Secret "))
+        if verb == "make" and is_top_level:
+            contents, removed = {}, {}
         elif verb == "make":
-            inside[what] = None
+            contents[object_name] = None
         elif verb == "remove" and line.fields.get("state") == "done":
-            gone |= {what: None} if whole else {}
-            inside.pop(what, None)
-    held = f", with {', '.join(inside)}" if inside and gone else ""
-    return f"{' and '.join(gone)} is removed, and gone{held}" if gone else ""
+            removed |= {object_name: None} if is_top_level else {}
+            contents.pop(object_name, None)
+    suffix = f", including {', '.join(contents)}" if contents and removed else ""
+    return f"{' and '.join(removed)} was removed{suffix}" if removed else ""

@@ -1,1 +1,1 @@
-"""An operator's own checks: tests without `@gate`, decided by the same rules."""
+"""Custom checks: tests without `@gate`, which get their verdicts by the same rules."""

@@ -1,4 +1,4 @@
-"""Which tests are an operator's own checks, and on which hosts a test runs."""
+"""Determines which tests are custom checks, and parametrizes tests by host."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class CustomCheckModule(pytest.Module):
     """A file of custom checks."""
 
     def collect(self) -> Iterable[pytest.Item | pytest.Collector]:
-        """Collect the tests; `testinfra_hosts` that is not about our cluster stays testinfra's."""
+        """Collect the tests. If `testinfra_hosts` names other hosts, testinfra handles them."""
         try:
             module = self.obj
         except pytest.skip.Exception as skip:
@@ -78,14 +78,14 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 def pytest_pycollect_makemodule(
     module_path: Path, parent: pytest.Collector
 ) -> pytest.Module | None:
-    """Give a file outside the suite its helpers, and ids that no other file's tests have."""
+    """Let a file outside the suite import its helpers, and give its tests unique ids."""
     if module_path.is_relative_to(SUITE_DIR / "tests"):
         return with_suite.create_suite_collector(module_path, parent)
     if module_path.is_relative_to(SUITE_DIR / "selftests"):
         return None
     config = parent.config
     if config.rootpath == SUITE_DIR and str(module_path.parent) not in sys.path:
-        # The suite's import mode finds no helper beside a test.
+        # With the suite's import mode, a test could not import a module next to it.
         sys.path.append(str(module_path.parent))
     inside = module_path.is_relative_to(config.rootpath)
     nodeid = None if inside else os.path.relpath(module_path, config.rootpath)
@@ -93,7 +93,7 @@ def pytest_pycollect_makemodule(
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """One test a node, of a per-node gate and of a check that takes `host`."""
+    """Create one test per node for a per-node gate, and for a check that takes `host`."""
     test = metafunc.definition
     try:
         if gate := get_gate(test):
@@ -104,15 +104,19 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
             names = hosts.build_host_parameters(metafunc, cluster) if cluster else ["each-node"]
             metafunc.parametrize("host", names, indirect=True)
     except pytest.UsageError as mistake:
-        # Raised here it would be an error of the collection, also for a test that is deselected.
+        # Raising it here would be a collection error, even for a deselected test.
         test.config.stash.setdefault(_USAGE_ERRORS, {})[test.nodeid] = str(mistake)
 
 
 def register_custom_checks(session: pytest.Session) -> list[pytest.Item]:
-    """The selected tests that are checks: all where a cluster is named, else those that ask it."""
-    checks, every = [], _treats_all_tests_as_checks(session.config)
+    """Mark the selected tests that are custom checks, and return them.
+
+    If the command line names a cluster, every test is one. Otherwise only those that use the
+    suite's fixtures are.
+    """
+    checks, all_are_checks = [], _treats_all_tests_as_checks(session.config)
     for item in session.items:
-        if not get_gate(item) and (every or invocation.uses_cluster(item)):
+        if not get_gate(item) and (all_are_checks or invocation.uses_cluster(item)):
             if mistake := _find_usage_error(item):
                 raise pytest.UsageError(f"{_format_check_id(item)}: {mistake}")
             item.stash[CUSTOM_CHECK] = _build_gate_for_check(item)
@@ -126,20 +130,22 @@ def _treats_all_tests_as_checks(config: pytest.Config) -> bool:
 
 
 def _find_usage_error(item: pytest.Item) -> str | None:
+    """Return the message for a misspelt marker or an invalid host selection, or None."""
     registered = {re.split(r"[:(]", line)[0].strip() for line in item.config.getini("markers")}
     for name in {marker.name for marker in item.iter_markers()} - registered:
         # Unknown markers are allowed, but a misspelt `drill` would run without authorization.
-        for meant in get_close_matches(name, ("nodes", "drill", "destructive"), cutoff=0.85):
-            return f"there is no marker {name!r}; did you mean {meant!r}?"
+        for similar in get_close_matches(name, ("nodes", "drill", "destructive"), cutoff=0.85):
+            return f"there is no marker {name!r}; did you mean {similar!r}?"
     definition = item.nodeid.removesuffix(item.name) + getattr(item, "originalname", item.name)
     return item.config.stash.get(_USAGE_ERRORS, {}).get(definition)
 
 
 def _build_gate_for_check(item: pytest.Item) -> Gate:
-    told = inspect.getdoc(item.function) if isinstance(item, pytest.Function) else None
-    named = item.name.partition("[")[0].removeprefix("test_").replace("_", " ")
-    drill = any(item.get_closest_marker(each) for each in ("drill", "destructive"))
-    title = told.splitlines()[0] if told else named
+    """Return the `Gate` that represents a custom check, titled by its docstring or its name."""
+    docstring = inspect.getdoc(item.function) if isinstance(item, pytest.Function) else None
+    title_from_name = item.name.partition("[")[0].removeprefix("test_").replace("_", " ")
+    drill = any(item.get_closest_marker(marker_name) for marker_name in ("drill", "destructive"))
+    title = docstring.splitlines()[0] if docstring else title_from_name
     gate = Gate(
         _format_check_id(item),
         Phase.G,
@@ -154,7 +160,7 @@ def _build_gate_for_check(item: pytest.Item) -> Gate:
 
 
 def _format_check_id(item: pytest.Item) -> str:
-    """`checks/test_time.py::test_in_sync`, with its parameters but for the host."""
+    """Return an id such as `checks/test_time.py::test_in_sync`, with any non-host parameters."""
     if marker := item.get_closest_marker("health_check"):
         return str(marker.args[0])
     name, _, parameters = item.nodeid.partition("::")[2].removesuffix("]").partition("[")

@@ -1,4 +1,4 @@
-"""What an exception in an operator's own check says: his file and line, and no traceback."""
+"""Formats an exception from a custom check with its file and line, and without a traceback."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MAX_LINE_LENGTH: Final = 300
 
 
 def format_custom_check_error(error: BaseException) -> str:
-    """What was seen, and where; redacted before it is cut."""
+    """Return a finding with the error's message and location, redacted before truncation."""
     frames = [
         (frame, line)
         for frame, line in traceback.walk_tb(error.__traceback__)
@@ -27,35 +27,38 @@ def format_custom_check_error(error: BaseException) -> str:
         not in INTERNAL_PACKAGES | sys.stdlib_module_names
     ]
     lines = sanitize_output(_describe_error(error)).splitlines()
-    # pytest's diff repeats both sides in pieces, which redaction may not know.
-    kept = [line for line in lines if line and not line.startswith("  ")]
-    # Of what the values were made, a whole object says nothing and may hold an environment.
-    kept = [
-        e for e in kept if not e.startswith(" +") or (len(e) <= _MAX_LINE_LENGTH and "<" not in e)
+    # pytest's diff repeats both values in fragments, which redaction may not recognize.
+    relevant = [line for line in lines if line and not line.startswith("  ")]
+    # In pytest's "where" lines, an object's repr is not useful and may contain the environment.
+    relevant = [
+        line
+        for line in relevant
+        if not line.startswith(" +") or (len(line) <= _MAX_LINE_LENGTH and "<" not in line)
     ]
-    said = [
+    truncated = [
         line if len(line) <= _MAX_LINE_LENGTH else f"{line[:_MAX_LINE_LENGTH]}…"
-        for line in kept[:12]
+        for line in relevant[:12]
     ]
     if frames:
         (last,) = traceback.StackSummary.extract(iter(frames[-1:]))
-        if said and said[0] in {"assert False", "assert not True"}:
-            said[0] = f"not true: {redact(last.line or '').rpartition('assert ')[2]}"
-        said.append(f"at {os.path.relpath(last.filename)}:{last.lineno}: {last.line}")
-    return Finding("".join(said[:1]), details=said[1:])
+        if truncated and truncated[0] in {"assert False", "assert not True"}:
+            truncated[0] = f"not true: {redact(last.line or '').rpartition('assert ')[2]}"
+        truncated.append(f"at {os.path.relpath(last.filename)}:{last.lineno}: {last.line}")
+    return Finding("".join(truncated[:1]), details=truncated[1:])
 
 
 def _describe_error(error: BaseException) -> str:
+    """Return a message for the error that depends on its type."""
     if isinstance(error, pytest.PytestReturnNotNoneWarning):
-        return "the test returned a value, which decides nothing: write `assert` for `return`"
+        return "the test returned a value, which is ignored: use `assert` instead of `return`"
     if isinstance(error, pytest.FixtureLookupError):
         return f"there is no fixture {error.argname!r}; --fixtures lists them"
     if isinstance(error, AssertionError | pytest.fail.Exception):
         return str(error) or "the assertion is false"
     if type(error).__module__.startswith("kubernetes.") and "status" in vars(error):
         try:
-            why = json.loads(vars(error)["body"])["message"]
+            reason = json.loads(vars(error)["body"])["message"]
         except (ValueError, TypeError, KeyError):
-            why = vars(error).get("reason")
-        return f"the Kubernetes API answered {vars(error)['status']}: {why}"
+            reason = vars(error).get("reason")
+        return f"the Kubernetes API returned {vars(error)['status']}: {reason}"
     return f"the test raised {type(error).__name__}: {error}"

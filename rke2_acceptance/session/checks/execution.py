@@ -1,4 +1,4 @@
-"""Around an operator's own check: what pytest alone would let pass is not green here."""
+"""Hooks that keep a custom check from passing in cases that plain pytest would overlook."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.findings import Finding, format_findings
+from rke2_acceptance.queries.findings import Finding, Fix, format_findings
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_host_name
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
@@ -27,7 +27,10 @@ _FIXTURE_QUERY_ERRORS: pytest.StashKey[dict[str, list[str]]] = pytest.StashKey()
 
 
 def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
-    """Let a check run, or raise `NotRunError`; one that is a drill needs what a gate's drill needs."""
+    """Allow a custom check to run, or raise `NotRunError`.
+
+    A check that is marked as a drill needs the same authorization and lock as a built-in drill.
+    """
     config, check = item.config, attempt.gate
     attempt.host = get_host_name(item)
     if _CHECKS_STARTED not in config.stash:
@@ -37,7 +40,7 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
     function = inspect.unwrap(getattr(item, "function", admit_custom_check))
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
         raise InconclusiveError(
-            Finding("pytest never runs an `async def`", hint="make it a plain `def`")
+            Finding("pytest never runs an `async def`", hint=Fix("make it a plain `def`"))
         )
     if check.needs_authorization:
         run.drills.require_no_latch()
@@ -56,52 +59,58 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
 def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
 ) -> Generator[None, object, object]:
-    """A fixture's value outlives its first test, and so does what it was made without."""
+    """Remember the queries that failed while a fixture was set up, for every test that uses it."""
     run = request.config.stash.get(RUN, None)
     if run is None:
         return (yield)
-    before = set(run.client.inconclusive_requests)
+    earlier = set(run.client.inconclusive_requests)
     try:
         return (yield)
     finally:
-        owed = [
-            why for asked, why in run.client.inconclusive_requests.items() if asked not in before
+        errors = [
+            message
+            for sent, message in run.client.inconclusive_requests.items()
+            if sent not in earlier
         ]
-        request.config.stash.setdefault(_FIXTURE_QUERY_ERRORS, {})[fixturedef.argname] = owed
+        request.config.stash.setdefault(_FIXTURE_QUERY_ERRORS, {})[fixturedef.argname] = errors
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
-    """What a check's threads raise is its own; a question without an answer is never green."""
+    """Raise the exceptions from a check's threads, and any failed query that the test ignored."""
     run = get_run(item)
     if run is None:
         return (yield)
-    in_threads: list[threading.ExceptHookArgs] = []
+    thread_errors: list[threading.ExceptHookArgs] = []
     with pytest.MonkeyPatch.context() as patch:
         if CUSTOM_CHECK in item.stash:
-            patch.setattr(threading, "excepthook", in_threads.append)
-            # Else pytest shortens a secret to its two ends, and redaction no longer knows it.
+            patch.setattr(threading, "excepthook", thread_errors.append)
+            # Otherwise pytest abbreviates a secret, and redaction no longer recognizes it.
             patch.setattr(item.config.option, "verbose", 2)
         try:
             yield
         finally:
-            # The asker forgets these when the call ends, before a skip is judged.
+            # The client forgets these when the call ends, which is before a skip gets its verdict.
             item.stash[_TEST_QUERY_ERRORS] = list(run.client.inconclusive_requests.values())
-    for each in in_threads:
-        if isinstance(each.exc_value, Exception | pytest.fail.Exception):
-            raise each.exc_value
+    for thread_error in thread_errors:
+        if isinstance(thread_error.exc_value, Exception | pytest.fail.Exception):
+            raise thread_error.exc_value
     if error := find_swallowed_error(item, run):
         raise error
 
 
 def find_swallowed_error(item: pytest.Item, run: Run) -> InconclusiveError | None:
     """Return an error if the test or its fixtures caught a failed query and carried on."""
-    owed = item.config.stash.get(_FIXTURE_QUERY_ERRORS, {})
-    of_fixtures = (why for name in getattr(item, "fixturenames", ()) for why in owed.get(name, ()))
-    for why in (
+    errors_by_fixture = item.config.stash.get(_FIXTURE_QUERY_ERRORS, {})
+    fixture_errors = (
+        message
+        for name in getattr(item, "fixturenames", ())
+        for message in errors_by_fixture.get(name, ())
+    )
+    for message in (
         *run.client.inconclusive_requests.values(),
         *item.stash.get(_TEST_QUERY_ERRORS, ()),
-        *of_fixtures,
+        *fixture_errors,
     ):
-        return InconclusiveError(format_findings([why], "the test went on without an answer"))
+        return InconclusiveError(format_findings([message], "the test ignored a failed query"))
     return None

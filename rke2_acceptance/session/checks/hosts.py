@@ -40,10 +40,13 @@ def provide_molecule_inventory(config: pytest.Config) -> None:
 
     from rke2_acceptance.transport.hostspecs import MOLECULE_INVENTORY_VARIABLE
 
-    ours, read_inventory = str(config.stash[CLUSTER].source), ansible_runner.get_ansible_inventory
+    suite_inventory, read_inventory = (
+        str(config.stash[CLUSTER].source),
+        ansible_runner.get_ansible_inventory,
+    )
 
     def get_ansible_inventory(ansible_config: object, path: str | None) -> Any:
-        if path == ours:
+        if path == suite_inventory:
             return get_host_resolver(config).as_ansible_inventory()
         return read_inventory(ansible_config, path)
 
@@ -52,7 +55,8 @@ def provide_molecule_inventory(config: pytest.Config) -> None:
     patch.setattr(ansible_runner, "get_ansible_inventory", get_ansible_inventory)
     if not os.environ.get(MOLECULE_INVENTORY_VARIABLE):
         patch.setenv(
-            MOLECULE_INVENTORY_VARIABLE, config.getoption("ansible_inventory", None) or ours
+            MOLECULE_INVENTORY_VARIABLE,
+            config.getoption("ansible_inventory", None) or suite_inventory,
         )
 
 
@@ -92,6 +96,7 @@ def build_host_parameters(metafunc: pytest.Metafunc, cluster: Cluster) -> list[A
 
 
 def _select_hosts(metafunc: pytest.Metafunc, cluster: Cluster) -> list[HostTarget]:
+    """Return a test's hosts from `nodes`, `--hosts` or `testinfra_hosts`, or else all nodes."""
     config, specs = metafunc.config, _get_testinfra_hosts(metafunc.module)
     marker = metafunc.definition.get_closest_marker("nodes")
     # Overriding the hosts must not take root away from a file that was written for it.
@@ -117,6 +122,7 @@ def _select_hosts(metafunc: pytest.Metafunc, cluster: Cluster) -> list[HostTarge
 
 
 def _get_testinfra_hosts(module: object) -> list[str] | None:
+    """Return the module's `testinfra_hosts` as a list, or None if it has none."""
     specs = getattr(module, "testinfra_hosts", None)
     if specs is None:
         return None
@@ -127,6 +133,7 @@ def _get_testinfra_hosts(module: object) -> list[str] | None:
 
 
 def _get_common_sudo_options(specs: list[str]) -> dict[str, Any]:
+    """Return the sudo options that all host specifications share, or an empty dict."""
     from testinfra.backend import parse_hostspec
 
     queries = [parse_hostspec(f"ssh://?{spec.partition('?')[2]}")[1] for spec in specs]
@@ -137,6 +144,7 @@ def _get_common_sudo_options(specs: list[str]) -> dict[str, Any]:
 def _resolve_hosts(
     config: pytest.Config, specs: list[str], source: str, **options: Any
 ) -> list[HostTarget]:
+    """Return the hosts for the specifications, or raise a `UsageError` that names `source`."""
     from rke2_acceptance.transport.hostspecs import UnknownHostError
 
     if not all(specs):
@@ -151,15 +159,17 @@ def _resolve_hosts(
 
 
 def _expand_nodes_marker(marker: pytest.Mark, cluster: Cluster) -> list[str]:
+    """Return the host names for the roles and names in a `nodes` marker."""
     machines = (*cluster.nodes, cluster.bastion, cluster.gateway)
-    known = group_nodes_by_role(cluster) | {
+    hosts_by_name = group_nodes_by_role(cluster) | {
         machine.name: [machine.name] for machine in machines if machine
     }
-    wanted = [expand_host_name(str(name), known) for name in marker.args]
-    wrong = [name for name in wanted if name not in known]
-    if wrong or marker.kwargs or not any(known[name] for name in wanted):
+    wanted = [expand_host_name(str(name), hosts_by_name) for name in marker.args]
+    wrong = [name for name in wanted if name not in hosts_by_name]
+    if wrong or marker.kwargs or not any(hosts_by_name[name] for name in wanted):
         raise pytest.UsageError(
             f"nodes({', '.join(map(repr, wrong or wanted))}) names no host of {cluster.name}; "
-            f"it takes one or more of: {', '.join(name for name in known if known[name])}"
+            f"it takes one or more of: "
+            f"{', '.join(name for name in hosts_by_name if hosts_by_name[name])}"
         )
-    return [host for name in wanted for host in known[name]]
+    return [host for name in wanted for host in hosts_by_name[name]]

@@ -39,9 +39,9 @@ def pytest_runtest_makereport(
     error = call.excinfo.value
     if call.when == "teardown" or _is_inconclusive(error):
         report.outcome = "failed"
-    elif unanswered := execution.find_swallowed_error(item, run):
+    elif query_error := execution.find_swallowed_error(item, run):
         report.outcome = "failed"
-        _set_error(call, unanswered)
+        _set_error(call, query_error)
     else:
         reason = _format_skip_reason(error, xfail_reason)
         allowed = item.config.option.rke2_allow_skips and item.stash[CUSTOM_CHECK].deferrable
@@ -70,6 +70,7 @@ def _format_skip_reason(error: BaseException, xfail_reason: str | None) -> str:
 
 
 def _set_error(call: pytest.CallInfo[None], error: BaseException) -> None:
+    """Replace the exception that pytest recorded for the call."""
     # ExceptionInfo needs a traceback, which only raising gives.
     with pytest.raises(type(error)) as raised:
         raise error

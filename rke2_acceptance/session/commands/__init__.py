@@ -1,1 +1,1 @@
-"""What is done in place of deciding gates: plan, ping, latch and lock."""
+"""Commands that run no gate: plan, ping, clearing the latch and releasing the lock."""

@@ -1,4 +1,4 @@
-"""Plans: every gate's own test, run on paper, so that what is planned is what is run."""
+"""Builds the plan by dry-running each gate's real test, so that the plan matches the run."""
 
 from __future__ import annotations
 
@@ -56,15 +56,15 @@ if TYPE_CHECKING:
 
 @dataclass
 class PlanSection:
-    """What one gate asks and changes, or what comes before or after the gates.
+    """The requests of one gate, or those that come before or after the gates.
 
     Attributes:
-        gate: None for what belongs to no gate.
-        key: `C.3[rke-cp01]`, or in words what it is.
-        batch: what is asked for it at once, together with all that its phase's gates ask first.
-        reused: what it needs of what was asked for another gate.
-        entries: what comes when its turn comes.
-        is_complete: False if what a drill does next depends on the answers.
+        gate: The gate, or None if the section belongs to no gate.
+        key: The gate's key, such as `C.3[rke-cp01]`, or a description of the section.
+        batch: Its requests in the batch that is sent when the phase starts.
+        reused: The requests that it needs and that were already sent for another gate.
+        entries: The requests and notes that follow when the gate runs.
+        is_complete: False if the remaining steps of a drill depend on the results.
     """
 
     gate: Gate | None
@@ -76,13 +76,13 @@ class PlanSection:
 
     @property
     def changes(self) -> list[PlannedRequests]:
-        """The entries that certainly change something."""
-        asked = (entry for entry in self.entries if isinstance(entry, PlannedRequests))
-        return [entry for entry in asked if entry.change and not entry.only_if]
+        """Return the entries that change something unconditionally."""
+        planned = (entry for entry in self.entries if isinstance(entry, PlannedRequests))
+        return [entry for entry in planned if entry.change and not entry.only_if]
 
 
 def build_plan_sections(cluster: Cluster, items: Sequence[pytest.Item]) -> Iterator[PlanSection]:
-    """The plan of these gates, in the order in which they run. Nothing is contacted."""
+    """Yield the plan of these gates in the order in which they run, without contacting a host."""
     return _PlanBuilder(cluster).build_sections(items)
 
 
@@ -96,6 +96,7 @@ class _PlanBuilder:
         self._namespaces_swept = False
 
     def build_sections(self, items: Sequence[pytest.Item]) -> Iterator[PlanSection]:
+        """Yield a section for each phase start and gate, and for the work around them."""
         gates = [(gate, item) for item in items if (gate := get_gate(item))]
         batches: dict[str, list[Request]] = {}
         phase: Phase | None = None
@@ -104,11 +105,11 @@ class _PlanBuilder:
             if gate.phase is not phase:
                 phase = gate.phase
                 yield self._plan_phase_start(phase)
-                batches |= self._plan_batches([each for each in gates if each[0].phase is phase])
+                batches |= self._plan_batches([pair for pair in gates if pair[0].phase is phase])
             yield self._plan_gate(gate, item, batches[get_gate_key(item)])
         if self._volume.needs_cleanup:
             self._volume.close()
-            yield self._flush_section("what was made for a volume is removed")
+            yield self._flush_section("the objects of the test volume are removed")
         if any(gate.needs_authorization for gate, _ in gates):
             self._locks.unlock()
             yield self._flush_section("at the end: the lock is released")
@@ -116,22 +117,23 @@ class _PlanBuilder:
             yield self._plan_leftover_cleanup()
 
     def _plan_log_anchor(self) -> Iterator[PlanSection]:
-        """What the bastion of a real cluster is told of the log."""
+        """Yield the section that stores the log's last hash on the bastion of a real cluster."""
         if self._cluster.rehearsal:
             return
         bastion, limit = self._cluster.bastion.name, self._cluster.limits.command
-        keeping = anchors.build_append_command(make_placeholder("anchor"), self._cluster.name)
-        self._client.announce_change("keep the log's head", keeping)
-        self._client.send([HostCommand(bastion, keeping, limit)])
+        command = anchors.build_append_command(make_placeholder("anchor"), self._cluster.name)
+        self._client.announce_change("store the log's last hash", command)
+        self._client.send([HostCommand(bastion, command, limit)])
         yield self._flush_section("at the start, after an authorization, and at the end")
 
     def _flush_section(self, title: str) -> PlanSection:
+        """Return a section with this title for the entries that were recorded since the last."""
         return PlanSection(None, title, entries=self._client.pop_entries())
 
     def _plan_leftover_cleanup(self) -> PlanSection:
-        """What a run asks first of all when an earlier one was killed in a drill."""
+        """Return the section that a run starts with if an earlier run was killed in a drill."""
         client = PlanningClient(self._cluster)
-        with client.only_if("a drill of an earlier run was not finished"):
+        with client.only_if("an earlier run did not finish a drill"):
             for node in self._cluster.workers[:1]:
                 undo_worker_drill(DryRunContext(self._cluster, client, "W-1"), node, drained=True)
             ConfigMapEdit.from_config_map(ConfigMap.placeholder()).revert(
@@ -141,38 +143,43 @@ class _PlanBuilder:
             unfinished_drills.inspect_cluster_after_drill(
                 self._cluster, client, self._cluster.workers[:2]
             )
-        with client.only_if("a dead run of this log left its Secret (0.8)"):
+        with client.only_if("a dead run in this log left its Secret (0.8)"):
             client.clear_cache()
             ProbeSecret(self._cluster, client, RUN_PLACEHOLDER, client.log).remove_for_run(
                 make_placeholder("leftover"), RUN_PLACEHOLDER
             )
-        return PlanSection(None, "before all of it: what is true now", entries=client.pop_entries())
+        return PlanSection(
+            None, "before the first gate: clean up after dead runs", entries=client.pop_entries()
+        )
 
     def _plan_phase_start(self, phase: Phase) -> PlanSection:
-        """Every phase begins with one batch: the cluster's identity, and what its gates declare.
+        """Return the section that identifies the cluster at the start of a phase.
 
-        The first one from E on also tells what dead runs left.
+        The first phase from E onwards also looks for objects that dead runs left behind.
         """
         self._client.clear_cache()
-        sweeps = [] if self._namespaces_swept else list_namespace_requests(phase, self._cluster)
-        self._client.send([*build_identity_requests(self._cluster), *sweeps])
-        begun = PlanSection(
-            None, f"phase {phase.value} begins: which cluster it is", self._flush_requests()
+        namespace_requests = (
+            [] if self._namespaces_swept else list_namespace_requests(phase, self._cluster)
         )
-        if needed := list_phase_prerequisites(phase):
-            self._client.add_note(f"BLOCKED without {', '.join(each.id for each in needed)}")
-        if sweeps:
+        self._client.send([*build_identity_requests(self._cluster), *namespace_requests])
+        section = PlanSection(
+            None, f"phase {phase.value} starts: identify the cluster", self._flush_requests()
+        )
+        if prerequisites := list_phase_prerequisites(phase):
+            self._client.add_note(f"BLOCKED without {', '.join(gate.id for gate in prerequisites)}")
+        if namespace_requests:
             self._namespaces_swept = True
-            with self._client.only_if("a dead run of this log left its namespace"):
+            with self._client.only_if("a dead run in this log left its namespace"):
                 DryRunSandbox(self._cluster, self._client, "").remove_placeholder_namespace(
                     "leftover"
                 )
-            with self._client.only_if("a dead run of this log claimed a volume"):
+            with self._client.only_if("a dead run in this log claimed a volume"):
                 self._client.send(Volumes.all_volumes.first_requests(self._cluster))
-        begun.entries = self._client.pop_entries()
-        return begun
+        section.entries = self._client.pop_entries()
+        return section
 
     def _plan_batches(self, gates: Sequence[tuple[Gate, pytest.Item]]) -> dict[str, list[Request]]:
+        """Return, by gate key, the requests that each gate adds to the phase's batch."""
         batches = {}
         for gate, item in gates:
             self._client.send(list_gate_requests(gate, get_node(item), self._cluster))
@@ -180,49 +187,52 @@ class _PlanBuilder:
         return batches
 
     def _plan_gate(self, gate: Gate, item: pytest.Item, batch: list[Request]) -> PlanSection:
-        asks = list_gate_requests(gate, get_node(item), self._cluster)
-        known = [
-            each for each in asks if each in self._client.cached_requests and each not in batch
+        requests = list_gate_requests(gate, get_node(item), self._cluster)
+        reused = [
+            request
+            for request in requests
+            if request in self._client.cached_requests and request not in batch
         ]
         if gate.needs_authorization:
             self._locks.require_no_latch_or_stop()
-        whole = (
+        is_complete = (
             self._dry_run_test(gate, cast("pytest.Function", item)) or not gate.needs_authorization
         )
-        # Blanks may have ended the test before it came to each of its questions.
-        for question, args in list_gate_queries(gate, get_node(item), self._cluster):
-            getattr(question.owner(self._cluster, self._client), question.name)(*args)
+        # The empty results may have ended the test before it made all of its queries.
+        for query, args in list_gate_queries(gate, get_node(item), self._cluster):
+            getattr(query.owner(self._cluster, self._client), query.name)(*args)
         return PlanSection(
-            gate, get_gate_key(item), batch, known, self._client.pop_entries(), whole
+            gate, get_gate_key(item), batch, reused, self._client.pop_entries(), is_complete
         )
 
     def _flush_requests(self) -> list[Request]:
-        asked = (
+        """Return the requests that were recorded since the last call, and forget them."""
+        planned = (
             entry for entry in self._client.pop_entries() if isinstance(entry, PlannedRequests)
         )
-        return [request for entry in asked for request in entry.requests]
+        return [request for entry in planned for request in entry.requests]
 
     def _dry_run_test(self, gate: Gate, item: pytest.Function) -> bool:
-        """Run the gate's test on paper; whether it came to its end."""
+        """Run the gate's test with fake fixtures, and return whether it ran to its end."""
         test: Callable[..., None] = inspect.unwrap(item.function)
-        stage = self._build_fake_fixtures(gate)
-        wanted = inspect.signature(test).parameters
-        if "node" in wanted:
-            stage["node"] = get_node(item)
+        fixtures = self._build_fake_fixtures(gate)
+        parameters = inspect.signature(test).parameters
+        if "node" in parameters:
+            fixtures["node"] = get_node(item)
         try:
-            test(**{name: stage[RENAMED_FIXTURES.get(name, name)] for name in wanted})
+            test(**{name: fixtures[RENAMED_FIXTURES.get(name, name)] for name in parameters})
         except Exception:
-            # What a test makes of blanks says nothing, neither of the cluster nor of the test.
+            # An error caused by empty results says nothing about the cluster or the test.
             return False
         finally:
-            stage["trial"].clean_up()
-            stage["own_secret"].remove()
+            fixtures["trial"].clean_up()
+            fixtures["own_secret"].remove()
         return True
 
     def _build_fake_fixtures(self, gate: Gate) -> dict[str, Any]:
-        """What stands for the fixtures."""
+        """Return the dry-run replacement for each fixture, by name."""
         cluster, client = self._cluster, self._client
-        began = RestoreBaseline(EPOCH_PLACEHOLDER, 0)
+        baseline = RestoreBaseline(EPOCH_PLACEHOLDER, 0)
         return {
             **{name: get_observer_class(name)(cluster, client) for name in OBSERVERS},
             "cluster": cluster,
@@ -243,7 +253,7 @@ class _PlanBuilder:
             "memory": self._memory,
             "snapshot": self._memory.snapshot or _build_placeholder_snapshot(self._cluster),
             "copier": self._plan_copy,
-            "restore_began": {node.name: began for node in cluster.control_planes},
+            "restore_began": {node.name: baseline for node in cluster.control_planes},
         }
 
     def _plan_wait(
@@ -256,17 +266,19 @@ class _PlanBuilder:
         description: str,
         shared: str = "",
     ) -> Any:
+        """Replace the `wait` fixture: record one attempt as polling, and return its value."""
         del shared
         with (
-            self._client.only_if("the first answers say no"),
+            self._client.only_if("the first check fails"),
             self._client.polling(description, within=within, every=every),
         ):
-            asked = len(self._client.entries)
-            seen = observe()
-            # A first look that only took what the batch knows is no repetition.
-            return observe() if len(self._client.entries) == asked else seen
+            entry_count = len(self._client.entries)
+            value = observe()
+            # If the first attempt used only cached results, a second one shows what is polled.
+            return observe() if len(self._client.entries) == entry_count else value
 
     def _plan_copy(self, **copy_fields: Any) -> None:
+        """Replace the `copier` fixture: record the commands of the copy."""
         limits = self._cluster.limits
         copy = FileCopy(**copy_fields, timeout=limits.snapshot_copy, command_timeout=limits.command)
         for planned in copy.list_planned_commands():
@@ -278,11 +290,11 @@ class _PlanBuilder:
 
 
 def _reject_deferral(_reason: str) -> NoReturn:
-    raise InconclusiveError("on paper nothing is deferred")
+    raise InconclusiveError("a dry run defers nothing")
 
 
 def _build_placeholder_snapshot(cluster: Cluster) -> Snapshot:
-    """What P2 would have left."""
+    """Return a placeholder for the snapshot that gate P2 would have taken."""
     name = make_placeholder("snapshot")
     blank = cast("Any", NotQueried())
     copy = f"{get_bastion_snapshot_dir(cluster)}/{name}"

@@ -1,4 +1,4 @@
-"""`--clear-latch` and `--release-lock`: a named human's decision, recorded; no gate is decided."""
+"""`--clear-latch` and `--release-lock`, which log a named person's decision and run no gate."""
 
 from __future__ import annotations
 
@@ -36,103 +36,115 @@ if TYPE_CHECKING:
 
 
 def run_maintenance_command(config: pytest.Config) -> bool:
-    """Do it, record it, and say so; whether no undo stays open."""
-    cluster, settled = config.stash[CLUSTER], True
-    for switch, act, before, after in (
+    """Clear the latch or release the lock, log it, and return whether no undo remains open."""
+    cluster, resolved = config.stash[CLUSTER], True
+    for option, action, state_before, state_after in (
         ("--clear-latch", _clear_latch, "clearing", "cleared"),
-        # Who releases a dead run's lock says nothing of what that run changed.
+        # Releasing a dead run's lock does not confirm that its changes were undone.
         ("--release-lock", _release_lock, "releasing", "lock released"),
     ):
-        if not (given := config.getoption(switch)):
+        if not (value := config.getoption(option)):
             continue
-        name, _, reason = map(str.strip, given.partition(":"))
+        name, _, reason = map(str.strip, value.partition(":"))
         if not (name and reason):
-            raise pytest.UsageError(f'{switch}="{given}": expected "NAME: reason"')
-        who = f"{name}: {reason}"
+            raise pytest.UsageError(f'{option}="{value}": expected "NAME: reason"')
+        decision = f"{name}: {reason}"
         run = Run(
             cluster, target.open_ledger(config), [], get_operator_name(config.option.operator)
         )
-        record = partial(run.ledger.append, LineKind.LATCH, by=who, operator=run.operator)
+        record = partial(run.ledger.append, LineKind.LATCH, by=decision, operator=run.operator)
         if running := find_running_drills(run.ledger.folder):
-            raise pytest.UsageError(f"{switch}: {running[0]}; let it end, or interrupt it first")
+            raise pytest.UsageError(f"{option}: {running[0]}; let it end, or interrupt it first")
         try:
-            record(state=before)
-            done = act(run, DrillLocks(cluster, run.client, {}), reason)
-            record(state=after, **done)
-            still = run.ledger.read().open_undos if act is _clear_latch else ()
+            record(state=state_before)
+            fields = action(run, DrillLocks(cluster, run.client, {}), reason)
+            record(state=state_after, **fields)
+            open_undos = run.ledger.read().open_undos if action is _clear_latch else ()
         except (CheckFailedError, InconclusiveError, LedgerError) as error:
             raise pytest.UsageError(sanitize_output(str(error))) from None
         finally:
             run.client.close()
             run.live.clear()
-        settled &= not still
-        told = [
-            *map(summarize_finding, split_into_findings(done["what"])),
-            f"recorded as the decision of {who}",
+        resolved &= not open_undos
+        lines = [
+            *map(summarize_finding, split_into_findings(fields["what"])),
+            f"recorded as the decision of {decision}",
         ]
-        if now := split_into_findings(*done.get("now", ())):
-            told += [
-                "the cluster is NOT seen whole:",
-                *(f"  {summarize_finding(e)}" for e in now[:6]),
+        if problems := split_into_findings(*fields.get("now", ())):
+            lines += [
+                "the cluster is NOT confirmed to have recovered:",
+                *(f"  {summarize_finding(problem)}" for problem in problems[:6]),
             ]
-        told += [f"{each.key} stays open" for each in still]
-        told += ["repair that first, then run this command again"] if still else []
+        lines += [f"{undo.key} remains unresolved" for undo in open_undos]
+        lines += ["repair that first, then run this command again"] if open_undos else []
         config.pluginmanager.getplugin("terminalreporter").write_line(
-            "\n".join(map(sanitize_output_line, told))
+            "\n".join(map(sanitize_output_line, lines))
         )
-    return settled
+    return resolved
 
 
 def _clear_latch(run: Run, locks: DrillLocks, _reason: str) -> dict[str, Any]:
-    """The latch is a human's to clear; that all is back is for a look to say."""
+    """Clear the latch, and return log fields that say whether the cluster has recovered.
+
+    A person decides to clear the latch, but only a check can confirm the recovery.
+    """
     cluster, drills = run.cluster, unfinished_drills.list_abandoned_drills(run)
-    what = "there was no latch"
+    message = "there was no latch"
     if "latch" in locks.list_flags():
-        what = Finding("the latch is cleared", details=filter(None, [locks.read_flag("latch")]))
-    hurt = [node for node in cluster.workers if any(each.target == node.name for each in drills)]
-    found, unknown = unfinished_drills.inspect_cluster_after_drill(
-        cluster, run.client, hurt, include_leftovers=False
+        message = Finding("the latch is cleared", details=filter(None, [locks.read_flag("latch")]))
+    workers = [
+        node for node in cluster.workers if any(drill.target == node.name for drill in drills)
+    ]
+    findings, inconclusive = unfinished_drills.inspect_cluster_after_drill(
+        cluster, run.client, workers, include_leftovers=False
     )
-    now = [*found, *unknown]
+    problems = [*findings, *inconclusive]
     runs = dict.fromkeys(drill.run for drill in find_unfinished_drills(run.ledger.read().lines))
-    now += [f"run {other} is still running" for other in runs if may_be_running(run, other)]
+    problems += [f"run {other} is still running" for other in runs if may_be_running(run, other)]
     for drill in drills:
         if (edit := undo_object_edit(run, drill)) and not edit[1]:
-            now.append(edit[0])
-        if drill.installed_start_guard and not now:
+            problems.append(edit[0])
+        if drill.installed_start_guard and not problems:
             aborted_restore.remove_restore_guards(create_undo_context(run, drill))
     locks.clear_latch()
-    what = format_findings([what, *_describe_cleanup_stops(run, locks)])
-    return {"what": what, "whole": not now, "now": now}
+    message = format_findings([message, *_describe_cleanup_stops(run, locks)])
+    return {"what": message, "whole": not problems, "now": problems}
 
 
 def _describe_cleanup_stops(run: Run, locks: DrillLocks) -> Iterator[str]:
-    """Those that stand: no option ends one."""
+    """Yield a message for each active CLEANUP STOP, which no option can clear."""
     names = locks.list_flags()
     for gate in (
-        each.gate
-        for each in list_checked_credentials(run.cluster)
-        if STOP_FILE_PREFIX + each.gate in names
+        credential.gate
+        for credential in list_checked_credentials(run.cluster)
+        if STOP_FILE_PREFIX + credential.gate in names
     ):
         try:
-            told = SharedStopFile(run.cluster, run.client, gate).read()
-        except InconclusiveError as undecided:
-            yield str(undecided)
+            stop = SharedStopFile(run.cluster, run.client, gate).read()
+        except InconclusiveError as error:
+            yield str(error)
             continue
-        if told and told["state"] == CleanupStopEvent.SET:
-            yield f"the CLEANUP STOP of {gate} stands: only `{COMMAND.gates} --gate={gate}` ends it"
+        if stop and stop["state"] == CleanupStopEvent.SET:
+            yield (
+                f"the CLEANUP STOP of {gate} is still active: only `{COMMAND.gates} "
+                f"--gate={gate}` ends it"
+            )
 
 
 def _release_lock(run: Run, locks: DrillLocks, reason: str) -> dict[str, Any]:
     """Release the lock, unless the reason names a dead run and another run has taken it since."""
-    held = locks.read_lock_owner()
+    owner = locks.read_lock_owner()
     if "lock" not in locks.list_flags():
         return {"what": "there was no lock"}
-    whose = f" of {held.get('name')} (run {held.get('run')})" if held else ""
-    named = [
+    holder = f" of {owner.get('name')} (run {owner.get('run')})" if owner else ""
+    named_runs = [
         drill.run for drill in unfinished_drills.list_abandoned_drills(run) if drill.run in reason
     ]
-    if named and held.get("run", named[0]) not in named:
-        return {"what": f"run {named[0]} no longer holds the lock; the lock{whose} is left alone"}
+    if named_runs and owner.get("run", named_runs[0]) not in named_runs:
+        return {
+            "what": (
+                f"run {named_runs[0]} no longer holds the lock; the lock{holder} was not released"
+            )
+        }
     locks.force_unlock()
-    return {"what": f"the lock{whose} is released"}
+    return {"what": f"the lock{holder} is released"}

@@ -1,4 +1,4 @@
-"""`--ping`: which hosts can be reached, and why not. Decides no gate, writes no log."""
+"""`--ping`, which shows whether each host is reachable. It runs no gate and writes no log."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def run_ping_command(config: pytest.Config) -> bool:
-    """Print a line for each host; whether all were reached."""
+    """Print a line for each host, and return whether all of them were reachable."""
     reporter = config.pluginmanager.getplugin("terminalreporter")
     cluster, live, reached = config.stash[CLUSTER], LiveLine(), True
     client = create_client(cluster, live)

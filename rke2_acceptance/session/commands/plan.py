@@ -1,4 +1,4 @@
-"""`--plan`: every command that would be sent, to which host, in order. Contacts nothing."""
+"""`--plan`, which prints every command and its host in order, without contacting any host."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.plan import PlanEntry
     from rke2_acceptance.queries.requests import Request
 
-_BATCH_HEADING: Final = "at once, when the phase begins"
+_BATCH_HEADING: Final = "in one batch, when the phase starts"
 _INDENT: Final = "  "
 _NESTED_INDENT: Final = "      "
 _LEGEND: Final = (
-    "- looks, ! changes; what stands under one mark is sent at once.",
-    "<…> is known only when it is run. What was asked already is not asked again before a change.",
+    "- reads, ! changes; the requests under one mark are sent together.",
+    "<…> is known only at run time. Results are reused until the next change.",
 )
 
 
@@ -45,14 +45,14 @@ def print_plan(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 
 def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
-    """The plan, gate by gate."""
-    sent = 0
+    """Yield the lines of the plan, gate by gate."""
+    request_count = 0
     yield ""
     yield from _LEGEND
     if config.option.adopt:
-        stated = [item for item in items if (gate := get_gate(item)) and gate.adoptable]
-        items = [item for item in items if item not in stated]
-        yield f"stated, and not run: {', '.join(map(get_gate_key, stated))}"
+        attested = [item for item in items if (gate := get_gate(item)) and gate.adoptable]
+        items = [item for item in items if item not in attested]
+        yield f"attested instead of run: {', '.join(map(get_gate_key, attested))}"
     health = [item for item in items if item.get_closest_marker("health_check")]
     batch = []
     if health:
@@ -61,16 +61,16 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     for section in (*build_plan_sections(config.stash[CLUSTER], items), *batch):
         yield ""
         yield from _format_section(section)
-        asked = (entry for entry in section.entries if isinstance(entry, PlannedRequests))
-        sent += len(section.batch) + sum(len(entry.requests) for entry in asked)
+        planned = (entry for entry in section.entries if isinstance(entry, PlannedRequests))
+        request_count += len(section.batch) + sum(len(entry.requests) for entry in planned)
     if checks := [
         get_gate_key(item) for item in items if CUSTOM_CHECK in item.stash and item not in health
     ]:
         yield ""
-        yield "checks of your own: a plan does not run them, and cannot know what they will ask"
+        yield "custom checks: a plan does not run them, so their requests are not listed"
         yield from (f"  {key}" for key in checks)
     yield ""
-    yield f"{sent} requests; nothing was contacted, nothing was logged."
+    yield f"{request_count} requests; nothing was contacted, nothing was logged."
 
 
 def _format_section(section: PlanSection) -> Iterator[str]:
@@ -78,32 +78,36 @@ def _format_section(section: PlanSection) -> Iterator[str]:
     yield f"{section.key}  {gate.title}" if gate else section.key
     if gate and gate.needs_authorization:
         yield f"  only with --authorize=NAME (runbook: {gate.section})"
-        if again := [
-            each for each in COVERED_ROLES if each in get_transitive_prerequisites(gate.id)
+        if repeated := [
+            gate_id for gate_id in COVERED_ROLES if gate_id in get_transitive_prerequisites(gate.id)
         ]:
-            yield f"  ({', '.join(again)}: asked again first, if nodes have joined since)"
+            yield f"  ({', '.join(repeated)}: re-run first if nodes have joined since they passed)"
     if section.batch:
         if gate:
             yield f"  {_BATCH_HEADING}:"
         yield from _format_batch("-", section.batch, _NESTED_INDENT if gate else _INDENT)
     if section.reused:
-        yield "  already asked for another gate:"
+        yield "  already sent for another gate:"
         yield from _format_batch("-", section.reused, _NESTED_INDENT)
-    for how, entries in groupby(section.entries, key=_format_conditions):
-        if how:
-            yield f"  {how}:"
+    for conditions, entries in groupby(section.entries, key=_format_conditions):
+        if conditions:
+            yield f"  {conditions}:"
         for entry in entries:
-            yield from _format_entry(entry, _NESTED_INDENT if how else _INDENT)
+            yield from _format_entry(entry, _NESTED_INDENT if conditions else _INDENT)
     if not section.is_complete:
-        yield "  what follows depends on the answers"
+        yield "  the remaining steps depend on the results"
 
 
 def _format_conditions(entry: PlanEntry) -> str:
+    """Return the heading that says when and how often an entry is sent, or an empty string."""
     if isinstance(entry, PlanNote):
         return ""
     parts = [f"only if {entry.only_if}"] if entry.only_if else []
-    if how := entry.repeat:
-        parts.append(f"repeat until {how.until} (every {how.every:g} s, at most {how.within:g} s)")
+    if polling := entry.repeat:
+        parts.append(
+            f"repeat until {polling.until} (every {polling.every:g} s, at most "
+            f"{polling.within:g} s)"
+        )
     return render_placeholders(", ".join(parts))
 
 
@@ -117,14 +121,14 @@ def _format_entry(entry: PlanEntry, indent: str) -> Iterator[str]:
 
 
 def _format_batch(prefix: str, requests: Sequence[Request], indent: str) -> Iterator[str]:
-    """What is sent at once, the same to several hosts on one line."""
+    """Yield the lines of one batch. A command for several hosts takes only one line."""
     hosts: dict[str, list[str]] = {}
     for request in requests:
         hosts.setdefault(_format_request(request), []).append(
             request.host if isinstance(request, HostCommand) else "bastion"
         )
-    for what, names in hosts.items():
-        yield render_placeholders(f"{indent}{prefix} {', '.join(names)} {what}")
+    for text, names in hosts.items():
+        yield render_placeholders(f"{indent}{prefix} {', '.join(names)} {text}")
         prefix = " "
 
 

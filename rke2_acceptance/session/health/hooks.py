@@ -26,7 +26,7 @@ def pytest_load_initial_conftests(
     yield
     args[:] = add_prefixes(args, parser._opt2dest)
     if {word.partition("=")[0] for word in args} & set(add_prefixes(HEALTH_OPTIONS)):
-        # pytest would refuse them before the metrics and the webhook can be told about it.
+        # pytest would refuse them before the error could reach the metrics and the webhook.
         unknown = [word for word in parser.parse_known_and_unknown_args(args)[1] if word[:1] == "-"]
         early_config.stash[settings.UNKNOWN_OPTIONS] = unknown
         args[:] = [word for word in args if word not in unknown]
@@ -35,12 +35,12 @@ def pytest_load_initial_conftests(
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     """Monitor a health run. Any health option implies `-m health`."""
-    given = settings.list_given_options(config)
-    if given and not config.option.markexpr:
+    health_options = settings.list_given_options(config)
+    if health_options and not config.option.markexpr:
         config.option.markexpr = "health"
     notifies = settings.has_webhook(config) and settings.selects_health(config)
     if hasattr(config, "workerinput") or not (
-        given or (notifies and invocation.is_suite_run(config))
+        health_options or (notifies and invocation.is_suite_run(config))
     ):
         return (yield)
     if not settings.runs_checks(config):

@@ -1,6 +1,6 @@
-"""Surrounds a health run: its deadline, its lock, its silence and its output for machines.
+"""Wraps a health run with its deadline, its lock, quiet mode and machine-readable output.
 
-It wraps the whole of pytest's session, so that a run that is refused is reported too.
+It wraps pytest's whole session, so that a run that is rejected is reported too.
 """
 
 from __future__ import annotations
@@ -77,11 +77,13 @@ class Monitor:
             return self._report(int(status))
 
     def _duplicate(self, descriptor: int) -> int:
+        """Return a copy of a file descriptor that is closed when the run ends."""
         duplicate = os.dup(descriptor)
         self._stack.callback(os.close, duplicate)
         return duplicate
 
     def _begin(self) -> None:
+        """Set up redaction, signal handling, the webhook, the deadline and output capturing."""
         option = self._option
         environment_secrets.register_environment_secrets(os.environ)
         for word in self._config.invocation_params.args:
@@ -98,7 +100,7 @@ class Monitor:
             self._capture_console()
 
     def _capture_console(self) -> None:
-        """Send everything that is written to stdout to a file, whoever writes it."""
+        """Send everything that is written to stdout to a file, including subprocess output."""
         # A full disk must not stop the run before it can report that the disk is full.
         with suppress(AttributeError, OSError):
             self._console = os.fdopen(os.memfd_create("console"), "w+b")
@@ -176,6 +178,7 @@ class Monitor:
         return result.exit_code
 
     def _build_result(self, status: int, usage_error: str | None) -> Result:
+        """Return the redacted result of the run for the metrics, the webhook and JSON output."""
         stash = self._config.stash
         run, cluster = stash.get(RUN, None), stash.get(CLUSTER, None)
         error = usage_error or (run and run.log_error) or self._error

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class Recorder:
-    """Holds back the records of a scheduled run for as long as each one is unchanged.
+    """Buffers the records of a scheduled run for as long as each one is unchanged.
 
     Attributes:
         is_unchanged: Whether the run is scheduled and no check has changed so far.
@@ -30,7 +30,7 @@ class Recorder:
     _buffered: list[tuple[GateAttempt, GateRecord]] = field(default_factory=list)
 
     def record(self, attempt: GateAttempt) -> GateRecord:
-        """Return the attempt's record, which is added to the run and is written or held back."""
+        """Return the attempt's record, which is added to the run and is written or buffered."""
         run = self.run
         if self.is_unchanged and attempt.gate.is_custom:
             # Evidence is left out, so that no file is written for it.
@@ -47,10 +47,10 @@ class Recorder:
         return self._write(attempt, run.identity)
 
     def flush(self) -> None:
-        """Write the held records in full, and every later one at once."""
-        held, self._buffered, self.is_unchanged = self._buffered, [], False
-        del self.run.records[len(self.run.records) - len(held) :]
-        for attempt, record in held:
+        """Write the buffered records in full, and stop buffering."""
+        buffered, self._buffered, self.is_unchanged = self._buffered, [], False
+        del self.run.records[len(self.run.records) - len(buffered) :]
+        for attempt, record in buffered:
             self._write(attempt, record.identity)
 
     def flush_if_incomplete(self) -> None:
@@ -59,7 +59,7 @@ class Recorder:
             self.flush()
 
     def write_end(self, **fields: Any) -> None:
-        """Write the `run-end` line, which includes the held records."""
+        """Write the `run-end` line, which includes the buffered records."""
         if not self.is_unchanged:
             self.run.write_log(LineKind.RUN_END, **fields)
             return
@@ -76,6 +76,7 @@ class Recorder:
             self.run.log_error = str(error)
 
     def _find_previous(self, key: str) -> GateRecord | None:
+        """Return the latest record of a check in the log, or None."""
         try:
             return self.run.ledger.read().checks.get(key)
         except LedgerError as error:
@@ -83,6 +84,7 @@ class Recorder:
             return None
 
     def _write(self, attempt: GateAttempt, identity: str | None) -> GateRecord:
+        """Build the attempt's full record, add it to the run, and write it to the log."""
         run = self.run
         record = build_gate_record(attempt, run.cluster, identity, run.ledger.folder)
         run.records.append(record)

@@ -55,6 +55,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if not wanted:
         raise pytest.UsageError("--skip-check leaves no health check to run")
     if config.option.rke2_check or config.option.rke2_skip_check:
-        kept = {item: None for item in items if get_check_id(item) in {None, *wanted}}
-        config.hook.pytest_deselected(items=[item for item in items if item not in kept])
-        items[:] = kept
+        selected = {item: None for item in items if get_check_id(item) in {None, *wanted}}
+        config.hook.pytest_deselected(items=[item for item in items if item not in selected])
+        items[:] = selected

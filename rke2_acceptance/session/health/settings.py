@@ -61,15 +61,19 @@ def require_valid_health_options(config: pytest.Config) -> None:
         if (value := config.getoption(f"--rke2-{name}")) not in {None, *allowed}:
             raise pytest.UsageError(f"--{name}={value}: expected {' or '.join(allowed)}")
     if option.rke2_deadline is not None and not _DURATION.fullmatch(option.rke2_deadline):
-        raise pytest.UsageError(f"--deadline={option.rke2_deadline}: expected 90s, 10m or the like")
+        raise pytest.UsageError(
+            f"--deadline={option.rke2_deadline}: expected a duration such as 90s or 10m"
+        )
     if option.rke2_prometheus == "":
         raise pytest.UsageError("--prometheus= names no file: is a variable unset?")
     if "://" in (option.rke2_webhook_file or ""):
         raise pytest.UsageError(
             "--webhook-file takes a file that holds the URL: other users can read a command line"
         )
-    given = list_given_options(config)
-    if given and not selects_health(config):
-        raise pytest.UsageError(f"{given[0]} applies to health checks only: use it with -m health")
+    health_options = list_given_options(config)
+    if health_options and not selects_health(config):
+        raise pytest.UsageError(
+            f"{health_options[0]} applies to health checks only: use it with -m health"
+        )
     if option.authorize and (option.rke2_scheduled or option.rke2_deadline):
         raise pytest.UsageError("--authorize: a drill cannot be scheduled or have a deadline")

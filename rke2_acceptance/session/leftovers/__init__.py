@@ -1,1 +1,1 @@
-"""What dead runs left behind: told, and removed, before the cluster is judged."""
+"""Reports and removes what dead runs left behind, before any gate runs."""

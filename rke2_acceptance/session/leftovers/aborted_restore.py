@@ -1,4 +1,4 @@
-"""A restore whose run is dead: its servers are started again, unless its reset began."""
+"""Restarts the servers after a restore whose run died, unless the etcd reset had started."""
 
 from __future__ import annotations
 
@@ -19,56 +19,70 @@ if TYPE_CHECKING:
 
 
 def recover_aborted_restore(context: DrillContext, drill: UnfinishedDrill) -> list[str]:
-    """The first control plane decides; no peer is touched without its word. The notes of it."""
+    """Restart the servers on their old databases if that is safe, and return notes about it.
+
+    The markers on the first control-plane node decide. No other node is touched unless they show
+    that the reset did not start.
+    """
     cluster, seal = context.cluster, ServerSeal(context)
     first, *peers = cluster.control_planes
-    what = f"{drill.gate} of run {drill.run}"
+    drill_name = f"{drill.gate} of run {drill.run}"
     try:
-        marks = _list_run_markers(seal, first)
-        if not marks:
-            return [f"{what}: {first.name} has no mark of it, so nothing is started"]
-        if marks != ["spare"]:
-            return [f"{what} is FROZEN: its reset began on {first.name}; touch nothing"]
+        markers = _list_run_markers(seal, first)
+        if not markers:
+            return [f"{drill_name}: {first.name} has no marker from it, so nothing was started"]
+        if markers != ["spare"]:
+            return [f"{drill_name} is FROZEN: its reset started on {first.name}; touch nothing"]
         seal.start_on_old_database(first, reset_sent=drill.is_frozen)
     except InconclusiveError as error:
-        unknown = f"{what}: whether its reset began is unknown, so the peers stay as they are"
-        # Advice that fits a gate is wrong here.
+        headline = (
+            f"{drill_name}: it is unknown whether its reset started, so the other servers were "
+            f"not touched"
+        )
+        # The findings' usual hints would be wrong in the middle of a restore.
         return format_notes(
-            unknown,
+            headline,
             *map(summarize_finding, split_into_findings(error)),
-            hint=f"bring {first.name} back",
+            hint=f"bring {first.name} back online",
         )
     context.log("no reset began", state="done", host=first.name, freed=True)
     recovery = Recovery(context)
-    # One that cannot be asked may be sealed.
-    peers = [each for each in peers if value_or_unknown(partial(_list_run_markers, seal, each))]
+    # A server that cannot be queried may be sealed, so it is included.
+    peers = [peer for peer in peers if value_or_unknown(partial(_list_run_markers, seal, peer))]
     with context.recovering(cluster.limits.undo_outage):
         seal.start_all_on_old_databases(recovery, peers)
         if not recovery.errors:
-            look, limit = (
+            check, limit = (
                 partial(check_control_plane_health, cluster, context.client),
                 cluster.limits.api_port_open,
             )
             recovery.attempt(
                 lambda: context.wait_until_passes(
-                    look, "the control planes are back", within=limit
+                    check, "the control-plane nodes are healthy", within=limit
                 ),
                 lambda: seal.remove_guards(recovery, [first, *peers]),
             )
     if recovery.errors:
         return format_notes(
-            f"{what}: no reset began, but not every server is back", recovery.errors[0]
+            f"{drill_name}: the reset had not started, but not every server has recovered",
+            recovery.errors[0],
         )
-    return [f"{what}: no reset began: every server is started again, on its own database"]
+    return [
+        (
+            f"{drill_name}: the reset had not started, so every server was restarted on its old "
+            f"database"
+        )
+    ]
 
 
 def remove_restore_guards(context: DrillContext) -> None:
-    """People have made the cluster whole: timers, marks and guard go."""
+    """Remove a restore's timers, markers and guard after the cluster was recovered manually."""
     seal = ServerSeal(context)
-    nodes = [each for each in context.cluster.control_planes if _list_run_markers(seal, each)]
+    nodes = [node for node in context.cluster.control_planes if _list_run_markers(seal, node)]
     seal.remove_guards(Recovery(context), nodes)
 
 
 def _list_run_markers(seal: ServerSeal, node: Node) -> list[str]:
-    found = (each.partition("-") for each in seal.list_state_files(node))
-    return [mark for mark, _, run in found if run == seal.context.run]
+    """Return the names of the marker files that the context's run left on the node."""
+    parts = (filename.partition("-") for filename in seal.list_state_files(node))
+    return [marker for marker, _, run in parts if run == seal.context.run]

@@ -28,7 +28,7 @@ def describe_local_runs(run: Run) -> Iterator[str]:
     for earlier in history.list_unfinished_runs(lines):
         if earlier.lines[-1].seq >= last_start and not may_be_running(run, earlier.id):
             operator = earlier.start and earlier.start.fields.get("operator")
-            yield f"run {earlier.id} of {operator} did not end: it was killed"
+            yield f"run {earlier.id} by {operator} was killed before it finished"
     for drill in find_running_drills(run.ledger.folder, run.ledger.run):
         yield f"{drill}: leave it alone, and expect the failures that it causes"
 

@@ -1,4 +1,4 @@
-"""What a run tells first: drills of earlier runs that were not finished, and what is true now."""
+"""Recovers and reports the drills that earlier runs did not finish, at the start of a run."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.findings import Finding, check_all
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, check_all
 from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
 from rke2_acceptance.report.drill_advice import build_unlock_options, describe_leftover
 from rke2_acceptance.session.leftovers import aborted_restore
@@ -48,14 +48,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.session.run import Run
 
-_RECOVERED_MESSAGE = (
-    "the control planes are healthy, no unit of a drill is left, nor its lock or latch"
-)
+_RECOVERED_MESSAGE = "the control-plane nodes are healthy, and no drill unit, lock or latch remains"
 _MAX_PROBLEMS = 4
 
 
 class _LeftoverFinding(Finding):
-    """A unit or a flag: it is told with its details, which say whose it is."""
+    """A leftover unit or flag. It is shown with its details, which identify its owner."""
 
 
 class _LockFinding(_LeftoverFinding):
@@ -69,9 +67,9 @@ class _LatchFinding(_LeftoverFinding):
 
 
 def recover_unfinished_drills(run: Run) -> None:
-    """Undo what dead runs left on workers and of edits; ask what is true then, and record it.
+    """Undo what dead runs changed, check the cluster's current state, and log the result.
 
-    It never fails: what cannot be asked is told as that.
+    It never raises. Whatever cannot be queried is reported as unknown.
     """
     if find_running_drills(run.ledger.folder, run.ledger.run):
         # Its faults would be mistaken for what a dead run left.
@@ -83,88 +81,97 @@ def recover_unfinished_drills(run: Run) -> None:
             )
     if not (drills := list_abandoned_drills(run)):
         return
-    hurt = [(drill, _find_target_worker(drill, run.cluster)) for drill in drills]
-    left: list[str] = []
-    for drill, worker in hurt:
+    targets = [(drill, _find_target_worker(drill, run.cluster)) for drill in drills]
+    unreverted: list[str] = []
+    for drill, worker in targets:
         if worker and not drill.recovered:
             run.notes += undo_worker_drill(
                 create_undo_context(run, drill), worker, drained=drill.started_drain
             )
         elif undone := undo_object_edit(run, drill):
-            told, settled = undone
-            (run.notes if settled else left).append(told)
+            message, reverted = undone
+            (run.notes if reverted else unreverted).append(message)
     run.client.clear_cache()
-    workers = list(dict.fromkeys(worker for _, worker in hurt if worker))
-    found, unknown = inspect_cluster_after_drill(
-        run.cluster, run.client, workers, dead_run_ids=[each.run for each in drills]
+    workers = list(dict.fromkeys(worker for _, worker in targets if worker))
+    findings, inconclusive = inspect_cluster_after_drill(
+        run.cluster, run.client, workers, dead_run_ids=[drill.run for drill in drills]
     )
-    state = "failed" if found else "unknown" if unknown or left else "done"
-    now = [*found, *unknown, *left] or [_format_recovered_message(workers)]
-    only_locks = all(isinstance(each, _LockFinding | _LatchFinding) for each in now)
+    state = "failed" if findings else "unknown" if inconclusive or unreverted else "done"
+    observations = [*findings, *inconclusive, *unreverted] or [_format_recovered_message(workers)]
+    only_locks = all(
+        isinstance(observation, _LockFinding | _LatchFinding) for observation in observations
+    )
     # A FREEZE ends only when a person clears the latch.
     if only_locks and not any(drill.is_frozen for drill in drills):
-        _report_locks(run, drills, now)
+        _report_locks(run, drills, observations)
     else:
-        _report_cluster(run, drills, state, now)
+        _report_cluster(run, drills, state, observations)
     run.client.clear_cache()
 
 
 def _record_check(run: Run, drill: UnfinishedDrill, **fields: object) -> None:
+    """Log the result of checking the cluster after an unfinished drill."""
     run.log_step(
         INSPECTED_AFTERWARDS, gate=drill.gate, of=drill.run, last=drill.steps[-1].seq, **fields
     )
 
 
 def _report_locks(run: Run, drills: Sequence[UnfinishedDrill], locks: Sequence[str]) -> None:
-    """Record and say that the cluster has recovered, and how to unlock further drills."""
-    holder = next((each.holder for each in locks if isinstance(each, _LockFinding)), "")
-    latch = any(isinstance(each, _LatchFinding) for each in locks)
+    """Log and report that the cluster has recovered, and how to unlock further drills."""
+    holder = next((lock.holder for lock in locks if isinstance(lock, _LockFinding)), "")
+    latch = any(isinstance(lock, _LatchFinding) for lock in locks)
     for drill in drills:
         leftover = LeftoverLocks(drill.gate, holder, latch)
         steps = [
-            shlex.join([COMMAND.gates, *build_unlock_options(leftover)]),
+            Fix(shlex.join([COMMAND.gates, *build_unlock_options(leftover)])),
             *_suggest_secret_check(drill),
         ]
-        left = {"recovered": True, "lock_of": holder, "latch": latch}
-        _record_check(run, drill, state="failed", now=locks, next=steps, **left)
-        run.notes += format_notes(str(drill), describe_leftover(leftover), hint="\n".join(steps))
+        fields = {"recovered": True, "lock_of": holder, "latch": latch}
+        _record_check(run, drill, state="failed", now=locks, next=steps, **fields)
+        run.notes += format_notes(str(drill), describe_leftover(leftover), hint=steps)
 
 
 def _report_cluster(
     run: Run, drills: Sequence[UnfinishedDrill], state: str, observations: Sequence[str]
 ) -> None:
-    """Record and say what the cluster looks like after each of the drills."""
+    """Log and report the state of the cluster after each of the drills."""
     # The lock and the latch must stay until the cluster has recovered, so they get no advice yet.
     problems = split_into_findings(
-        *(each for each in observations if not isinstance(each, _LockFinding | _LatchFinding))
+        *(
+            observation
+            for observation in observations
+            if not isinstance(observation, _LockFinding | _LatchFinding)
+        )
     )
-    # Advice that fits a gate is wrong in the middle of a restore.
+    # The findings' usual hints would be wrong in the middle of a restore.
     restoring = any(drill.installed_start_guard or drill.is_frozen for drill in drills)
-    advice = [] if restoring else [each.hint for each in problems]
+    advice = [] if restoring else [problem.hint for problem in problems]
     details = (
-        format_cause_lines(e)
-        if isinstance(e, _LeftoverFinding)
-        else map(summarize_finding, split_into_findings(e))
-        for e in observations
+        format_cause_lines(observation)
+        if isinstance(observation, _LeftoverFinding)
+        else map(summarize_finding, split_into_findings(observation))
+        for observation in observations
     )
-    seen = dict.fromkeys(chain.from_iterable(details))
+    lines = dict.fromkeys(chain.from_iterable(details))
     headlines = list(map(summarize_finding, problems[:_MAX_PROBLEMS])) if state != "done" else []
     for drill in drills:
         steps = list(_suggest_next_steps(drill, run.cluster)) if state != "done" else []
         _record_check(run, drill, state=state, now=observations, next=steps, problems=headlines)
-        run.notes += format_notes(str(drill), *seen, hint="\n".join([*steps, *advice]))
+        run.notes += format_notes(str(drill), *lines, hint=[*steps, *advice])
 
 
 def list_abandoned_drills(run: Run) -> list[UnfinishedDrill]:
     """Return the unfinished drills of dead runs. A run that may be alive is left alone."""
     drills = find_unfinished_drills(run.ledger.read().lines)
     return [
-        each for each in drills if each.run != run.ledger.run and not may_be_running(run, each.run)
+        drill
+        for drill in drills
+        if drill.run != run.ledger.run and not may_be_running(run, drill.run)
     ]
 
 
 def _find_target_worker(drill: UnfinishedDrill, cluster: Cluster) -> Node | None:
-    """The worker it was to hurt; None for a drill on a control plane."""
+    """Return the worker that the drill targeted, or None if it targeted no worker."""
     return next((node for node in cluster.workers if node.name == drill.target), None)
 
 
@@ -178,24 +185,27 @@ def _suggest_secret_check(drill: UnfinishedDrill) -> Iterator[str]:
     if drill.changed_api_objects and getattr(
         gates.find_gate(drill.gate), "has_cleanup_stop", False
     ):
-        yield f"it changed no host: `{COMMAND.gates} --gate={drill.gate}` says what there is now"
+        yield Diagnose(
+            f"it changed no host: `{COMMAND.gates} --gate={drill.gate}` shows the current state"
+        )
 
 
 def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[str]:
+    """Yield the steps that the operator should take after an unfinished drill."""
     worker = _find_target_worker(drill, cluster)
     if drill.is_frozen:
-        yield "FREEZE: its reset may have begun; start nothing, kill nothing"
+        yield "FREEZE: its reset may have started; do not start or kill anything"
         yield "call the lead, who decides on the runbook's recovery options (F6-3)"
     elif worker and drill.started_drain:
-        yield f"unless somebody else has cordoned {worker.name} since, uncordon it"
-        yield f"on {cluster.first_control_plane.name}: `{KUBECTL} uncordon {worker.name}`"
+        yield Fix(f"uncordon {worker.name}, unless another operator has cordoned it since")
+        yield Fix(f"on {cluster.first_control_plane.name}: `{KUBECTL} uncordon {worker.name}`")
     elif drill.changed_api_objects:
         yield from _suggest_secret_check(drill)
     elif drill.installed_start_guard:
-        yield "the databases are untouched; if a server is stopped, start it so:"
-        yield from format_manual_unseal_hint(cluster, drill.run).splitlines()
+        yield Fix("the databases are untouched; if a server is stopped, start it as follows:")
+        yield from map(Fix, format_manual_unseal_hint(cluster, drill.run).splitlines())
     elif worker is None and drill.made_changes:
-        yield "the databases are untouched: what is stopped or masked may be unmasked and started"
+        yield Fix("the databases are untouched: it is safe to unmask and start the services")
 
 
 def inspect_cluster_after_drill(
@@ -206,15 +216,15 @@ def inspect_cluster_after_drill(
     include_leftovers: bool = True,
     dead_run_ids: Collection[str] = (),
 ) -> tuple[list[str], list[str]]:
-    """Return what is not as it should be, and what could not be checked.
+    """Check the cluster, and return the findings and the errors of inconclusive checks.
 
-    With `include_leftovers`, that includes the units of drills, the latch, and a lock that one of the `dead_run_ids`
-    runs holds.
+    With `include_leftovers`, the findings include the units of drills, the latch, and a lock that a
+    run in `dead_run_ids` holds.
     """
-    found: list[str] = []
-    unknown: list[str] = []
+    findings: list[str] = []
+    inconclusive: list[str] = []
     nodes, units = cluster.control_planes, DrillUnits(cluster, client)
-    looks: list[Callable[[], Iterable[str]]] = [
+    checks: list[Callable[[], Iterable[str]]] = [
         *(partial(_check_services_active, units, node) for node in nodes),
         *(
             partial(_check_no_drill_units, units, node)
@@ -233,39 +243,45 @@ def inspect_cluster_after_drill(
             else ()
         ),
     ]
-    for each in looks:
+    for check in checks:
         try:
-            found.extend(each())
-        except InconclusiveError as undecided:
-            unknown.append(str(undecided))
-    return list(dict.fromkeys(found)), list(dict.fromkeys(unknown))
+            findings.extend(check())
+        except InconclusiveError as error:
+            inconclusive.append(str(error))
+    return list(dict.fromkeys(findings)), list(dict.fromkeys(inconclusive))
 
 
 def _check_services_active(units: DrillUnits, node: Node) -> Iterator[str]:
+    """Yield a finding unless keepalived and rke2-server are active and enabled on the node."""
     services = units.services(node)
     for unit in (services.keepalived, services.server):
         if unit.active != "active" or unit.file_state != "enabled":
-            seen = f"{unit.name} is {unit.active} and {unit.file_state or unit.load}"
-            yield Finding(seen, where=node.name, expected="must be active and enabled")
+            observed = f"{unit.name} is {unit.active} and {unit.file_state or unit.load}"
+            yield Finding(observed, where=node.name, expected="expected active and enabled")
 
 
 def _check_worker_available(heartbeat: NodeHeartbeat, node: Node) -> Findings:
-    sign = heartbeat.for_node(node)
+    """Return findings unless the worker is schedulable and Ready."""
+    status = heartbeat.for_node(node)
     return check_all(
-        lambda: check_node_schedulable(sign.node, node),
-        lambda: check_nodes_ready([sign], heartbeat.cluster.limits),
+        lambda: check_node_schedulable(status.node, node),
+        lambda: check_nodes_ready([status], heartbeat.cluster.limits),
     )
 
 
 def _check_no_drill_units(units: DrillUnits, node: Node) -> Iterator[str]:
-    if left := units.leftovers(node):
-        look = f"on {node.name}: `systemctl list-units --all 'rke2-undo-*' 'rke2-drill-*'`"
+    """Yield a finding if the node has units of any drill."""
+    if leftovers := units.leftovers(node):
+        hint = Diagnose(
+            f"on {node.name}: `systemctl list-units --all 'rke2-undo-*' 'rke2-drill-*'`"
+        )
         yield _LeftoverFinding(
-            f"{node.name} still has units of a drill", details=map(str, left), hint=look
+            f"{node.name} still has units of a drill", details=map(str, leftovers), hint=hint
         )
 
 
 def _check_no_lock_or_latch(locks: DrillLocks, dead_run_ids: Collection[str]) -> Iterator[str]:
+    """Yield a finding for the latch, and for a lock that one of the dead runs holds."""
     names = locks.list_flags()
     if "lock" in names:
         owner = locks.read_lock_owner()

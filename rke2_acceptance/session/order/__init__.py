@@ -1,1 +1,1 @@
-"""Which gates run, in which order, and what each stands on."""
+"""Selects the gates, orders them, and enforces their prerequisites."""

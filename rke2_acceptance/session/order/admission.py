@@ -1,4 +1,4 @@
-"""Lets a gate run: its phase is begun, and what it stands on is green, of every node."""
+"""Admits a gate once its phase has started and its prerequisites have passed on every node."""
 
 from __future__ import annotations
 
@@ -21,21 +21,24 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 REPEAT_PHASE: Final = pytest.StashKey[Phase]()
-"""The later phase as a part of which a gate is repeated."""
+"""The later phase during which a gate is repeated."""
 
 
 def repeat_before_drill(item: pytest.Item, run: Run) -> None:
-    """Before a drill that would run, ask what it stands on of the nodes that have joined since."""
+    """Repeat a drill's prerequisites if nodes have joined since they passed.
+
+    Nothing is repeated for a drill that is unauthorized or blocked for another reason.
+    """
     gate = get_gate(item)
     if gate is None or not gate.needs_authorization or not run.drills.is_in_scope(gate):
         return
-    counting = run.gate_statuses
-    needed = map(counting.get_status, list_prerequisite_keys(gate, None, run.cluster))
-    if not all(each.is_satisfied or each.misses_new_nodes for each in needed):
+    statuses = run.gate_statuses
+    prerequisites = map(statuses.get_status, list_prerequisite_keys(gate, None, run.cluster))
+    if not all(status.is_satisfied or status.misses_new_nodes for status in prerequisites):
         return
-    for each in counting.list_coverage_gaps(gate):
-        if each.misses_new_nodes:
-            _repeat_gate(each.gate, item, item, run)
+    for status in statuses.list_coverage_gaps(gate):
+        if status.misses_new_nodes:
+            _repeat_gate(status.gate, item, item, run)
 
 
 def repeat_after_phase(item: pytest.Item, nextitem: pytest.Item | None, run: Run) -> None:
@@ -46,7 +49,7 @@ def repeat_after_phase(item: pytest.Item, nextitem: pytest.Item | None, run: Run
     if next_gate and next_gate.phase is gate.phase:
         return
     if due := run.gate_statuses.list_gates_to_repeat(gate.phase):
-        # The phase's cached answers can be half an hour old, and its waiting time used up.
+        # The phase's cached results can be half an hour old, and its waiting time used up.
         run.client.clear_cache()
         run.timeouts.reset()
     for earlier in due:
@@ -70,26 +73,26 @@ def _repeat_gate(
 
 
 def admit_gate(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
-    """Let the gate run, or raise `NotRunError`; the first of a phase asks the phase's batch."""
+    """Allow the gate to run, or raise `NotRunError`. A phase's first gate sends its batch."""
     config, gate = item.config, attempt.gate
     phase = item.stash.get(REPEAT_PHASE, gate.phase)
     if run.phase is not phase:
-        # A cluster that is adopted has all those phases behind it.
+        # On an adopted cluster, all selected phases have already been applied.
         applied = run.selected[-1][0].phase if config.option.adopt else phase
         config.hook.rke2_phase_starting(config=config, phase=applied.value.lower())
         run.begin_phase(phase)
         config.stash[terminal.SCREEN].print_new_notes()
     if gate.needs_authorization:
         run.drills.require_no_latch()
-    recalled = run.is_attested_instead_of_run(gate)
-    if why := blocked.find_blocking_reason(run, gate, attempt.node, attest_only=recalled):
-        raise NotRunError(Verdict.BLOCKED, why)
-    if recalled:
+    attest_only = run.is_attested_instead_of_run(gate)
+    if reason := blocked.find_blocking_reason(run, gate, attempt.node, attest_only=attest_only):
+        raise NotRunError(Verdict.BLOCKED, reason)
+    if attest_only:
         adopting.attest_instead_of_running(item, run, gate)
     elif gate.needs_authorization:
         run.drills.require_authorized(gate)
         attempt.drill_admitted = True
-    # pytest-dependency knows nothing of earlier runs, and must not skip what is admitted.
+    # pytest-dependency knows nothing of earlier runs, and must not skip an admitted gate.
     manager = DependencyManager.getManager(item, "session")
     for marker in item.iter_markers("dependency"):
         for key in marker.kwargs["depends"]:

@@ -1,4 +1,4 @@
-"""What was done before this log began is stated, not run; `--adopt` measures all the rest."""
+"""Implements `--adopt`: gates that cannot be repeated are attested, and the rest are measured."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SKIP_TEST_BODY: Final = pytest.StashKey[bool]()
 
 
 def select_adopted_gates(config: pytest.Config) -> None:
-    """Choose the gates of the named phases."""
+    """Validate `--adopt`, and select the gates of the phases that it names."""
     from rke2_acceptance.session.arguments.adoption import parse_adopt_options
 
     option = config.option
@@ -36,15 +36,22 @@ def select_adopted_gates(config: pytest.Config) -> None:
         or option.markexpr
         or invocation.list_command_options(config)
     ):
-        raise pytest.UsageError("--adopt runs alone: drop -m, --gate, --authorize and the like")
+        raise pytest.UsageError(
+            "--adopt cannot be combined with -m, --gate, --authorize or a command"
+        )
     phases, config.stash[ADOPTION] = parse_adopt_options(option.adopt, option.adopt_details)
     option.gate = [
-        g.id for g in GATES if g.phase in phases and (g.adoptable or not g.needs_authorization)
+        gate.id
+        for gate in GATES
+        if gate.phase in phases and (gate.adoptable or not gate.needs_authorization)
     ]
 
 
 def exclude_measured_gates(session: pytest.Session, log: LogState) -> None:
-    """What held here needs no statement; what only looks, and did not hold, looks again."""
+    """Keep gates that this log has already measured from being attested.
+
+    A gate that passed is deselected, and a read-only gate that did not pass is run again.
+    """
     for item in list(session.items):
         gate = get_gate(item)
         if not (gate and gate.adoptable and was_measured(log.current.records.get(gate.id))):
@@ -56,24 +63,32 @@ def exclude_measured_gates(session: pytest.Session, log: LogState) -> None:
 
 
 def attest_instead_of_running(item: pytest.Item, run: Run, gate: Gate) -> None:
-    """Take the statement instead of the test, unless the log knows better or it says `not done`."""
+    """Record the gate's attestation, and skip the body of its test.
+
+    Raises:
+        NotRunError: BLOCKED if the log has a measured failure, or DEFERRED for `not done`.
+    """
     from rke2_acceptance.session.arguments.adoption import NOT_DONE
 
     log, adopted = run.ledger.read(), run.adoption.get(gate.id)
-    for known in (*log.open_undos, log.historical.records.get(gate.id)) if adopted else ():
-        if known and was_measured(known) and not known.verdict.satisfies_dependents:
-            why = f"{known.key} is {known.verdict} in this log; no statement replaces that"
-            raise NotRunError(Verdict.BLOCKED, why)
-    said = run.require_statement()
+    for record in (*log.open_undos, log.historical.records.get(gate.id)) if adopted else ():
+        if record and was_measured(record) and not record.verdict.satisfies_dependents:
+            reason = (
+                f"{record.key} is {record.verdict} in this log; an attestation cannot override that"
+            )
+            raise NotRunError(Verdict.BLOCKED, reason)
+    statement = run.require_statement()
     if adopted and adopted.details["result"] == NOT_DONE:
-        why = f"{said.text} (says {said.name}); later phases go on without it"
-        run.write_log(LineKind.DEVIATION, gate=gate.id, deviation=why)
-        raise NotRunError(Verdict.DEFERRED, why)
+        reason = (
+            f"{statement.text} (according to {statement.name}); later phases continue without it"
+        )
+        run.write_log(LineKind.DEVIATION, gate=gate.id, deviation=reason)
+        raise NotRunError(Verdict.DEFERRED, reason)
     vars(item)["fixturenames"] = []
     item.stash[_SKIP_TEST_BODY] = True
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """What is only stated is not done."""
+    """Skip the body of a test whose gate is attested instead of run."""
     return pyfuncitem.stash.get(_SKIP_TEST_BODY, None)

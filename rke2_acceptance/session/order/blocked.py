@@ -1,4 +1,4 @@
-"""Why a gate is BLOCKED, and what to type first."""
+"""Explains why a gate is BLOCKED, and which command to run first."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from rke2_acceptance.gates import (
     list_phase_gates,
 )
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.adoption_advice import list_adoption_steps, needs_adoption
@@ -34,23 +35,35 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 _ReasonAndAdvice = tuple[str, list[str]]
-"""What a gate waits for, and the lines that advise how to get past it."""
+"""The reason why a gate is blocked, and the lines that advise how to unblock it."""
 
 
 def find_blocking_reason(
     run: Run, gate: Gate, node: Node | None, *, attest_only: bool
 ) -> str | None:
-    """What stands in the way of a gate that is to run, or only to be stated (`attest_only`)."""
+    """Return why a gate is blocked, or None if it may run.
+
+    `attest_only` means that the gate will be attested instead of run, which needs fewer
+    prerequisites.
+    """
     frozen = run.ledger.read().undo_tracker.frozen
     if frozen and gate.needs_authorization and not attest_only:
-        return f"{frozen[0].summary}; do NOT retry: drills are locked until the cluster is whole"
-    needed = _list_required_keys(run, gate, node, attest_only=attest_only)
+        return (
+            f"{frozen[0].summary}; do NOT retry: drills are locked until the cluster has recovered"
+        )
+    required_keys = _list_required_keys(run, gate, node, attest_only=attest_only)
     if not (
-        found := _explain_unsatisfied(run, gate, node, needed) or _explain_stale(run, gate, needed)
+        explanation := _explain_unsatisfied(run, gate, node, required_keys)
+        or _explain_stale(run, gate, required_keys)
     ):
         return None
-    said, steps = found
-    return Finding(said, hint="\n".join(steps)) if steps and not frozen else said
+    reason, steps = explanation
+    return Finding(reason, hint="\n".join(steps)) if steps and not frozen else reason
+
+
+def _waiting_for(description: str) -> Finding:
+    """Return the finding for a gate that is blocked only by the described prerequisites."""
+    return Finding(f"waits for {description}", code=FindingCode.PREREQUISITE)
 
 
 def _format_command_advice(run: Run, options: list[str]) -> list[str]:
@@ -59,90 +72,98 @@ def _format_command_advice(run: Run, options: list[str]) -> list[str]:
 
 
 def describe_order_deviation(run: Run, phase: Phase) -> str:
-    """What is recorded of a phase that does not wait for an earlier one; else empty."""
+    """Return the deviation to log if a phase runs before an earlier one, or an empty string."""
     if _may_skip_phase_w(run, phase):
-        return "phase F is decided before W: the workers' drills are still due"
+        return "phase F runs before W: the worker drills have not run yet"
     return describe_skipped_phases(phase, run.cluster, run.effective_verdicts)
 
 
 def _may_skip_phase_w(run: Run, phase: Phase) -> bool:
-    """On an adopted cluster a look at Ceph waits for no drain or reboot: F stands on D2."""
+    """Return whether this is phase F on an adopted cluster whose worker drills have not run.
+
+    There, checking Ceph does not wait for a drain or a reboot, and depends on phase D2 instead.
+    """
     return phase is Phase.F and run.gate_statuses.is_adopted and "W-1" not in run.effective_verdicts
 
 
 def _list_required_keys(run: Run, gate: Gate, node: Node | None, *, attest_only: bool) -> list[str]:
-    """What the table asks for, less what a cluster that was applied earlier is spared."""
-    counting, keys = run.gate_statuses, list_prerequisite_keys(gate, node, run.cluster)
+    """Return the keys of the gate's prerequisites, without those waived for an adopted cluster."""
+    statuses, keys = run.gate_statuses, list_prerequisite_keys(gate, node, run.cluster)
     if _may_skip_phase_w(run, gate.phase):
         keys = [key for key in keys if not key.startswith("W-")]
         keys += list_prerequisite_keys(get_gate("W-1"), None, run.cluster)
     if attest_only:
-        # What was needed to do it was needed then.
+        # The gate's direct prerequisites applied when it was done, not when it is attested.
         keys = [
             key
             for key in keys
             if key not in gate.depends_on or (run.adoption and is_verdict_reusable(key))
         ]
     elif run.adoption and gate.phase is Phase.C:
-        # Both phases look at the same three servers now; C says best what is wrong with them.
+        # Phases B and C now check the same servers, and C explains their problems better.
         keys = [key for key in keys if not key.startswith("B.")]
-    return [key for key in keys if counting.can_block(lookup_gate_by_key(key))]
+    return [key for key in keys if statuses.can_block(lookup_gate_by_key(key))]
 
 
 def _explain_unsatisfied(
     run: Run, gate: Gate, node: Node | None, required_keys: list[str]
 ) -> _ReasonAndAdvice | None:
-    """What is not green."""
-    log, standing = run.ledger.read(), run.effective_verdicts
-    if not (lacking := find_unsatisfied(required_keys, standing)):
+    """Return the reason and advice if a prerequisite has not passed, or else None."""
+    log, verdicts = run.ledger.read(), run.effective_verdicts
+    if not (unsatisfied := find_unsatisfied(required_keys, verdicts)):
         return None
     restored = {
-        key for key in lacking if key in log.historical.records and key not in log.current.records
+        key
+        for key in unsatisfied
+        if key in log.historical.records and key not in log.current.records
     }
-    said = f"waits for {summarize_unsatisfied(describe_unsatisfied(lacking, standing, restored))}"
-    if run.identity_error and any(lookup_gate_by_key(key).about_cluster for key in lacking):
-        return f"{said}; earlier verdicts do not count: {run.identity_error}", []
+    summary = summarize_unsatisfied(describe_unsatisfied(unsatisfied, verdicts, restored))
+    if run.identity_error and any(lookup_gate_by_key(key).about_cluster for key in unsatisfied):
+        return _waiting_for(f"{summary}; earlier verdicts do not count: {run.identity_error}"), []
     options = suggest_unblocking_options(
-        gate, node, run.cluster, standing, cluster_running=log.current.has_workers
+        gate, node, run.cluster, verdicts, cluster_running=log.current.has_workers
     )
-    red = any(
-        standing.get(each) is Verdict.FAIL and is_about_cluster(each)
-        for each in get_transitive_prerequisites(gate.id)
+    has_failure = any(
+        verdicts.get(gate_id) is Verdict.FAIL and is_about_cluster(gate_id)
+        for gate_id in get_transitive_prerequisites(gate.id)
     )
-    if red or not needs_adoption(log) or (run.adoption and options):
-        return said, _format_command_advice(run, options)
-    found, cilium = Identity(run.cluster, run.client).describe_cluster()
+    if has_failure or not needs_adoption(log) or (run.adoption and options):
+        return _waiting_for(summary), _format_command_advice(run, options)
+    description, cilium = Identity(run.cluster, run.client).describe_cluster()
     missing_part = "phase F6" if run.gate_statuses.is_adopted else "its apply"
-    said = f"this cluster runs already ({found}), and {missing_part} is not in the log"
-    return said, list_adoption_steps(log, advice.make_command_formatter(log), has_cilium=cilium)
+    reason = (
+        f"this cluster is already running ({description}), and {missing_part} is not in the log"
+    )
+    return reason, list_adoption_steps(log, advice.make_command_formatter(log), has_cilium=cilium)
 
 
 def _explain_stale(run: Run, gate: Gate, required_keys: list[str]) -> _ReasonAndAdvice | None:
-    """What was green, and counts no longer."""
-    counting = run.gate_statuses
-    lapsed = [
-        each
-        for each in map(counting.get_status, required_keys)
-        if run.identity or each.failed_prerequisite
+    """Return the reason and advice if a prerequisite's pass is no longer valid, or else None."""
+    statuses = run.gate_statuses
+    stale = [
+        status
+        for status in map(statuses.get_status, required_keys)
+        if run.identity or status.failed_prerequisite
     ]
-    # A look at the grown cluster harms nothing, and tells what is wrong with the new nodes.
-    lapsed = [each for each in lapsed if each.invalid_reason and not each.misses_new_nodes]
+    # Checking a cluster that has grown is harmless, and shows what is wrong with the new nodes.
+    stale = [status for status in stale if status.invalid_reason and not status.misses_new_nodes]
     if gate.needs_authorization and run.drills.is_in_scope(gate):
-        lapsed += counting.list_coverage_gaps(gate)
-    for each in lapsed:
-        cause = get_gate(each.failed_prerequisite.gate) if each.failed_prerequisite else each.gate
-        # F6-1R asks the very question of F6-1 again.
+        stale += statuses.list_coverage_gaps(gate)
+    for status in stale:
+        cause = (
+            get_gate(status.failed_prerequisite.gate) if status.failed_prerequisite else status.gate
+        )
+        # A gate such as F6-1R repeats F6-1, so a stale F6-1 must not block it.
         if gate.needs_authorization or gate.id != f"{cause.id}R":
-            said = (
-                f"waits for {each.key} "
-                f"({each.invalid_reason or run.effective_verdicts.get(each.key)})"
+            reason = _waiting_for(
+                f"{status.key} ({status.invalid_reason or run.effective_verdicts.get(status.key)})"
             )
             options = (
                 []
                 if cause.needs_authorization
                 else advice.build_selection_options([cause], entire_phase=False)
             )
-            return said, _format_command_advice(run, options)
+            return reason, _format_command_advice(run, options)
     return None
 
 
@@ -154,32 +175,39 @@ def suggest_unblocking_options(
     *,
     cluster_running: bool = False,
 ) -> list[str]:
-    """The options that decide what has to be decided first of all before this gate can run.
+    """Return the options that select the first gates to run in order to unblock this one.
 
-    What it lacks may lack something itself: the earliest phase of all that is what comes first.
-    None where a drill did not hold: whether that is done again is not for us to say.
+    Prerequisites can be blocked themselves, so the earliest phase with a missing gate comes first.
+    The list is empty if a drill did not pass, because repeating it is for a person to decide.
     """
-    lacking: dict[str, Gate] = {}
+    missing: dict[str, Gate] = {}
     queue: list[tuple[Gate, Node | None]] = [(gate, node)]
     while queue:
         for key in find_unsatisfied(list_prerequisite_keys(*queue.pop(), cluster), verdicts):
-            needed = lookup_gate_by_key(key)
-            if needed.id not in lacking and not (cluster_running and needed.phase is Phase.ZERO):
-                lacking[needed.id] = needed
-                queue.append((needed, None))
-    phase = min((each.phase for each in lacking.values()), key=lambda each: each.position)
-    first = [each for each in list_phase_gates(phase) if each.id in lacking]
-    if any(each.needs_authorization and each.id in verdicts for each in first):
+            prerequisite = lookup_gate_by_key(key)
+            if prerequisite.id not in missing and not (
+                cluster_running and prerequisite.phase is Phase.ZERO
+            ):
+                missing[prerequisite.id] = prerequisite
+                queue.append((prerequisite, None))
+    phase = min(
+        (candidate.phase for candidate in missing.values()),
+        key=lambda candidate: candidate.position,
+    )
+    first = [candidate for candidate in list_phase_gates(phase) if candidate.id in missing]
+    if any(candidate.needs_authorization and candidate.id in verdicts for candidate in first):
         return []
-    if not all(advice.can_still_run(each, has_workers=cluster_running) for each in first):
+    if not all(advice.can_still_run(candidate, has_workers=cluster_running) for candidate in first):
         return []
-    # What must be true just now is proved in the run that builds on it.
-    at_once = not all(each.verdict_reusable for each in first)
-    if at_once and phase is Phase.F6:
+    # A verdict that cannot be reused must come from the same run as the gates that need it.
+    needs_same_run = not all(candidate.verdict_reusable for candidate in first)
+    if needs_same_run and phase is Phase.F6:
         return ["-m", "destructive", "--authorize=NAME"]
-    barring = {
-        each.id
-        for each in list_phase_gates(phase)
-        if each.blocks_next_phase and not each.needs_authorization
+    blocking = {
+        candidate.id
+        for candidate in list_phase_gates(phase)
+        if candidate.blocks_next_phase and not candidate.needs_authorization
     }
-    return advice.build_selection_options(first, entire_phase=at_once or barring <= lacking.keys())
+    return advice.build_selection_options(
+        first, entire_phase=needs_same_run or blocking <= missing.keys()
+    )

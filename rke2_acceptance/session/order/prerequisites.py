@@ -1,4 +1,4 @@
-"""What a gate stands on, computed by one function from the log and this run."""
+"""Lists a gate's prerequisites, and describes those that are not satisfied."""
 
 from __future__ import annotations
 
@@ -23,41 +23,57 @@ if TYPE_CHECKING:
 
 
 def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
-    """The nodes a per-node gate is decided for; none for a gate of the cluster."""
+    """Return the nodes on which a per-node gate runs, or none for a cluster-wide gate."""
     if gate.scope is GateScope.CLUSTER:
         return ()
     return cluster.workers if gate.scope is GateScope.WORKER else cluster.control_planes
 
 
 def lookup_gate_by_key(key: str) -> Gate:
-    """C.3 of `C.3[rke-cp02]`."""
+    """Return the gate for a key, such as gate C.3 for `C.3[rke-cp02]`."""
     return get_gate(key.partition("[")[0])
 
 
 def list_prerequisite_keys(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
-    """The keys that must be satisfied before this gate: `B.1`, `C.3[rke-cp02]`.
+    """Return the keys that must be satisfied before this gate, such as `B.1` or `C.3[rke-cp02]`.
 
-    Between per-node gates the edge stays on the node; anything else needs every inventory node of
-    the gate's role, whatever `-k` selected.
+    A direct dependency between two per-node gates applies to the same node. Any other per-node
+    prerequisite is required for every node of its role in the inventory, whatever `-k` selected.
     """
-    names: list[str] = []
-    for needed in list_prerequisites(gate):
-        own = needed.scope is gate.scope is not GateScope.CLUSTER and needed.id in gate.depends_on
-        names += [f"{needed.id}[{node.name}]"] if node and own else list_gate_keys(needed, cluster)
-    return names
+    keys: list[str] = []
+    for prerequisite in list_prerequisites(gate):
+        same_node = (
+            prerequisite.scope is gate.scope is not GateScope.CLUSTER
+            and prerequisite.id in gate.depends_on
+        )
+        keys += (
+            [f"{prerequisite.id}[{node.name}]"]
+            if node and same_node
+            else list_gate_keys(prerequisite, cluster)
+        )
+    return keys
 
 
 def describe_unsatisfied(
     gate_keys: list[str], verdicts: Mapping[str, Verdict], voided_by_restore: Container[str] = ()
 ) -> list[str]:
-    """The needed keys that are not satisfied, each with why; of some a restore voided a verdict."""
-    unrun = {True: "not run since the restore", False: "not run yet"}
-    lacking = find_unsatisfied(gate_keys, verdicts)
-    return [f"{key} ({verdicts.get(key, unrun[key in voided_by_restore])})" for key in lacking]
+    """Return `key (reason)` for each key that is not satisfied.
+
+    `voided_by_restore` has the keys whose earlier verdicts a restore invalidated.
+    """
+    not_run_reasons = {True: "not run since the restore", False: "not run yet"}
+    unsatisfied = find_unsatisfied(gate_keys, verdicts)
+    return [
+        f"{key} ({verdicts.get(key, not_run_reasons[key in voided_by_restore])})"
+        for key in unsatisfied
+    ]
 
 
 def find_unsatisfied(gate_keys: Iterable[str], verdicts: Mapping[str, Verdict]) -> list[str]:
-    """The keys without a verdict that can answer their gate; whether one does, `StatusEvaluator` says."""
+    """Return the keys that have no verdict which satisfies their gate.
+
+    Whether a satisfying verdict is still valid is for `StatusEvaluator` to decide.
+    """
     return [
         key
         for key in gate_keys
@@ -67,36 +83,42 @@ def find_unsatisfied(gate_keys: Iterable[str], verdicts: Mapping[str, Verdict]) 
 
 
 def list_gate_keys(gate: Gate, cluster: Cluster) -> list[str]:
-    """The gate's own: one, or one of each node of its role."""
+    """Return the gate's id, or a key for each node if it is a per-node gate."""
     if gate.scope is GateScope.CLUSTER:
         return [gate.id]
     return [f"{gate.id}[{node.name}]" for node in get_gate_nodes(gate, cluster)]
 
 
 def summarize_unsatisfied(descriptions: Iterable[str]) -> str:
-    """What `describe_unsatisfied` found, each reason once; a gate that lacks it on many nodes, as one."""
-    alike: dict[str, dict[str, list[str]]] = {}
-    for each in descriptions:
-        key, _, why = each.partition(" ")
-        alike.setdefault(why, {}).setdefault(key.partition("[")[0], []).append(key)
+    """Join the results of `describe_unsatisfied` into one line, grouped by reason.
 
-    def named(gate: str, keys: list[str]) -> str:
+    A gate that is unsatisfied on three or more nodes is abbreviated, as in `C.3 x 3`.
+    """
+    by_reason: dict[str, dict[str, list[str]]] = {}
+    for description in descriptions:
+        key, _, reason = description.partition(" ")
+        by_reason.setdefault(reason, {}).setdefault(key.partition("[")[0], []).append(key)
+
+    def format_keys(gate: str, keys: list[str]) -> str:
         return ", ".join(keys) if len(keys) < 3 else f"{gate} x {len(keys)}"
 
-    return ", ".join(f"{', '.join(starmap(named, of.items()))} {why}" for why, of in alike.items())
+    return ", ".join(
+        f"{', '.join(starmap(format_keys, keys_by_gate.items()))} {reason}"
+        for reason, keys_by_gate in by_reason.items()
+    )
 
 
 def group_nodes_by_role(cluster: Cluster) -> dict[str, list[str]]:
-    """The names of its nodes."""
-    return {each.value: [node.name for node in cluster.nodes if node.role is each] for each in Role}
+    """Return the names of the cluster's nodes for each role."""
+    return {role.value: [node.name for node in cluster.nodes if node.role is role] for role in Role}
 
 
 def describe_skipped_phases(phase: Phase, cluster: Cluster, verdicts: Mapping[str, Verdict]) -> str:
-    """What is said of a phase that comes before an earlier one on which it does not stand."""
+    """Return a message if the phase runs before an unfinished earlier one, or an empty string."""
     skipped = [
         gate
         for gate in list_bypassed_gates(phase)
         if find_unsatisfied(list_gate_keys(gate, cluster), verdicts)
     ]
     names = " and ".join(dict.fromkeys(gate.phase.value for gate in skipped))
-    return names and f"phase {phase.value} is decided before {names}, out of the runbook's order"
+    return names and f"phase {phase.value} runs before {names}, out of the runbook's order"

@@ -1,4 +1,4 @@
-"""Which gates run, in which order."""
+"""Selects the gates that run, and sorts them into the runbook's order."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
 
-_GATE_POSITIONS = {gate.id: place for place, gate in enumerate(GATES)}
+_GATE_POSITIONS = {gate.id: position for position, gate in enumerate(GATES)}
 _PHASE_MARKEXPR: Final = re.compile(r"gate_\w+( or gate_\w+)*( and not \w+)*")
 REQUESTED_PATHS: pytest.StashKey[list[str]] = pytest.StashKey()
 COLLECTED_ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 
 
 def parametrize_gate_nodes(metafunc: pytest.Metafunc, gate: Gate, cluster: Cluster | None) -> None:
-    """Give a per-node gate its nodes; without an inventory, one placeholder to list it."""
+    """Parametrize a per-node gate with its nodes, or with a placeholder without an inventory."""
     if cluster is None:
         metafunc.parametrize("node", [None], ids=[f"each-{gate.scope.value}"])
         return
@@ -52,28 +52,32 @@ def parametrize_gate_nodes(metafunc: pytest.Metafunc, gate: Gate, cluster: Clust
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Apply `--gate`, before -m, -k and --lf apply theirs."""
-    # A gate of each worker is none where there is no worker.
+    """Apply `--gate` before pytest applies `-m`, `-k` and `--lf`."""
+    # Drop the per-worker gates if the cluster has no workers.
     items[:] = [item for item in items if isinstance(get_node(item), Node | None)]
     for item in filter(get_gate, items):
         item.extra_keyword_matches.add(get_gate_key(item))
     config.stash[COLLECTED_ITEMS] = list(items)
     if ids := parse_gate_ids(config.option.gate, "--gate"):
-        named = {item: None for item in items if (gate := get_gate(item)) and gate.id in ids}
-        named |= dict.fromkeys(list_custom_checks(config, items))
-        config.hook.pytest_deselected(items=[item for item in items if item not in named])
-        items[:] = named
+        selected = {item: None for item in items if (gate := get_gate(item)) and gate.id in ids}
+        selected |= dict.fromkeys(list_custom_checks(config, items))
+        config.hook.pytest_deselected(items=[item for item in items if item not in selected])
+        items[:] = selected
 
 
 def sort_gate_items(items: list[pytest.Item]) -> list[pytest.Item]:
-    """The gates among them, each once: in the table's order, their nodes in the inventory's."""
-    seen: dict[str, pytest.Item] = {}
+    """Return the gates among the items in table order, and their nodes in inventory order.
+
+    Raises:
+        pytest.UsageError: Two different tests implement the same gate.
+    """
+    items_by_key: dict[str, pytest.Item] = {}
     for item in filter(get_gate, items):
-        if (other := seen.setdefault(get_gate_key(item), item).nodeid) != item.nodeid:
+        if (other := items_by_key.setdefault(get_gate_key(item), item).nodeid) != item.nodeid:
             raise pytest.UsageError(
-                f"{get_gate_key(item)} is decided twice: {other} and {item.nodeid}"
+                f"{get_gate_key(item)} is implemented twice: {other} and {item.nodeid}"
             )
-    return sorted(seen.values(), key=_get_sort_key)
+    return sorted(items_by_key.values(), key=_get_sort_key)
 
 
 def _get_sort_key(item: pytest.Item) -> tuple[int, int]:
@@ -85,7 +89,7 @@ def _get_sort_key(item: pytest.Item) -> tuple[int, int]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
-    """Importing makes many objects and no garbage: looking for some is wasted."""
+    """Disable garbage collection while collecting, which creates many objects but no garbage."""
     gc.disable()
     try:
         return (yield)
@@ -100,13 +104,15 @@ def pytest_collection(session: pytest.Session) -> Generator[None, object, object
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Leave out a file that has nothing but gates, and none of the chosen ones."""
+    """Skip importing a file that contains only gates, none of which is selected."""
     option = config.option
     if collection_path == SUITE_DIR / "tests" / "health":
-        # The runbook has no such phase: it runs only when it is asked for.
+        # The runbook has no such phase: health checks run only when selected.
         return "health" not in option.markexpr or None
-    ours = collection_path.suffix == ".py" and collection_path.is_relative_to(SUITE_DIR / "tests")
-    if not ours or option.with_prerequisites:
+    in_suite = collection_path.suffix == ".py" and collection_path.is_relative_to(
+        SUITE_DIR / "tests"
+    )
+    if not in_suite or option.with_prerequisites:
         return None
     phases = (
         re.findall(r"gate_\w+", option.markexpr)
@@ -117,69 +123,77 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         gate.id for gate in GATES if gate.phase.marker in phases
     ]
     text = collection_path.read_text("utf-8", "replace")
-    decided = re.findall(r'@gate\("([^"]+)"\)', text)
-    plain = decided and len(decided) == text.count("def test_") and "mark." not in text
-    chosen = wanted or option.markexpr == "health"
-    return True if chosen and plain and set(wanted).isdisjoint(decided) else None
+    gate_ids = re.findall(r'@gate\("([^"]+)"\)', text)
+    has_only_gates = gate_ids and len(gate_ids) == text.count("def test_") and "mark." not in text
+    has_selection = wanted or option.markexpr == "health"
+    return True if has_selection and has_only_gates and set(wanted).isdisjoint(gate_ids) else None
 
 
 def collect_all_gates(config: pytest.Config) -> None:
-    """`--with-prerequisites`: collect every gate, and remember which paths were asked for."""
+    """Collect all gates for `--with-prerequisites`, and remember the requested paths."""
     config.stash[REQUESTED_PATHS] = [
         os.path.normpath(config.invocation_params.dir / arg) for arg in config.args
     ]
     gates = SUITE_DIR / "tests"
-    own = [
+    custom_paths = [
         arg
         for arg in config.stash[REQUESTED_PATHS]
         if not Path(arg).resolve().is_relative_to(gates)
     ]
-    config.args[:] = [str(gates), *(arg for arg in own if Path(arg).resolve() != SUITE_DIR)]
+    config.args[:] = [
+        str(gates),
+        *(arg for arg in custom_paths if Path(arg).resolve() != SUITE_DIR),
+    ]
 
 
 def add_missing_prerequisites(session: pytest.Session) -> None:
-    """Add what the selection stands on and the log does not have; a drill is named, not run."""
+    """Add the prerequisites of the selected gates that the log does not already satisfy.
+
+    Raises:
+        pytest.UsageError: A missing prerequisite is a drill, which is never added automatically.
+    """
     from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 
     config, items = session.config, session.items
     items[:] = [item for item in items if _is_requested(item, config.stash[REQUESTED_PATHS])]
-    spare = {
+    collected = {
         get_gate_key(item): item for item in config.stash.get(COLLECTED_ITEMS, ()) if get_gate(item)
     }
     cluster = config.stash[CLUSTER]
-    counting = StatusEvaluator(target.read_log(config), group_nodes_by_role(cluster))
-    chosen = {get_gate_key(item) for item in items if get_gate(item)}
-    # The list grows while it is walked: what is added has its own needs.
+    statuses = StatusEvaluator(target.read_log(config), group_nodes_by_role(cluster))
+    selected = {get_gate_key(item) for item in items if get_gate(item)}
+    # The list grows during the loop, so the prerequisites of added gates are added too.
     for item in items:
         gate = get_gate(item)
-        needed = list_prerequisite_keys(gate, get_node(item), cluster) if gate else ()
-        for found in map(counting.get_status, needed):
-            if (found.is_satisfied and found.gate.verdict_reusable) or not counting.can_block(
-                found.gate
+        required_keys = list_prerequisite_keys(gate, get_node(item), cluster) if gate else ()
+        for status in map(statuses.get_status, required_keys):
+            if (status.is_satisfied and status.gate.verdict_reusable) or not statuses.can_block(
+                status.gate
             ):
                 continue
             key = (
-                found.failed_prerequisite.key
-                if found.failed_prerequisite and found.gate.verdict_reusable
-                else found.key
+                status.failed_prerequisite.key
+                if status.failed_prerequisite and status.gate.verdict_reusable
+                else status.key
             )
-            wanted = lookup_gate_by_key(key)
+            prerequisite = lookup_gate_by_key(key)
             if (
-                key in chosen
-                or key not in spare
-                or not can_still_run(wanted, has_workers=counting.has_workers)
+                key in selected
+                or key not in collected
+                or not can_still_run(prerequisite, has_workers=statuses.has_workers)
             ):
                 continue
-            if wanted.drill:
-                first = f"{COMMAND.gates} --gate={wanted.id} --authorize=NAME"
+            if prerequisite.drill:
+                command = f"{COMMAND.gates} --gate={prerequisite.id} --authorize=NAME"
                 raise pytest.UsageError(
-                    f"{get_gate_key(item)} waits for the drill {key}. First: {first}"
+                    f"{get_gate_key(item)} waits for the drill {key}. First: {command}"
                 )
-            chosen.add(key)
-            items.append(spare[key])
+            selected.add(key)
+            items.append(collected[key])
 
 
 def _is_requested(item: pytest.Item, requested_paths: list[str]) -> bool:
+    """Return whether the test is within one of the paths or node ids on the command line."""
     full = f"{item.path}::{item.nodeid.partition('::')[2]}"
     return any(
         full == arg or full.startswith((f"{arg}/", f"{arg}::", f"{arg}["))

@@ -1,1 +1,1 @@
-"""Verdicts on pytest's console, in JUnit and in pytest-html's page."""
+"""Shows verdicts on the console, in JUnit XML and in the HTML report."""

@@ -1,4 +1,4 @@
-"""A drill as it goes: its steps stay on the screen, and below them what Ctrl-C does now."""
+"""Shows a running drill: its steps, and below them the API's state and what Ctrl-C would do."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.drills.recovery import RECOVERY_LABELS
 from rke2_acceptance.report.layout import wrap_text
 
 if TYPE_CHECKING:
@@ -19,11 +20,11 @@ if TYPE_CHECKING:
 
 @dataclass
 class DrillProgress:
-    """Follows the lines that one drill writes to the log.
+    """Displays the lines that one drill writes to the log.
 
     Attributes:
-        on_interrupt: what Ctrl-C does now.
-        recovery_line: the word and the sentence that stand below its verdict, once it is over.
+        on_interrupt: Returns a description of what Ctrl-C would do now.
+        recovery_line: The label and the message to print below the verdict after the recovery.
     """
 
     live: LiveLine
@@ -34,25 +35,28 @@ class DrillProgress:
     _outage_seconds: float = 0.0
 
     def show_step(self, fields: Mapping[str, Any]) -> None:
-        """Show a step that is meant for a person."""
-        for word in ("undone", "whole"):
-            if isinstance(fields.get(word), str):
-                self.recovery_line = word.upper(), fields[word]
-        if said := fields.get("said"):
+        """Print a logged step if it has display text, and remember a successful recovery."""
+        for name, label in RECOVERY_LABELS.items():
+            if isinstance(fields.get(name), str):
+                self.recovery_line = label, fields[name]
+        if text := fields.get("said"):
             mark = fields.get("mark", "ok")
             margin = f"  {datetime.now(UTC):%H:%M:%S}Z  {mark:<6} "
-            room = self.live.get_terminal_size().columns - 1
-            self.live.on_step(mark, wrap_text(margin, to_single_line(redact(said)), max_width=room))
+            max_width = self.live.get_terminal_size().columns - 1
+            self.live.on_step(
+                mark, wrap_text(margin, to_single_line(redact(text)), max_width=max_width)
+            )
             self.live.footer = self._format_footer
             self.live.show_progress("")
 
     def record_api_change(self, change: Mapping[str, Any]) -> None:
-        """Take in that a connection to the API has changed its state."""
+        """Update the footer's data when an API connection goes up or down."""
         if change.get("target") in {"new", "reused"}:
             self._outage_seconds, self._last_change_at = self._get_total_outage(), time.monotonic()
             self._connection_states = {**self._connection_states, change["target"]: change["to"]}
 
     def _get_total_outage(self) -> float:
+        """Return the seconds for which the API has been down, including a current outage."""
         return self._outage_seconds + (
             time.monotonic() - self._last_change_at
             if "down" in self._connection_states.values()
@@ -61,9 +65,9 @@ class DrillProgress:
 
     def _format_footer(self) -> str:
         states = set(self._connection_states.values())
-        state = "AWAY" if "down" in states else "answering" if states == {"up"} else "not seen"
+        state = "DOWN" if "down" in states else "up" if states == {"up"} else "unknown"
         api = (
-            f"API through the VIP: {state}, {self._get_total_outage():.1f} s away so far.  "
+            f"API through the VIP: {state}, {self._get_total_outage():.1f} s of downtime so far.  "
             if states
             else ""
         )

@@ -27,37 +27,41 @@ _MAX_WARNINGS_WITH_FAILURES: Final = 3
 
 
 class HealthScreen(Screen):
-    """Shows each check's values on a green run, and leaves the screen to the cards on a red one."""
+    """Shows each check's values if all checks passed, and otherwise only totals and problems."""
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Print a row only with `-v`. One batch answers all checks, so they end together."""
+        """Print a row only with `-v`. All checks use one batch, so they finish together."""
         if self._verbose > 0:
             super().pytest_runtest_logreport(report)
 
     def print_summary(self) -> None:
-        """Print the values or the totals and the warnings, and then the answer."""
-        end = run_summary.get_run_summary(self._config)
-        green = all(record.verdict.satisfies_dependents for record in end.records)
-        cards = build_health_cards(end.records, end.log)
-        warnings = [card for card in cards if card.status == Level.WARN and card not in end.cards]
-        if self._verbose == 0 and end.records:
-            self._write(map(_format_row, end.records) if green else _format_totals(end.records))
-        if warnings and green:
-            whole = self._verbose > 0
+        """Print the values or the totals and the warnings, and then the overall result."""
+        summary = run_summary.get_run_summary(self._config)
+        passed = all(record.verdict.satisfies_dependents for record in summary.records)
+        cards = build_health_cards(summary.records, summary.log)
+        warnings = [
+            card for card in cards if card.status == Level.WARN and card not in summary.cards
+        ]
+        if self._verbose == 0 and summary.records:
+            self._write(
+                map(_format_row, summary.records) if passed else _format_totals(summary.records)
+            )
+        if warnings and passed:
+            show_all = self._verbose > 0
             self._write(
                 [
                     "",
-                    *layout.format_cards(warnings, max_lines=_MAX_WARNING_LINES, show_all=whole),
+                    *layout.format_cards(warnings, max_lines=_MAX_WARNING_LINES, show_all=show_all),
                     "",
                 ]
             )
         elif warnings:
             lines = [f"  WARN  {card.gate_names}  {card.headline}" for card in warnings]
-            shown = layout.limit_rows(lines, _MAX_WARNINGS_WITH_FAILURES)
+            visible = layout.limit_rows(lines, _MAX_WARNINGS_WITH_FAILURES)
             self._write(
                 layout.truncate_text(f"  {line.strip()}", layout.get_terminal_width())
-                for line in shown
+                for line in visible
             )
         super().print_summary()
 

@@ -1,4 +1,4 @@
-"""When the reports are begun and finished: this run's, the cumulative one, a killed run's."""
+"""Writes the HTML reports: this run's, the cumulative one, and those of killed runs."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Join in when gates are decided and pytest-html writes a report of it."""
+    """Register the report plugin if there is a cluster and pytest-html writes a report."""
     config = session.config
     config.stash[REPORT_ERRORS] = []
     if CLUSTER in config.stash and getattr(config.option, "htmlpath", None):
@@ -31,7 +31,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 def start_report_after_collection(session: pytest.Session) -> None:
-    """Start the report of a run that became ours only by what it selected."""
+    """Start the report for a run in which only the selected tests activated the suite."""
     from pytest_html.basereport import BaseReport
     from pytest_html.plugin import pytest_configure
 
@@ -56,7 +56,10 @@ def pytest_runtestloop(session: pytest.Session) -> None:
 
     # This opens every report, so a health run does it only for a run that was killed just before.
     unfinished = history.list_unfinished_runs(run.ledger.read().lines)
-    if all(r.id == run.ledger.run or r.lines[-1].seq <= run.ledger.resumed_at for r in unfinished):
+    if all(
+        other.id == run.ledger.run or other.lines[-1].seq <= run.ledger.resumed_at
+        for other in unfinished
+    ):
         return
     try:
         render.write_missing_reports(
@@ -83,19 +86,20 @@ def pytest_runtestloop_drop_report(session: pytest.Session) -> Generator[None, o
 # Innermost, so that pytest's own summary is still printed when a report cannot be written.
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
-    """Finish this run's report and the cumulative one; a full disk is a sentence, not a trace."""
+    """Finish this run's report and the cumulative one. A write error becomes a short note."""
     run = session.config.stash.get(RUN, None)
     if run is None:
         return (yield)
-    trouble = session.config.stash[REPORT_ERRORS]
+    errors = session.config.stash[REPORT_ERRORS]
     try:
         yield
     except OSError as error:
-        trouble.append(f"{error.filename or 'a report'} cannot be written: {error.strerror}")
-    _write_reports(session.config, run, trouble)
+        errors.append(f"{error.filename or 'a report'} cannot be written: {error.strerror}")
+    _write_reports(session.config, run, errors)
 
 
 def _write_reports(config: pytest.Config, run: Run, errors: list[str]) -> None:
+    """Write this run's page and the cumulative one, and append any failure to `errors`."""
     from rke2_acceptance.applylog.errors import LedgerError
     from rke2_acceptance.report.pages import render
 
@@ -125,7 +129,7 @@ def _sanitize_metadata(config: pytest.Config) -> None:
     table: dict[str, Any] = config.stash.get(metadata_key, {})
     for name, value in REDACTOR.redact_fields(table).items():
         table[name] = (
-            {escape_html(key): escape_html(str(each)) for key, each in value.items()}
+            {escape_html(key): escape_html(str(item)) for key, item in value.items()}
             if isinstance(value, dict)
             else escape_html(str(value))
         )

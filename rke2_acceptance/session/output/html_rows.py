@@ -1,7 +1,7 @@
-"""The run's report: our page, with pytest-html's data in it for those who read it by program.
+"""Replaces pytest-html's page with the suite's, keeping its data for programs that read it.
 
-pytest-html builds its rows after a test's teardown, one per part that it finds interesting; a gate
-has exactly one, carried by the part that went wrong first.
+After a test's teardown, pytest-html builds a row for each stage that it finds interesting. A gate
+gets exactly one row, which belongs to the first stage that went wrong.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _PYTEST_HTML_DATA = re.compile(
 
 
 class HtmlReportPlugin:
-    """pytest-html's hooks, for a run that decides gates."""
+    """Implements pytest-html's hooks for a run of gates or checks."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
@@ -45,55 +45,55 @@ class HtmlReportPlugin:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """After teardown, choose the part that carries the row."""
-        parts = self._reports_by_test.setdefault(report.nodeid, [])
-        parts.append(report)
+        """Choose, after teardown, the test stage whose report provides the row."""
+        reports = self._reports_by_test.setdefault(report.nodeid, [])
+        reports.append(report)
         if report.when != "teardown":
             return
-        bearer = _choose_row_report(parts)
-        self._row_report_ids.add(id(bearer))
+        row_report = _choose_row_report(reports)
+        self._row_report_ids.add(id(row_report))
         record: GateRecord | None = getattr(report, "rke2", None)
         if record is not None:
-            vars(bearer)[_ROW_ATTRIBUTE] = run_summary.redact_record(record)
+            vars(row_report)[_ROW_ATTRIBUTE] = run_summary.redact_record(record)
             self._captured_output[record.key] = report.sections
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_html_report_title(self, report: Any) -> None:
-        """Name the cluster and the selection."""
+        """Set the title to the names of the cluster and of the selection."""
         name = Path(self._config.option.htmlpath).stem
         report.title = f"{self._config.stash[CLUSTER].name}: {name}"
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_html_results_table_header(self, cells: list[str]) -> None:
-        """What is sortable becomes a key of each row's data."""
+        """Define the sortable columns, which become the keys of each row's data."""
         keys = ("testId", "verdict", "node", "", "", "result")
         cells[:] = [key and f'<th class="sortable" data-column-type="{key}"></th>' for key in keys]
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_html_results_table_row(self, report: Any, cells: list[str]) -> None:
-        """One row a gate, whatever parts of its test there are."""
+        """Keep one row for each gate, and drop the rows of its other test stages."""
         if report.when != "collect" and id(report) not in self._row_report_ids:
             cells.clear()
             return
         outcome = next((cell for cell in cells if "col-result" in cell), "")
-        *own, last = _format_cells(report)
-        cells[:] = [*own, outcome.replace("col-result", "col-result hidden") + last]
+        *leading, last = _format_cells(report)
+        cells[:] = [*leading, outcome.replace("col-result", "col-result hidden") + last]
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_html_results_table_html(self, report: Any, data: list[str]) -> None:
-        """No word about a log that does not exist, nor about a skip that the row explains."""
+        """Drop the row's details if there is no output, or the row already explains a skip."""
         if hasattr(report, _ROW_ATTRIBUTE) and (report.skipped or data == _NO_LOG_OUTPUT):
             data.clear()
 
     def replace_page(self, path: Path, run: Run) -> None:
-        """Put our page where pytest-html has just written its own."""
-        end = run_summary.get_run_summary(self._config)
+        """Overwrite the page that pytest-html has just written with the suite's page."""
+        summary = run_summary.get_run_summary(self._config)
         only_health = are_all_health_checks(key for _, _, key in run.selected)
         page = (render_health_page if only_health else templating.render_run_page)(
             run.ledger.run,
-            end.log,
-            end.records,
-            end.cards,
+            summary.log,
+            summary.records,
+            summary.cards,
             at=datetime.now(UTC),
             head=run.ledger.head,
             notes=list(map(redact, run.notes)),
@@ -108,11 +108,12 @@ class HtmlReportPlugin:
 
 
 def _choose_row_report(reports: list[pytest.TestReport]) -> pytest.TestReport:
+    """Return the first failed report, or else the first skipped one, or else that of the call."""
     for outcome in ("failed", "skipped"):
-        for part in reports:
-            if part.outcome == outcome:
-                return part
-    return next((part for part in reports if part.when == "call"), reports[-1])
+        for stage in reports:
+            if stage.outcome == outcome:
+                return stage
+    return next((stage for stage in reports if stage.when == "call"), reports[-1])
 
 
 def _format_cells(report: Any) -> list[str]:
@@ -120,9 +121,9 @@ def _format_cells(report: Any) -> list[str]:
     record: GateRecord | None = getattr(report, _ROW_ATTRIBUTE, None)
     if record is None:
         texts = (report.nodeid, str(report.outcome), "", "", "", "")
-        shown = [to_single_line(each) for each in texts]
+        values = [to_single_line(text) for text in texts]
     else:
-        shown = [
+        values = [
             record.gate,
             record.verdict,
             record.node or "",
@@ -132,6 +133,6 @@ def _format_cells(report: Any) -> list[str]:
         ]
     columns = ("testId", "verdict", "node", "summary", "seconds", "started")
     return [
-        f'<td class="col-{name}">{escape_html(each)}</td>'
-        for name, each in zip(columns, shown, strict=True)
+        f'<td class="col-{name}">{escape_html(text)}</td>'
+        for name, text in zip(columns, values, strict=True)
     ]

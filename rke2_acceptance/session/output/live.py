@@ -1,4 +1,4 @@
-"""The live line: what is being waited for, how long already, and the limit."""
+"""The progress line, which shows what the run is waiting for, the elapsed time and the timeout."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ if TYPE_CHECKING:
 
 _MIN_PROGRESS_INTERVAL_SECONDS, _MAX_PROGRESS_INTERVAL_SECONDS = 30.0, 240.0
 _VERDICT_COLORS = {
-    "PASS|GREEN|UNDONE|WHOLE|ADOPTED:|HEALTH:|YOUR CHECKS:|PHASES? [^:]+:": "32",
+    "PASS|GREEN|UNDONE|RECOVERED|ADOPTED:|HEALTH:|CUSTOM CHECKS:|PHASES? [^:]+:": "32",
     "ATTESTED|DEFERRED": "36",
-    "FAIL|STOP|FROZEN|NOT UNDONE": "1;31",
+    "FAIL|STOP|FROZEN|UNDO FAILED|UNDO NOT CONFIRMED": "1;31",
     "UNKNOWN|INCOMPLETE": "1;35",
     "BLOCKED|UNAUTHORIZED|note:": "33",
 }
 
 
 class LiveLine:
-    """Writes progress to the terminal pytest was started on, past its capturing.
+    """Writes progress to the terminal on which pytest was started, bypassing its capturing.
 
-    On a terminal it is rewritten in place; elsewhere (a pipe, CI) it is a line after half a
-    minute and then less often, so that a log shows that a long wait is alive.
+    On a terminal, the line is rewritten in place. In a pipe or in CI, a line is printed after half
+    a minute and then less often, so that the log shows that a long wait is still running.
 
     Attributes:
-        footer: during a drill, what stands below the live line.
-        preview_lines: what stands above it until it is printed for good.
-        on_step: takes the mark and the lines of each step of a drill.
-        printed_line_count: how many have been printed for good.
+        footer: Returns the text below the progress line during a drill.
+        preview_lines: Lines that are shown above the progress line until they are printed.
+        on_step: Receives the label and the lines of each step of a drill.
+        printed_line_count: How many permanent lines have been printed.
     """
 
     def __init__(self) -> None:
@@ -52,27 +52,27 @@ class LiveLine:
         self._live_line_count = self.printed_line_count = 0
 
     def get_terminal_size(self) -> os.terminal_size:
-        """Behind a pipe, or pytest's capturing, only our descriptor knows the terminal."""
+        """Return the terminal's size from the saved descriptor, which works despite capturing."""
         with suppress(OSError):
-            if self._fd is not None and all(own := os.get_terminal_size(self._fd)):
-                return own
+            if self._fd is not None and all(size := os.get_terminal_size(self._fd)):
+                return size
         return shutil.get_terminal_size((100, 24))
 
     def show_progress(self, text: str) -> None:
-        """Show a short text; a host's control characters never reach the terminal."""
+        """Show a short progress text, redacted and without control characters."""
         size = self.get_terminal_size()
         width, lines = min(100, size.columns) - 1, [text]
         if self.footer:
-            doing, below = re.sub(r"^\S+: (?:waiting )?", "", text), self.footer()
-            footer = [below] if len(below) + 2 <= width else below.split("  ")
+            status, footer_text = re.sub(r"^\S+: (?:waiting )?", "", text), self.footer()
+            footer = [footer_text] if len(footer_text) + 2 <= width else footer_text.split("  ")
             lines = [
-                f"  {each}" for each in (doing and f"........   wait   {doing}", *footer) if each
+                f"  {line}" for line in (status and f"........   wait   {status}", *footer) if line
             ]
         if self.is_tty:
-            # What has scrolled away cannot be rewritten.
+            # Lines that have scrolled off the screen cannot be rewritten.
             lines = [
-                _make_printable(e)[:width]
-                for e in [*self.preview_lines, *lines][-max(3, size.lines // 2) :]
+                _make_printable(line)[:width]
+                for line in [*self.preview_lines, *lines][-max(3, size.lines // 2) :]
             ]
             self.clear()
             _write(self._fd, "\n".join(lines))
@@ -85,57 +85,61 @@ class LiveLine:
             self.print_notice(_make_printable(lines[0])[:width])
 
     def print_notice(self, text: str) -> None:
-        """A line that stays, for whoever sits there, wherever the results go."""
+        """Print a permanent line on stderr, so that it is seen even if stdout is redirected."""
         self.clear()
         self.printed_line_count += 1
         _write(self._fd, f"{_make_printable(text)}\n")
 
     def print_results(self, lines: Iterable[str]) -> None:
-        """Results, redacted already, on stdout; a verdict at a line's start has its colour."""
+        """Print already redacted lines on stdout, and colour a verdict at the start of a line."""
         self.clear()
-        if not (text := "".join(f"{escape_invisible_and_newlines(each)}\n" for each in lines)):
+        if not (text := "".join(f"{escape_invisible_and_newlines(line)}\n" for line in lines)):
             return
         self._last_output_at, self.printed_line_count = (
             time.monotonic(),
             self.printed_line_count + text.count("\n"),
         )
-        for words, code in _VERDICT_COLORS.items() if self.use_color else ():
-            text = re.sub(rf"(?m)^( {{0,2}})({words})(?= )", f"\\1\x1b[{code}m\\2\x1b[0m", text)
+        for pattern, code in _VERDICT_COLORS.items() if self.use_color else ():
+            text = re.sub(rf"(?m)^( {{0,2}})({pattern})(?= )", f"\\1\x1b[{code}m\\2\x1b[0m", text)
         _write(Terminal.stdout_fd, text)
 
     def show_wait(self, description: str, elapsed: float, timeout: float) -> None:
-        """Show a wait: what, how long already, the limit."""
+        """Show the condition that is being waited for, the elapsed time and the timeout."""
         self.show_progress(f"waiting until {description}: {elapsed:.0f} s of {timeout:.0f} s")
 
     def track_command(self, description: str, timeout: float) -> Callable[[str | None], None]:
-        """Show what a long command does: call the result with that, or with None for no news."""
-        began, doing = time.monotonic(), "begins"
+        """Return a function that shows the status of a long command.
 
-        def show(now: str | None) -> None:
-            nonlocal doing
-            if now != doing:
-                doing = now or doing
-                elapsed = time.monotonic() - began
-                self.show_progress(f"{description}: {doing} ({elapsed:.0f} s of {timeout:.0f} s)")
+        Call it with a new status, or with None to update only the elapsed time.
+        """
+        started, status = time.monotonic(), "starting"
+
+        def show(new_status: str | None) -> None:
+            nonlocal status
+            if new_status != status:
+                status = new_status or status
+                elapsed = time.monotonic() - started
+                self.show_progress(f"{description}: {status} ({elapsed:.0f} s of {timeout:.0f} s)")
 
         return show
 
     def clear(self) -> None:
-        """Remove the line before a lasting one is printed."""
+        """Erase the progress line, so that a permanent line can be printed."""
         if self._live_line_count:
             _write(self._fd, "\x1b[A".join(["\r\x1b[K"] * self._live_line_count))
             self._live_line_count = 0
 
 
 def _write(fd: int | None, text: str) -> None:
-    """A terminal that is gone ends no drill."""
-    rest = text.encode("utf-8", errors="replace")
+    """Write the text and ignore errors, because a closed terminal must not end a drill."""
+    remaining = text.encode("utf-8", errors="replace")
     with suppress(OSError):
-        while fd is not None and rest:
-            rest = rest[os.write(fd, rest) :]
+        while fd is not None and remaining:
+            remaining = remaining[os.write(fd, remaining) :]
 
 
 def _make_printable(text: str) -> str:
+    """Return the text redacted and without unprintable characters."""
     from rke2_acceptance.applylog.redaction.redact import redact
 
     return "".join(char for char in redact(text) if char.isprintable())

@@ -25,8 +25,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> Generator[None]:
     """Redact the ids of a custom check's parameters, and keep them distinct."""
     yield
     test = metafunc.definition
-    ours = SUITE_ACTIVE in test.config.stash or invocation.uses_cluster(test)
-    if not (ours and metafunc._calls) or get_gate(test):
+    uses_suite = SUITE_ACTIVE in test.config.stash or invocation.uses_cluster(test)
+    if not (uses_suite and metafunc._calls) or get_gate(test):
         return
     from rke2_acceptance.applylog.redaction import environment_secrets
     from rke2_acceptance.applylog.redaction.redact import REDACTOR, is_secret_field

@@ -116,7 +116,7 @@ def _redact_log_handler(handler: logging.Handler) -> None:
 
 
 def _redact_cache(cache: pytest.Cache) -> None:
-    """Redact the test ids that pytest stores. What a test stores under its own key is its own."""
+    """Redact the test ids that pytest caches. Values under other keys are not changed."""
 
     def store(key: str, value: object) -> None:
         pytest.Cache.set(
@@ -161,6 +161,7 @@ def _redact_html_extra(extra: dict[str, Any]) -> None:
 
 
 def _redact_element(root: Element) -> Element:
+    """Redact the text and the attributes of an XML tree in place, and return it."""
     for element in root.iter():
         element.text = element.text and sanitize_output(element.text)
         for name, value in element.items():

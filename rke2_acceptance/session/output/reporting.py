@@ -1,4 +1,4 @@
-"""Puts verdict and explanation on pytest's reports, redacted and harmless to a terminal."""
+"""Adds the verdict and a redacted, escaped explanation to pytest's test reports."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ _MAX_EXPLANATION_LENGTH = 200_000
 def annotate_report(
     item: pytest.Item, report: pytest.TestReport, attempt: GateAttempt, run: Run
 ) -> None:
-    """Explain a part of a gate's test; after its teardown, decide and record the gate."""
+    """Add the verdict to a test stage's report, and record the gate after its teardown."""
     verdict, _ = decide_verdict(attempt)
     if report.failed and report.when in attempt.errors:
-        said = format_error(attempt.errors[report.when], is_custom=attempt.gate.is_custom)
+        message = format_error(attempt.errors[report.when], is_custom=attempt.gate.is_custom)
         report.longrepr = sanitize_output(
-            truncate_explanation("\n".join(format_explanation(attempt, verdict, said)))
+            truncate_explanation("\n".join(format_explanation(attempt, verdict, message)))
         )
     elif report.skipped and isinstance(report.longrepr, tuple):
         path, line, _ = item.location
@@ -40,35 +40,35 @@ def annotate_report(
     vars(report)["rke2_verdict"] = verdict
     if report.when == "teardown":
         record = run.finish_gate(attempt)
-        for each in attempt.reports:
-            vars(each)["rke2"] = record
-            vars(each)["rke2_verdict"] = record.verdict
+        for stage_report in attempt.reports:
+            vars(stage_report)["rke2"] = record
+            vars(stage_report)["rke2_verdict"] = record.verdict
         item.user_properties.extend(_build_junit_properties(record))
         report.user_properties = list(item.user_properties)
-        failed = attempt.errors.get("call")
-        if isinstance(failed, UndoFailedError):
-            run.failed_undo = run.record_failed_undo(record, failed)
+        error = attempt.errors.get("call")
+        if isinstance(error, UndoFailedError):
+            run.failed_undo = run.record_failed_undo(record, error)
 
 
 def format_explanation(
     attempt: GateAttempt, verdict: Verdict, failure_message: str
 ) -> Iterator[str]:
-    """For JUnit and `-vv`: what was seen, what was asked, the runbook's STOP; no traceback."""
+    """Yield the text for JUnit and `-vv`: the findings, the requests and the STOP clause."""
     gate = attempt.gate
     yield f"{attempt.key} {verdict}: {_format_message(failure_message)}\n\nexpected: {gate.title}"
     if attempt.results:
-        yield "\nasked:"
-    # More is read than shown: a secret that is cut in two is not recognised.
+        yield "\nrequests:"
+    # More text is redacted than is shown, because a truncated secret would not be recognized.
     for entry in evidence.build_evidence(
         keep_first_and_last_results(attempt.results),
         _MAX_EVIDENCE_LENGTH,
         max_redacted_length=32 * _MAX_EVIDENCE_LENGTH,
     ):
-        yield from (f"  {each}" for each in format_evidence_lines(entry, _MAX_EVIDENCE_LENGTH))
+        yield from (f"  {line}" for line in format_evidence_lines(entry, _MAX_EVIDENCE_LENGTH))
     if not gate.is_custom and verdict is Verdict.FAIL:
         yield f"\nSTOP (runbook, {gate.section}): {gate.stop}"
     elif not gate.is_custom and verdict is Verdict.UNKNOWN:
-        yield f"\nNot decided: do not go on (runbook, {gate.section})."
+        yield f"\nInconclusive: do not continue (runbook, {gate.section})."
 
 
 def _format_message(text: str) -> str:
@@ -76,15 +76,19 @@ def _format_message(text: str) -> str:
     findings = getattr(text, "findings", [text])
     steps = tuple({step for finding in findings for step in _list_extra_hint_lines(finding)})
     first, *rest = sanitize_output(text.strip()).split("\n")
-    return first + "".join(("\n    " if e.startswith(steps) else "\\n") + e for e in rest)
+    return first + "".join(("\n    " if line.startswith(steps) else "\\n") + line for line in rest)
 
 
 def _list_extra_hint_lines(finding: str) -> list[str]:
+    """Return the redacted lines of a finding's hint, except the first."""
     return [sanitize_output(step) for step in getattr(finding, "hint", "").split("\n")[1:] if step]
 
 
 def truncate_explanation(text: str) -> str:
-    """Its beginning and its last line: a gate on every pair of 300 nodes explains megabytes."""
+    """Return the text, or only its beginning and its last line if it is very long.
+
+    A gate that checks every pair of 300 nodes can produce megabytes.
+    """
     if len(text) <= _MAX_EXPLANATION_LENGTH:
         return text
     last = text[-_MAX_EVIDENCE_LENGTH:].rpartition("\n")[2]
@@ -92,21 +96,21 @@ def truncate_explanation(text: str) -> str:
 
 
 def report_failed_undo(item: pytest.Item, run: Run) -> None:
-    """Give the failed undo of a drill a row of its own in every report."""
+    """Give a drill's failed undo a separate row in every report."""
     record, run.failed_undo = run.failed_undo, None
     assert record is not None
-    said = sanitize_output(
+    message = sanitize_output(
         f"{record.key} {record.verdict}: {record.summary}\n\nexpected: {record.title}"
     )
-    about: dict[str, Any] = {
+    common_fields: dict[str, Any] = {
         "nodeid": f"{item.nodeid}::undo",
         "location": item.location,
         "keywords": {},
         "user_properties": _build_junit_properties(record),
     }
     for report in (
-        pytest.TestReport(**about, outcome="failed", longrepr=said, when="call"),
-        pytest.TestReport(**about, outcome="passed", longrepr=None, when="teardown"),
+        pytest.TestReport(**common_fields, outcome="failed", longrepr=message, when="call"),
+        pytest.TestReport(**common_fields, outcome="passed", longrepr=None, when="teardown"),
     ):
         vars(report)["rke2"] = record
         vars(report)["rke2_verdict"] = record.verdict
@@ -119,12 +123,18 @@ def _build_junit_properties(record: GateRecord) -> list[tuple[str, object]]:
         ("node", record.node or ""),
         ("verdict", str(record.verdict)),
         ("summary", sanitize_output(record.summary)),
-        *((name, sanitize_output(said)) for name, said in _list_attestation_properties(record)),
+        *((name, sanitize_output(value)) for name, value in _list_attestation_properties(record)),
     ]
 
 
 def _list_attestation_properties(record: GateRecord) -> Iterator[tuple[str, str]]:
-    """Whose word the verdict is, for whoever reads the JUnit file by machine."""
-    said = Attestation.from_facts(record.facts) if record.verdict is Verdict.ATTESTED else None
-    if said:
-        yield from (("stated_by", said.name), ("stated_at", said.at), ("statement", said.text))
+    """Yield the JUnit properties that say who attested a gate, when, and with what text."""
+    attestation = (
+        Attestation.from_facts(record.facts) if record.verdict is Verdict.ATTESTED else None
+    )
+    if attestation:
+        yield from (
+            ("stated_by", attestation.name),
+            ("stated_at", attestation.at),
+            ("statement", attestation.text),
+        )

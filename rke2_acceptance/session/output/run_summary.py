@@ -1,4 +1,4 @@
-"""What a run came to, worked out once for console and report, also if its log has failed."""
+"""Computes the result of a run once for the console and the report, even if the log failed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class RunSummary:
-    """The log as far as it can be read, this run's records as it has them, and the answer."""
+    """The readable part of the log, this run's redacted records, and the cards with its result."""
 
     log: LogState
     records: list[GateRecord]
@@ -32,41 +32,42 @@ _RUN_SUMMARY: Final = pytest.StashKey[RunSummary]()
 
 
 def redact_record(record: GateRecord) -> GateRecord:
-    """The record as the log has it; evidence and findings were redacted when they were made."""
+    """Return the record redacted as in the log. Its evidence and findings already are."""
     summary, title = redact(record.summary), record.title and redact(record.title)
     return replace(record, summary=summary, title=title, facts=REDACTOR.redact_fields(record.facts))
 
 
 def get_run_summary(config: pytest.Config) -> RunSummary:
-    """That of the run which has just written its end."""
+    """Return the summary of the run that has just ended, computing it on the first call."""
     if _RUN_SUMMARY not in config.stash:
         run, signal = config.stash[RUN], config.stash[SIGNAL_HANDLER].received_signal
-        ended = (
+        abort_reason = (
             f"interrupted by {signal}"
             if signal
             else "pytest reports an error above"
             if run.status
             and not run.failed_on_warnings
-            and all(e.satisfies_dependents for e in run.verdicts.values())
+            and all(verdict.satisfies_dependents for verdict in run.verdicts.values())
             else ""
         )
         try:
             log = run.ledger.read()
             log.undo_tracker.running_drills = find_running_drills(run.ledger.folder, run.ledger.run)
         except LedgerError as error:
-            log, ended = LogState(), str(error)
+            log, abort_reason = LogState(), str(error)
         if run.log_error:
-            ended = f"the apply log cannot be written: {run.log_error}"
-        lines = {
-            key: each.seq
-            for key, each in (log.latest_records | log.checks).items()
-            if each.run == run.ledger.run
+            abort_reason = f"the apply log cannot be written: {run.log_error}"
+        line_numbers = {
+            key: record.seq
+            for key, record in (log.latest_records | log.checks).items()
+            if record.run == run.ledger.run
         }
         records = [
-            replace(redact_record(e), run=run.ledger.run, seq=lines.get(e.key)) for e in run.records
+            replace(redact_record(record), run=run.ledger.run, seq=line_numbers.get(record.key))
+            for record in run.records
         ]
         cards = run_summary.build_run_cards(
-            records, log, selected_count=len(run.selected), abort_reason=ended
+            records, log, selected_count=len(run.selected), abort_reason=abort_reason
         )
         config.stash[_RUN_SUMMARY] = RunSummary(log, records, cards)
     return config.stash[_RUN_SUMMARY]

@@ -63,6 +63,7 @@ class RedactedStream:
         self._emit("")
 
     def _emit(self, end: str) -> None:
+        """Redact and write the buffered text, followed by `end`."""
         text, self._unfinished_line = "".join(self._unfinished_line) + end, []
         if not text:
             return

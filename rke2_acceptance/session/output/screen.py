@@ -1,4 +1,4 @@
-"""What the operator reads: a row for each gate as it is decided, and the answer last."""
+"""The console output: a row for each gate as it finishes, and the run's result at the end."""
 
 from __future__ import annotations
 
@@ -15,19 +15,27 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state import done_progress
 from rke2_acceptance.applylog.state.valid_records import RESTORE_GATE
+from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import layout
-from rke2_acceptance.report import run_summary as answer
 from rke2_acceptance.report.cards import format_gate_names
 from rke2_acceptance.report.findings import as_list, format_finding_headline, get_record_findings
+from rke2_acceptance.report.run_summary import (
+    VERDICT_ORDER,
+    describe_selection,
+    format_api_outage,
+    format_done_summary,
+    format_verdict_counts,
+    list_vip_holders,
+)
 from rke2_acceptance.report.target_options import add_target_options, parse_target_options
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.output.rows import RowBuffer
 from rke2_acceptance.session.state import INVENTORY_SOURCE, REPORT_ERRORS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Collection, Iterator, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.session.run import Run
@@ -36,8 +44,17 @@ _NOT_RUN: Final = {Verdict.BLOCKED, Verdict.UNAUTHORIZED}
 _MAX_LINES, _MAX_LINES_WITH_DRILL, _MAX_LINES_WHEN_FROZEN = 25, 40, 15
 
 
+def _are_custom_checks(keys: Collection[str]) -> bool:
+    """Return whether the keys include a custom check's node id, and no gate of the runbook."""
+    has_gates = any(gates.find_gate(key.partition("[")[0]) for key in keys)
+    return not has_gates and any("::" in key for key in keys)
+
+
 class Screen:
-    """`-q` leaves the rows out; `-v` brings a row for each node, `-vv` the evidence."""
+    """Prints a run to the console.
+
+    `-q` omits the rows, `-v` prints a row for each node, and `-vv` adds the evidence.
+    """
 
     def __init__(self, config: pytest.Config, run: Run) -> None:
         self._config, self._run, self._write = config, run, run.live.print_results
@@ -46,76 +63,89 @@ class Screen:
         self._gate_id_width = min(16, max(map(len, self._expected_counts)))
         self._pending_records: dict[str, list[GateRecord]] = {}
         self._runnable_gates = {
-            key: e
-            for e, _, key in run.selected
-            if not e.needs_authorization or run.drills.is_in_scope(e)
+            key: gate
+            for gate, _, key in run.selected
+            if not gate.needs_authorization or run.drills.is_in_scope(gate)
         }
         restores = RESTORE_GATE in self._runnable_gates and self._verbose <= 0
         self._row_buffer = RowBuffer(
-            run.live, len({e.id for e in self._runnable_gates.values()}), has_restore=restores
+            run.live, len({gate.id for gate in self._runnable_gates.values()}), has_restore=restores
         )
         self._max_lines, run.live.on_step = _MAX_LINES, self._row_buffer.add_step
         reporter = config.pluginmanager.getplugin("terminalreporter")
         run.live.use_color = bool(reporter and reporter.hasmarkup)
 
     def print_header(self, header_lines: Sequence[str]) -> None:
-        """Which cluster, what is asked of it, and who answers for that."""
-        run, source, asked = self._run, self._config.stash[INVENTORY_SOURCE], self._runnable_gates
-        what, noun = answer.describe_selection(asked or self._expected_counts)
-        drills = [each for each in asked.values() if each.needs_authorization]
-        count = len(run.selected if self._config.option.adopt else asked or self._expected_counts)
-        noun = "drill" if drills and all(each.drill for each in asked.values()) else noun
-        what, who = f"{what}, {format_count(count, noun)}", f"operator {run.operator}"
-        if what.startswith("your checks"):
-            what = f"{format_count(count, noun)} of your own"
+        """Print the cluster, the selected gates, and who runs or authorizes them."""
+        run, source, runnable = (
+            self._run,
+            self._config.stash[INVENTORY_SOURCE],
+            self._runnable_gates,
+        )
+        selection, noun = describe_selection(runnable or self._expected_counts)
+        drills = [gate for gate in runnable.values() if gate.needs_authorization]
+        count = len(
+            run.selected if self._config.option.adopt else runnable or self._expected_counts
+        )
+        noun = "drill" if drills and all(gate.drill for gate in runnable.values()) else noun
+        selection, responsible = (
+            f"{selection}, {format_count(count, noun)}",
+            f"operator {run.operator}",
+        )
+        if _are_custom_checks(runnable or self._expected_counts):
+            selection = format_count(count, f"custom {noun}")
         if drills:
             until = datetime.now(UTC) + timedelta(seconds=run.drills.window)
-            who = f"authorized by {run.drills.authorized_by} until {until:%H:%M}Z"
-            if len(asked) == 1:
-                what = f"drill {drills[0].id}, {drills[0].short_title or drills[0].title}"
+            responsible = f"authorized by {run.drills.authorized_by} until {until:%H:%M}Z"
+            if len(runnable) == 1:
+                selection = f"drill {drills[0].id}, {drills[0].short_title or drills[0].title}"
         cluster = f"{run.cluster.name} ({'rehearsal' if run.cluster.rehearsal else 'REAL'})"
         if self._verbose >= 0:
-            self._write(layout.wrap_text("", redact(f"{cluster} | {what} | {who}")))
-            # What was not typed is told.
-            unseen = ("(from --" not in source, str(self._config.option.reports).startswith(".."))
+            self._write(layout.wrap_text("", redact(f"{cluster} | {selection} | {responsible}")))
+            # Show the inventory and the reports directory if the command line does not show them.
+            implicit = ("(from --" not in source, str(self._config.option.reports).startswith(".."))
             self._write(
-                each
-                for each, told in zip(header_lines, unseen, strict=True)
-                if told or self._verbose
+                gate
+                for gate, is_implicit in zip(header_lines, implicit, strict=True)
+                if is_implicit or self._verbose
             )
             self._write([] if self._row_buffer.has_restore else [""])
         self.print_new_notes()
 
     def print_new_notes(self) -> None:
-        """Say now what was noted since it was last said."""
+        """Print the run's notes that have not been printed yet."""
         self._write(self._take_new_notes())
 
     def _take_new_notes(self) -> Iterator[str]:
+        """Yield the lines of the notes that were not printed yet, and mark them as printed."""
         run = self._run
         new, run.printed_note_count = run.notes[run.printed_note_count :], len(run.notes)
-        above = ""
+        previous_label = ""
         for note in new:
-            margin, label, text = "note: ", "", to_single_line(redact(note))
-            if text.startswith(("seen: ", "look: ")):
-                label, _, text = text.partition(": ")
-                margin = f"  {label if label != above else '':<8}"
-            above, text = label, add_target_options(text, parse_target_options(run.command))
-            yield from layout.wrap_text(margin, text, keep_commands="`" in text or label == "look")
+            margin, label, text = "note: ", "", note
+            if isinstance(note, LabeledNote):
+                label, text = note.label, note.text
+                margin = f"  {label if label != previous_label else '':<10}"
+            previous_label, is_hint = label, label not in {"", OBSERVED_LABEL}
+            text = add_target_options(
+                to_single_line(redact(text)), parse_target_options(run.command)
+            )
+            yield from layout.wrap_text(margin, text, keep_commands="`" in text or is_hint)
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """A gate's row, once it is decided for every node."""
+        """Add a gate's row once it has a verdict for every node."""
         if self._verbose > 1 and report.failed:
             # What a test printed is indented, so that none of it can pass for a verdict.
-            printed = (f"  | {e}" for _, text in report.sections for e in text.splitlines())
+            printed = (f"  | {line}" for _, text in report.sections for line in text.splitlines())
             self._write([*report.longreprtext.splitlines(), *printed])
         record: GateRecord | None = getattr(report, "rke2", None)
         if record is None or report.when != "teardown":
             return
         drill, live = self._run.drills.progress, self._run.live
-        # Of a restore that is not whole, the card says all that is to be read now.
+        # Hide the steps of a restore that failed, and of the gates around it that passed.
         brief = (record.gate == RESTORE_GATE) != record.verdict.satisfies_dependents
-        if stepped := bool(live.footer):
+        if had_steps := bool(live.footer):
             self._row_buffer.flush_steps(include_all=not brief)
             self._write([] if self._row_buffer.has_restore else [""])
             self._max_lines = _MAX_LINES_WITH_DRILL
@@ -136,99 +166,104 @@ class Screen:
             records.append(record)
             if len(records) >= self._expected_counts[record.gate]:
                 self._add_gate_row(self._pending_records.pop(record.gate))
-        if (undone := drill and drill.recovery_line) or (
-            stepped and record.verdict.satisfies_dependents
+        if (recovery_line := drill and drill.recovery_line) or (
+            had_steps and record.verdict.satisfies_dependents
         ):
             self._row_buffer.flush_rows()
-        if undone:
-            self._write(layout.wrap_text(f"  {undone[0]:<9}  ", redact(undone[1])))
+        if recovery_line:
+            self._write(layout.wrap_text(f"  {recovery_line[0]:<9}  ", redact(recovery_line[1])))
 
     def _add_gate_row(self, records: Sequence[GateRecord]) -> None:
-        worst = min(records, key=lambda each: answer.VERDICT_ORDER.index(each.verdict))
-        alike = sum(each.verdict is worst.verdict for each in records)
-        nodes = f"{alike} of {self._expected_counts[worst.gate]}" if worst.node else ""
+        """Add one row for a gate's records, which shows the worst verdict and any warnings."""
+        worst = min(records, key=lambda record: VERDICT_ORDER.index(record.verdict))
+        worst_count = sum(record.verdict is worst.verdict for record in records)
+        nodes = f"{worst_count} of {self._expected_counts[worst.gate]}" if worst.node else ""
         margin = f"  {worst.verdict}  {worst.gate}  ".ljust(self._gate_id_width + 10)
         if worst.verdict.satisfies_dependents:
             lines = layout.wrap_text(margin, self._describe_satisfied_gate(worst, nodes))
         else:
-            why = (
+            reason = (
                 format_finding_headline(get_record_findings(worst)[0])
                 if worst.verdict is Verdict.FAIL
-                else "not decided"
+                else "inconclusive"
             )
-            some = f"{nodes}: " if alike < len(records) else ""
-            lines = [layout.truncate_text(margin + some + why, layout.get_terminal_width())]
-        for each in layout.limit_rows(as_list(worst.facts.get("remarks")), 3):
-            lines += layout.wrap_text("    remark  ", to_single_line(str(each)))
+            prefix = f"{nodes}: " if worst_count < len(records) else ""
+            lines = [layout.truncate_text(margin + prefix + reason, layout.get_terminal_width())]
+        for record in layout.limit_rows(as_list(worst.facts.get("remarks")), 3):
+            lines += layout.wrap_text("    warning  ", to_single_line(str(record)))
         self._row_buffer.add_gate_row(worst, lines)
 
     def _describe_satisfied_gate(self, record: GateRecord, nodes: str) -> str:
-        gate, said = gates.find_gate(record.gate), Attestation.from_facts(record.facts)
+        """Return the text of the row for a gate that passed, was attested or was deferred."""
+        gate, attestation = gates.find_gate(record.gate), Attestation.from_facts(record.facts)
         if record.verdict is Verdict.DEFERRED:
             return to_single_line(record.summary).replace("; next: ", "; ")
         title = to_single_line(record.title or "").removesuffix(".")
         if gate and gate.short_title:
-            holder = ", ".join(answer.list_vip_holders(record)) or "one node"
+            holder = ", ".join(list_vip_holders(record)) or "one node"
             title = gate.short_title.format(
                 servers=len(self._run.cluster.control_planes), nodes=nodes, holder=holder
             )
-        if record.verdict is Verdict.ATTESTED and said:
-            today = said.at.startswith(f"{datetime.now(UTC):%Y-%m-%d}")
+        if record.verdict is Verdict.ATTESTED and attestation:
+            today = attestation.at.startswith(f"{datetime.now(UTC):%Y-%m-%d}")
             return (
-                f"{title}: stated by {said.name}, {said.at[11:16] + 'Z' if today else said.at[:10]}"
+                f"{title}: attested by {attestation.name}, "
+                f"{attestation.at[11:16] + 'Z' if today else attestation.at[:10]}"
             )
-        more = answer.format_api_outage(record.facts) or ("" if nodes in title else nodes)
-        return f"{title}: {more}" if more else title
+        suffix = format_api_outage(record.facts) or ("" if nodes in title else nodes)
+        return f"{title}: {suffix}" if suffix else title
 
     def print_summary(self) -> None:
-        """What is left to say, then the answer; nothing comes after it."""
-        run, report, end = (
+        """Print the remaining rows and notes, and then the result as the last output."""
+        run, report, summary = (
             self._run,
             self._config.option.htmlpath,
             run_summary.get_run_summary(self._config),
         )
-        worst, run.live.footer = end.cards[0], None
+        worst, run.live.footer = summary.cards[0], None
         self._row_buffer.flush_steps(include_all=worst.status != "FROZEN")
         for records in self._pending_records.values():
             self._add_gate_row(records)
-        trouble = self._config.stash[REPORT_ERRORS]
-        run.notes += trouble
-        before = [*self._take_new_notes(), *self._format_summary_preamble(end)]
+        report_errors = self._config.stash[REPORT_ERRORS]
+        run.notes += report_errors
+        before = [*self._take_new_notes(), *self._format_summary_preamble(summary)]
         after = [f"  report  {min(report, os.path.relpath(report), key=len)}"] if report else []
         after += [f"  {worst.footer}"] if worst.footer else []
-        room = (
+        max_lines = (
             (_MAX_LINES_WHEN_FROZEN if worst.status == "FROZEN" else self._max_lines)
             - run.live.printed_line_count
             - len(before + after)
         )
-        told = layout.format_cards(end.cards, show_all=self._verbose > 0, max_lines=room - 1)
-        # Several cards need more than a screen anyway; what passed keeps its line.
-        left = max(room - len(told), 1 if end.cards[1:] else 0)
-        self._row_buffer.flush_rows(
-            left if worst.records else None, answer.format_verdict_counts(run.verdicts.values())
+        card_lines = layout.format_cards(
+            summary.cards, show_all=self._verbose > 0, max_lines=max_lines - 1
         )
-        self._write([*before, *told, *after])
+        # Several cards exceed one screen anyway, so the gates that passed keep one line.
+        max_rows = max(max_lines - len(card_lines), 1 if summary.cards[1:] else 0)
+        self._row_buffer.flush_rows(
+            max_rows if worst.records else None, format_verdict_counts(run.verdicts.values())
+        )
+        self._write([*before, *card_lines, *after])
 
     def _format_summary_preamble(self, summary: run_summary.RunSummary) -> Iterator[str]:
-        """What stands between the rows and the answer."""
+        """Yield the lines between the rows and the result, such as the blocked gates."""
         run, worst = self._run, summary.cards[0]
-        blocked = [each for each in summary.records if each.verdict is Verdict.BLOCKED]
+        blocked = [record for record in summary.records if record.verdict is Verdict.BLOCKED]
         if blocked and worst.status not in {"BLOCKED", "FROZEN"} and not self._verbose:
-            # That they wait for what is red goes without saying; a lock or a latch does not.
-            others = (
+            # Waiting for a failed gate needs no explanation, but a lock or a latch does.
+            other_reasons = (
                 format_finding_headline(get_record_findings(e)[0])
                 for e in blocked
                 if not e.summary.startswith("waits")
             )
-            why = next(others, "not run, because of what follows" if worst.records else "not run")
-            yield from layout.wrap_text("  BLOCKED  ", f"{format_gate_names(blocked)}: {why}")
-        if {e.phase for e, _, _ in run.selected if not e.is_custom} == set(gates.Phase):
-            yield f"dod: {answer.format_done_summary(done_progress.compute_done_progress(summary.log))}"
-        if self._verbose:
-            yield (
-                f"{len(run.selected)} selected: "
-                f"{answer.format_verdict_counts(run.verdicts.values())}"
+            reason = next(
+                other_reasons,
+                "not run because of the failure below" if worst.records else "not run",
             )
+            yield from layout.wrap_text("  BLOCKED  ", f"{format_gate_names(blocked)}: {reason}")
+        if {e.phase for e, _, _ in run.selected if not e.is_custom} == set(gates.Phase):
+            yield f"dod: {format_done_summary(done_progress.compute_done_progress(summary.log))}"
+        if self._verbose:
+            yield (f"{len(run.selected)} selected: {format_verdict_counts(run.verdicts.values())}")
             for last in summary.log.lines[-1:]:
                 yield f"log: {run.ledger.path} (line {last.seq}, {last.hash[:16]}…)"
         if worst.records and len(blocked) < len(run.records):

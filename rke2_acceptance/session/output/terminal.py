@@ -1,4 +1,4 @@
-"""Who has the terminal: in a run that decides gates, our screen and not pytest's reporter."""
+"""Switches the terminal from pytest's reporter to the suite's screen when gates are run."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
 SCREEN: Final[pytest.StashKey[Screen]] = pytest.StashKey()
 _BUFFERED_OUTPUT: Final[pytest.StashKey[tuple[TextIO, StringIO]]] = pytest.StashKey()
 _PYTEST_OUTPUT_OPTIONS: Final = ("usepdb", "trace", "setupshow", "cov_source")
-"""Options by which somebody asks for what pytest's reporter prints."""
+"""The options with which a user requests the output of pytest's reporter."""
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
-    """Say which cluster is asked, and where the choice came from."""
+    """Return header lines that name the cluster, the inventory and the reports directory."""
     cluster = config.stash.get(CLUSTER, None)
     if cluster is None:
         return []
@@ -46,23 +46,23 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Hold back what pytest prints, until it is clear whether gates are decided."""
+    """Buffer pytest's output until it is clear whether the run has gates."""
     config, option = session.config, session.config.option
     _start_redacting(config)
-    wanted = (
-        any(getattr(option, each, None) for each in _PYTEST_OUTPUT_OPTIONS)
+    wants_pytest_output = (
+        any(getattr(option, name, None) for name in _PYTEST_OUTPUT_OPTIONS)
         or option.durations is not None
     )
     if (
         CLUSTER in config.stash
         and (option.htmlpath or invocation.list_command_options(config))
-        and not wanted
+        and not wants_pytest_output
         and _BUFFERED_OUTPUT not in config.stash
         and config.pluginmanager.hasplugin("terminalreporter")
         and option.reportchars == "fE"
     ):
-        writer, held = config.get_terminal_writer(), StringIO()
-        config.stash[_BUFFERED_OUTPUT], writer._file = (writer._file, held), held
+        writer, buffer = config.get_terminal_writer(), StringIO()
+        config.stash[_BUFFERED_OUTPUT], writer._file = (writer._file, buffer), buffer
 
 
 def _start_redacting(config: pytest.Config) -> None:
@@ -76,20 +76,21 @@ def _start_redacting(config: pytest.Config) -> None:
 
 
 def _restore_pytest_output(config: pytest.Config) -> None:
+    """Stop buffering pytest's output, and print what was buffered."""
     if _BUFFERED_OUTPUT in config.stash:
-        (file, held), writer = config.stash[_BUFFERED_OUTPUT], config.get_terminal_writer()
+        (file, buffer), writer = config.stash[_BUFFERED_OUTPUT], config.get_terminal_writer()
         del config.stash[_BUFFERED_OUTPUT]
         writer._file = file
-        writer.write(held.getvalue())
+        writer.write(buffer.getvalue())
 
 
 @contextmanager
 def show_command_output_only(session: pytest.Session) -> Generator[None]:
-    """For a command that decides no gate: the cluster's name, and then only what it says."""
+    """Print the cluster's name and then only the output of a command that runs no gate."""
     config = session.config
     if _BUFFERED_OUTPUT in config.stash:
-        named = StringIO(f"{pytest_report_header(config)[0]}\n")
-        config.stash[_BUFFERED_OUTPUT] = config.stash[_BUFFERED_OUTPUT][0], named
+        header = StringIO(f"{pytest_report_header(config)[0]}\n")
+        config.stash[_BUFFERED_OUTPUT] = config.stash[_BUFFERED_OUTPUT][0], header
         _restore_pytest_output(config)
     try:
         yield
@@ -98,7 +99,10 @@ def show_command_output_only(session: pytest.Session) -> Generator[None]:
 
 
 def start_screen(session: pytest.Session, run: Run) -> None:
-    """Take the terminal; pytest keeps its say where a file is broken, or a test is not ours."""
+    """Start the suite's screen and print its header.
+
+    pytest's output is shown as well if collection failed or there are unrelated tests.
+    """
     from rke2_acceptance.session.output.health_screen import HealthScreen
     from rke2_acceptance.session.output.screen import Screen
 
@@ -116,7 +120,7 @@ def start_screen(session: pytest.Session, run: Run) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] | None:
-    """The screen has told the verdict; pytest only counts."""
+    """Let pytest count a gate's outcome without printing it, because the screen shows it."""
     if not hasattr(report, "rke2_verdict"):
         return None
     if report.when != "call" and report.passed:
@@ -126,11 +130,11 @@ def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> Generator[None]:
-    """The answer, after everything else."""
+    """Print the run's result after all other output."""
     config = session.config
     refused = exitstatus == pytest.ExitCode.USAGE_ERROR and not session.testsfailed
-    answered = refused or SCREEN in config.stash or COMMAND_FAILED in config.stash
-    if not answered or exitstatus == pytest.ExitCode.INTERNAL_ERROR:
+    has_result = refused or SCREEN in config.stash or COMMAND_FAILED in config.stash
+    if not has_result or exitstatus == pytest.ExitCode.INTERNAL_ERROR:
         _restore_pytest_output(config)
     yield
     if SCREEN in config.stash:

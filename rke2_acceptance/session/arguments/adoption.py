@@ -54,11 +54,7 @@ def parse_adopt_options(
                 "'f6=not done: NAME, reason'"
             )
         require_person_name(match[2] or f"{match[4]}:{match[5]}", "--adopt", has_colon=not match[2])
-        name, reference = (
-            _reject_placeholder(adopted_phase)
-            for adopted_phase in match.groups()[1:]
-            if adopted_phase
-        )
+        name, reference = (_reject_placeholder(group) for group in match.groups()[1:] if group)
         for phase_name in match[1].split(","):
             phase = _parse_phase(phase_name.strip(), done=not match[2])
             if phase in declarations:

@@ -12,14 +12,16 @@ import pytest
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.describe import Attestation
 from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state import done_progress
 from rke2_acceptance.applylog.state.valid_records import RESTORE_GATE
 from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import layout
-from rke2_acceptance.report.cards import format_gate_names
+from rke2_acceptance.report.cards import CardStatus, format_gate_names
 from rke2_acceptance.report.findings import as_list, format_finding_headline, get_record_findings
 from rke2_acceptance.report.run_summary import (
     VERDICT_ORDER,
@@ -105,8 +107,8 @@ class Screen:
             # Show the inventory and the reports directory if the command line does not show them.
             implicit = ("(from --" not in source, str(self._config.option.reports).startswith(".."))
             self._write(
-                gate
-                for gate, is_implicit in zip(header_lines, implicit, strict=True)
+                line
+                for line, is_implicit in zip(header_lines, implicit, strict=True)
                 if is_implicit or self._verbose
             )
             self._write([] if self._row_buffer.has_restore else [""])
@@ -189,8 +191,8 @@ class Screen:
             )
             prefix = f"{nodes}: " if worst_count < len(records) else ""
             lines = [layout.truncate_text(margin + prefix + reason, layout.get_terminal_width())]
-        for record in layout.limit_rows(as_list(worst.facts.get("remarks")), 3):
-            lines += layout.wrap_text("    warning  ", to_single_line(str(record)))
+        for warning in layout.limit_rows(as_list(worst.facts.get("remarks")), 3):
+            lines += layout.wrap_text("    warning  ", to_single_line(str(warning)))
         self._row_buffer.add_gate_row(worst, lines)
 
     def _describe_satisfied_gate(self, record: GateRecord, nodes: str) -> str:
@@ -221,16 +223,19 @@ class Screen:
             run_summary.get_run_summary(self._config),
         )
         worst, run.live.footer = summary.cards[0], None
-        self._row_buffer.flush_steps(include_all=worst.status != "FROZEN")
+        self._row_buffer.flush_steps(include_all=worst.status is not CardStatus.FROZEN)
         for records in self._pending_records.values():
             self._add_gate_row(records)
         report_errors = self._config.stash[REPORT_ERRORS]
         run.notes += report_errors
         before = [*self._take_new_notes(), *self._format_summary_preamble(summary)]
-        after = [f"  report  {min(report, os.path.relpath(report), key=len)}"] if report else []
+        report_label = "report".ljust(layout.get_label_width(summary.cards[-1]))
+        after = (
+            [f"  {report_label}{min(report, os.path.relpath(report), key=len)}"] if report else []
+        )
         after += [f"  {worst.footer}"] if worst.footer else []
         max_lines = (
-            (_MAX_LINES_WHEN_FROZEN if worst.status == "FROZEN" else self._max_lines)
+            (_MAX_LINES_WHEN_FROZEN if worst.status is CardStatus.FROZEN else self._max_lines)
             - run.live.printed_line_count
             - len(before + after)
         )
@@ -248,22 +253,26 @@ class Screen:
         """Yield the lines between the rows and the result, such as the blocked gates."""
         run, worst = self._run, summary.cards[0]
         blocked = [record for record in summary.records if record.verdict is Verdict.BLOCKED]
-        if blocked and worst.status not in {"BLOCKED", "FROZEN"} and not self._verbose:
+        if (
+            blocked
+            and worst.status not in {CardStatus.BLOCKED, CardStatus.FROZEN}
+            and not self._verbose
+        ):
             # Waiting for a failed gate needs no explanation, but a lock or a latch does.
             other_reasons = (
-                format_finding_headline(get_record_findings(e)[0])
-                for e in blocked
-                if not e.summary.startswith("waits")
+                format_finding_headline(get_record_findings(record)[0])
+                for record in blocked
+                if get_finding_codes(record)[0] is not FindingCode.PREREQUISITE
             )
             reason = next(
                 other_reasons,
                 "not run because of the failure below" if worst.records else "not run",
             )
             yield from layout.wrap_text("  BLOCKED  ", f"{format_gate_names(blocked)}: {reason}")
-        if {e.phase for e, _, _ in run.selected if not e.is_custom} == set(gates.Phase):
+        if {gate.phase for gate, _, _ in run.selected if not gate.is_custom} == set(gates.Phase):
             yield f"dod: {format_done_summary(done_progress.compute_done_progress(summary.log))}"
         if self._verbose:
-            yield (f"{len(run.selected)} selected: {format_verdict_counts(run.verdicts.values())}")
+            yield f"{len(run.selected)} selected: {format_verdict_counts(run.verdicts.values())}"
             for last in summary.log.lines[-1:]:
                 yield f"log: {run.ledger.path} (line {last.seq}, {last.hash[:16]}…)"
         if worst.records and len(blocked) < len(run.records):

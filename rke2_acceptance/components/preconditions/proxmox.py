@@ -19,6 +19,7 @@ from rke2_acceptance.components.preconditions.first_start import (
     query_first_server_start,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, check_all
 from rke2_acceptance.queries.host import clocks
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
@@ -272,7 +273,9 @@ def require_inaccessible_vms_attested(
     ):
         message = f"the attestation by {attestation.name} does not name {missing}"
         hint = "on its Proxmox node: qm listsnapshot VMID; then name each VM in --attest=0.6=…"
-        raise InconclusiveError(Finding(message, where=missing, hint=hint))
+        raise InconclusiveError(
+            Finding(message, where=missing, hint=hint, code=FindingCode.ATTESTATION_REJECTED)
+        )
     return ()
 
 

@@ -1,4 +1,4 @@
-"""A Kubernetes API with a CSI driver and its pool, and what goes wrong with them on request."""
+"""A fake Kubernetes API with a CSI driver and an RBD pool, with optional faults."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DRIVERS = "/api/v1/namespaces/kube-system/pods"
 MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 
 
-def with_rbd():
+def cluster_with_rbd_host():
     cluster = wetopi()
     return replace(cluster, names={**cluster.names, "rbd_host": cluster.bastion.name})
 
@@ -26,9 +26,9 @@ def with_rbd():
 def driver(name, uid="", restarts=0):
     state = {"name": "csi-rbdplugin", "ready": True, "restartCount": restarts, "state": {}}
     labels = {"app": "ceph-csi-rbd", "component": "provisioner"}
-    about = {"name": name, "namespace": "kube-system", "uid": uid or name, "labels": labels}
+    metadata = {"name": name, "namespace": "kube-system", "uid": uid or name, "labels": labels}
     return {
-        "metadata": about,
+        "metadata": metadata,
         "spec": {"nodeName": "rke-platform01"},
         "status": {"phase": "Running", "containerStatuses": [state]},
     }
@@ -36,43 +36,43 @@ def driver(name, uid="", restarts=0):
 
 @dataclass
 class CephApi(Api):
-    """The API of a cluster whose claims get volumes.
+    """A fake API for a cluster that provisions a volume for each claim.
 
     Attributes:
-        images, trash: names in the pool, and in its trash.
+        images, trash: the image names in the pool and in its trash.
         drivers: the driver's pods.
-        provisions: claims are bound at once.
-        reclaim: of new volumes.
-        keeps: the driver deletes neither image nor volume.
-        keeps_volume: it deletes the image only.
-        trashes: a deleted image waits in the trash.
-        sticks: parts of paths of objects that stay when they are deleted.
-        rbd: rc of `rbd`.
-        mounts: what a pod tells of its mounts.
-        marker: what is on the volume.
-        forgets: it is lost with the pod.
-        of: merged into each new volume's spec.
-        notes: annotations of each new volume.
-        between: once, the trash is listed just before an image is moved there.
+        provisions: whether claims are bound at once.
+        reclaim: the reclaim policy of new volumes.
+        keeps_both: whether the driver deletes neither the image nor the volume.
+        keeps_volume: whether the driver deletes only the image.
+        trashes: whether a deleted image stays in the trash.
+        undeletable: parts of the paths of objects that remain after they are deleted.
+        rbd_status: the exit status of `rbd`.
+        mounts: the content of a pod's /proc/mounts.
+        marker: the content of the marker file on the volume.
+        loses_marker: whether the marker is lost when the pod is deleted.
+        volume_spec: fields that are merged into the spec of each new volume.
+        annotations: the annotations of each new volume.
+        trash_race: whether the trash is once listed just before an image is moved there.
     """
 
-    cluster: Cluster = field(default_factory=with_rbd)
+    cluster: Cluster = field(default_factory=cluster_with_rbd_host)
     images: list[str] = field(default_factory=lambda: ["csi-vol-theirs"])
     trash: list[str] = field(default_factory=list)
     drivers: list[dict[str, Any]] = field(default_factory=lambda: [driver("provisioner-0")])
     provisions: bool = True
     reclaim: str = "Delete"
-    keeps: bool = False
+    keeps_both: bool = False
     keeps_volume: bool = False
     trashes: bool = False
-    sticks: tuple[str, ...] = ()
-    rbd: int = 0
+    undeletable: tuple[str, ...] = ()
+    rbd_status: int = 0
     mounts: str = MOUNTS
     marker: str = ""
-    forgets: bool = False
-    of: dict[str, Any] = field(default_factory=dict)
-    notes: dict[str, str] = field(default_factory=dict)
-    between: bool = False
+    loses_marker: bool = False
+    volume_spec: dict[str, Any] = field(default_factory=dict)
+    annotations: dict[str, str] = field(default_factory=dict)
+    trash_race: bool = False
 
     def __post_init__(self):
         self.runs = self._runs
@@ -88,23 +88,23 @@ class CephApi(Api):
         if not isinstance(request, HostCommand):
             return super()._answer(request)
         self.sent.append(request)
-        held = self.trash if " trash " in request.command else self.images
-        if held is self.trash and held and self.between:
-            held, self.between = [], False
-        rows = [*held]
+        names = self.trash if " trash " in request.command else self.images
+        if names is self.trash and names and self.trash_race:
+            names, self.trash_race = [], False
+        rows = [*names]
         if " trash " in request.command:
-            rows = [{"id": "1e7a", "name": name} for name in held]
-        said = json.dumps(rows) if not self.rbd else ""
-        complaint = "rbd: couldn't connect to the cluster!" if self.rbd else ""
-        return CommandResult(request, self.rbd, said.encode(), complaint.encode(), AT, 0.1)
+            rows = [{"id": "1e7a", "name": name} for name in names]
+        stdout = json.dumps(rows) if not self.rbd_status else ""
+        stderr = "rbd: couldn't connect to the cluster!" if self.rbd_status else ""
+        return CommandResult(request, self.rbd_status, stdout.encode(), stderr.encode(), AT, 0.1)
 
     def _put(self, path, body):
-        made = super()._put(path, body)
+        created = super()._put(path, body)
         if body["kind"] == "PersistentVolumeClaim":
-            made["status"] = {"phase": "Pending"}
+            created["status"] = {"phase": "Pending"}
             if self.provisions:
-                self._provision(made)
-        return made
+                self._provision(created)
+        return created
 
     def _provision(self, claim):
         metadata = claim["metadata"]
@@ -122,8 +122,8 @@ class CephApi(Api):
         }
         self.objects[f"{VOLUMES}/{name}"] = {
             "kind": "PersistentVolume",
-            "metadata": {"name": name, "uid": name, "annotations": self.notes},
-            "spec": spec | self.of,
+            "metadata": {"name": name, "uid": name, "annotations": self.annotations},
+            "spec": spec | self.volume_spec,
             "status": {"phase": "Bound"},
         }
         claim["spec"]["volumeName"] = name
@@ -132,39 +132,43 @@ class CephApi(Api):
     def _got(self, target):
         path = target.partition("?")[0]
         if path == VOLUMES:
-            items = [each for each in self.objects.values() if each["kind"] == "PersistentVolume"]
+            items = [item for item in self.objects.values() if item["kind"] == "PersistentVolume"]
             return 200, {"kind": "PersistentVolumeList", "items": items}
         if path == DRIVERS:
             return 200, {"kind": "PodList", "items": self.drivers}
-        found = super()._got(target)
+        response = super()._got(target)
         self._release()
-        return found
+        return response
 
     def _delete(self, request):
         status, item = super()._delete(request)
-        inside = "/persistentvolumeclaims/" in request.path or "/pods/" in request.path
-        if status == 200 and inside and not any(part in request.path for part in self.sticks):
+        is_claim_or_pod = "/persistentvolumeclaims/" in request.path or "/pods/" in request.path
+        if (
+            status == 200
+            and is_claim_or_pod
+            and not any(part in request.path for part in self.undeletable)
+        ):
             del self.objects[request.path]
-            self.marker = "" if self.forgets else self.marker
+            self.marker = "" if self.loses_marker else self.marker
             self._release()
         return status, item
 
     def _age(self, path):
-        if not any(part in path for part in self.sticks):
+        if not any(part in path for part in self.undeletable):
             super()._age(path)
 
     def _release(self):
-        """What the driver does about volumes whose claims are gone."""
+        """Release or delete the volumes whose claims are gone, as the driver would."""
         claims = {
-            each["metadata"]["uid"]
-            for each in self.objects.values()
-            if each.get("kind") == "PersistentVolumeClaim"
+            item["metadata"]["uid"]
+            for item in self.objects.values()
+            if item.get("kind") == "PersistentVolumeClaim"
         }
         for path, item in [*self.objects.items()]:
             if item.get("kind") != "PersistentVolume" or path.rpartition("/pvc-")[2] in claims:
                 continue
             item["status"]["phase"] = "Released"
-            if self.keeps or self.reclaim != "Delete":
+            if self.keeps_both or self.reclaim != "Delete":
                 continue
             image = f"csi-vol-{path.rpartition('/pvc-')[2]}"
             if image in self.images:

@@ -1,6 +1,6 @@
-"""What the real OpenTofu told of the plans of `machines/tofu_cases.py`, and judging them.
+"""Helpers that record, replay and check real OpenTofu output for `machines/tofu_cases.py`.
 
-`python -m machines plans --record` writes `plans/` anew; `make machines` compares.
+`python -m machines plans --record` rewrites `plans/`, and `make machines` compares with it.
 """
 
 from __future__ import annotations
@@ -26,78 +26,81 @@ if TYPE_CHECKING:
 
 FOLDER: Final = Path(__file__).parent / "plans"
 PRODUCTION: Final = "/infrastructure/tofu/proxmox/environments/prod"
-"""Stands in recordings for the folder that a plan was made in."""
+"""The path that replaces, in recordings, the directory in which a plan was created."""
 
 _DIGEST: Final = f"{'ab' * 32}  {PRODUCTION}/{tofu.PLAN_FILE}\n"
-_UNREAD: Final = ("prior_state", "relevant_attributes", "output_changes", "timestamp")
+_UNUSED_KEYS: Final = ("prior_state", "relevant_attributes", "output_changes", "timestamp")
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 @dataclass(frozen=True, slots=True)
 class Commands:
-    """An asker that has nothing but commands."""
+    """A client that can only run commands."""
 
     run: Callable[[HostCommand], CommandResult]
 
     def send(self, requests):
-        """Run each."""
-        found = {}
+        """Run each request and return the results."""
+        results = {}
         for request in requests:
             assert isinstance(request, HostCommand)
-            found[request] = self.run(request)
-        return found
+            results[request] = self.run(request)
+        return results
 
     refresh = send
 
 
 def cluster(case, production, program="tofu"):
-    """A cluster whose saved plan is that case's, on the controller.
+    """Return a cluster whose saved plan, on the workstation, is that of the test case.
 
     Args:
-        case: which one.
-        production: the folder with the plan.
-        program: OpenTofu.
+        case: the test case.
+        production: the directory that contains the plan.
+        program: the OpenTofu executable.
     """
-    found = wetopi()
-    assert found.tofu is not None
+    base = wetopi()
+    assert base.tofu is not None
     resource = tofu.INVENTORY_VALUES["resource"]
-    facts = replace(found.tofu, on_workstation=True, program=program, chdir=production)
+    facts = replace(base.tofu, on_workstation=True, program=program, chdir=production)
     facts = replace(facts, plan=tofu.PLAN_FILE, resource=resource)
     if case.uses_builtin_provider:
         nics = tuple(tofu_builtin.NICS_ATTRIBUTE_PATH.split("."))
         facts = replace(facts, resource=tofu_builtin.GATEWAY_RESOURCE, nics=nics, ip_config=())
-    return replace(found, tofu=facts)
+    return replace(base, tofu=facts)
 
 
-def decided(about, run):
-    """The verdict on the saved plan, and what is said or, of a PASS, recorded."""
+def decided(inventory, run):
+    """Return the verdict on the saved plan, with its message or, for PASS, its facts."""
     try:
-        plan = TofuPlans(about, Commands(run)).saved_plan()
-        findings = check_plan_adds_one_nic(plan, about, None)
-    except InconclusiveError as undecided:
-        return "UNKNOWN", str(undecided)
+        plan = TofuPlans(inventory, Commands(run)).saved_plan()
+        findings = check_plan_adds_one_nic(plan, inventory, None)
+    except InconclusiveError as error:
+        return "UNKNOWN", str(error)
     return (
         ("FAIL", "; ".join(findings))
         if findings
-        else ("PASS", str(summarize_tofu_plan(plan, about)))
+        else ("PASS", str(summarize_tofu_plan(plan, inventory)))
     )
 
 
 def recorded(outputs, production):
-    """The answers as they are kept: what no gate reads and what differs from run to run is cut."""
-    parts = {_name(output.request): _listed(_part(output)) for output in outputs}
-    text = _listed(parts) + "\n"
+    """Serialize the results, without the parts that no gate reads or that vary between runs."""
+    parts = {
+        _get_command_name(output.request): _format_json_object(_serialize_result(output))
+        for output in outputs
+    }
+    text = _format_json_object(parts) + "\n"
     return _UUID.sub("-".join("0" * n for n in (8, 4, 4, 4, 12)), text).replace(
         production, PRODUCTION
     )
 
 
 def replayed(path):
-    """A machine that answers as recorded."""
+    """Return a function that replays the recorded command results."""
     parts = json.loads(path.read_text())
 
     def run(request):
-        part = parts[_name(request)]
+        part = parts[_get_command_name(request)]
         text = json.dumps(part["document"]) if "document" in part else part["stdout"]
         at = datetime(2026, 12, 1, tzinfo=UTC)
         return CommandResult(request, part["rc"], text.encode(), part["stderr"].encode(), at, 0.1)
@@ -105,41 +108,45 @@ def replayed(path):
     return run
 
 
-def _name(request):
+def _get_command_name(request):
     return "sha256sum" if request.command.startswith("sha256sum ") else "show"
 
 
-def _part(output):
+def _serialize_result(output):
     part = {"rc": json.dumps(output.rc), "stderr": json.dumps(output.stderr.decode())}
     try:
         document = json.loads(output.text)
     except ValueError:
-        stdout = _DIGEST if output.rc == 0 and _name(output.request) != "show" else output.text
+        stdout = (
+            _DIGEST
+            if output.rc == 0 and _get_command_name(output.request) != "show"
+            else output.text
+        )
         return part | {"stdout": json.dumps(stdout)}
-    for name in _UNREAD:
+    for name in _UNUSED_KEYS:
         document.pop(name, None)
     if "planned_values" in document:
         document["planned_values"] = {}
     if "configuration" in document:
-        root = _named_only(document["configuration"]["root_module"])
+        root = _strip_expressions(document["configuration"]["root_module"])
         document["configuration"] = {"root_module": root}
-    told_ = {key: json.dumps(value) for key, value in document.as_list()}
-    return part | {"document": _listed(told_)}
+    encoded = {key: json.dumps(value) for key, value in document.items()}
+    return part | {"document": _format_json_object(encoded)}
 
 
-def _named_only(module):
-    """A module of the configuration: which attributes its resources set, and not to what."""
+def _strip_expressions(module):
+    """Reduce a module's configuration to the names of the attributes that its resources set."""
     resources = [
-        each | {"expressions": {key: {} for key in each.get("expressions", {})}}
-        for each in module.get("resources", [])
+        resource | {"expressions": {key: {} for key in resource.get("expressions", {})}}
+        for resource in module.get("resources", [])
     ]
     calls = {
-        name: {"module": _named_only(call["module"])}
+        name: {"module": _strip_expressions(call["module"])}
         for name, call in module.get("module_calls", {}).items()
     }
     return {"resources": resources, "module_calls": calls}
 
 
-def _listed(parts):
-    """An object of texts that are JSON already, each on a line."""
+def _format_json_object(parts):
+    """Format already encoded JSON values as an object with one member per line."""
     return "{\n" + ",\n".join(f"{json.dumps(key)}: {text}" for key, text in parts.items()) + "\n}"

@@ -1,4 +1,4 @@
-"""Whatever stands in a plan or in a ruleset, its judgement is a verdict."""
+"""Any plan or ruleset is either rejected by the parser or gets a verdict."""
 
 import json
 from contextlib import suppress
@@ -64,9 +64,9 @@ TABLE = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","fl
 @given(data=st.data())
 def test_any_plan(data):
     with suppress(ParseError):
-        found = read(retyped(data, json.dumps(PLAN)))
-        assert verdict_of(lambda: check_plan_adds_one_nic(found, CLUSTER, None))
-        json.dumps(summarize_tofu_plan(found, CLUSTER))
+        plan = read(retyped(data, json.dumps(PLAN)))
+        assert verdict_of(lambda: check_plan_adds_one_nic(plan, CLUSTER, None))
+        json.dumps(summarize_tofu_plan(plan, CLUSTER))
 
 
 @settings(max_examples=150, deadline=None)
@@ -75,5 +75,5 @@ def test_any_ruleset(data):
     with suppress(ParseError):
         rules = parse_ruleset(retyped(data, json.dumps(RULES)))
         assert verdict_of(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
-        paths = HostRoutes("wetopi-natgw01", TABLE, {})
-        assert verdict_of(lambda: check_nat_limited_to_wan(rules, paths, CLUSTER))
+        host_routes = HostRoutes("wetopi-natgw01", TABLE, {})
+        assert verdict_of(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER))

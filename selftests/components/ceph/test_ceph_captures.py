@@ -1,4 +1,4 @@
-"""What real tools printed on the way to Ceph, each in a state that was really brought about."""
+"""Tests of the parsers against output captured from real tools in real network conditions."""
 
 from ipaddress import IPv4Address
 
@@ -27,13 +27,13 @@ MONITOR = "192.168.96.10"
 GATEWAY = "10.72.0.2"
 
 
-def noted(command, note):
-    """The one capture of that command in that state."""
-    (found,) = like(FILE, rf"^{command} .*# {note}$")
-    return found
+def find_capture(command, note):
+    """Return the only capture of the command that is labelled with the note."""
+    (capture,) = like(FILE, rf"^{command} .*# {note}$")
+    return capture
 
 
-def test_the_captures_are_read_whole():
+def test_all_captures_are_loaded():
     assert len(captured(FILE)) == 65
 
 
@@ -48,59 +48,61 @@ def test_the_captures_are_read_whole():
     ],
 )
 def test_hops(note, by_traceroute, by_tracepath):
-    # tracepath says `reached` of the gateway that refuses in the monitor's name.
+    # tracepath prints `reached` for a gateway that rejects packets on the monitor's behalf.
     for capture, parse, expected in (
-        (noted("traceroute -n -N", note), parse_traceroute, by_traceroute),
-        (noted("tracepath", note), parse_tracepath, by_tracepath),
+        (find_capture("traceroute -n -N", note), parse_traceroute, by_traceroute),
+        (find_capture("tracepath", note), parse_tracepath, by_tracepath),
     ):
         assert [list(hop.addresses) for hop in parse(capture.stdout)] == expected
 
 
-def test_marks():
+def test_icmp_annotations():
     prohibited = "the gateway rejects: admin-prohibited"
-    assert parse_traceroute(noted("traceroute", prohibited).stdout)[1].annotations == ("!X",)
-    assert parse_tracepath(noted("tracepath", prohibited).stdout)[1].annotations == ("!H",)
-    assert parse_tracepath(noted("tracepath", "the gateway's leg takes 1400 bytes").stdout)
+    assert parse_traceroute(find_capture("traceroute", prohibited).stdout)[1].annotations == ("!X",)
+    assert parse_tracepath(find_capture("tracepath", prohibited).stdout)[1].annotations == ("!H",)
+    assert parse_tracepath(find_capture("tracepath", "the gateway's leg takes 1400 bytes").stdout)
 
 
 def test_a_trace_with_many_probes_silences_the_next():
-    again = noted("traceroute -n -w", "asked again at once, 16 probes at a time")
-    assert [hop.addresses for hop in parse_traceroute(again.stdout)][1:] == [(), (), ()]
-    (ask, *_) = Traceroutes(CLUSTER, Answering({})).to_monitors.definition.first_requests(CLUSTER)
-    assert isinstance(ask, HostCommand)
-    assert ask.command == "traceroute -n -N 3 -w 2 -q 3 -m 4 192.168.96.10"
+    repeated = find_capture("traceroute -n -w", "asked again at once, 16 probes at a time")
+    assert [hop.addresses for hop in parse_traceroute(repeated.stdout)][1:] == [(), (), ()]
+    (request, *_) = Traceroutes(CLUSTER, Answering({})).to_monitors.definition.first_requests(
+        CLUSTER
+    )
+    assert isinstance(request, HostCommand)
+    assert request.command == "traceroute -n -N 3 -w 2 -q 3 -m 4 192.168.96.10"
 
 
 @pytest.mark.parametrize("note", ["no route", "unreachable", "black hole"])
-def test_no_way_is_an_answer(note):
+def test_no_route_is_a_definite_result(note):
     request = HostCommand("rke-cp01", "ping", 1.0)
-    ping = noted("ping -n -c 3 -W 2", note)
+    ping = find_capture("ping -n -c 3 -W 2", note)
     assert read_ping_result({request: output(request, ping)}, request, MONITOR).no_route
-    nc, bash = noted("nc", note), noted("timeout", note)
+    nc, bash = find_capture("nc", note), find_capture("timeout", note)
     assert parse_nc_probe(nc.rc, nc.stderr) is TcpResult.NO_ROUTE
     assert parse_bash_probe(bash.rc, bash.stdout, bash.stderr) is TcpResult.NO_ROUTE
-    refused = noted("ip -j route get", note)
+    refused = find_capture("ip -j route get", note)
     assert isinstance(parse_route_lookup(output(request, refused)), NoRoute)
     with pytest.raises(ParseError):
-        parse_tracepath(noted("tracepath", note).stdout)
+        parse_tracepath(find_capture("tracepath", note).stdout)
 
 
 @pytest.mark.parametrize(
-    ("note", "door"),
+    ("note", "expected"),
     [
         ("the gateway rejects: admin-prohibited", TcpResult.NO_ROUTE),
         ("the gateway rejects: port-unreachable", TcpResult.REFUSED),
         ("the gateway drops", TcpResult.TIMED_OUT),
     ],
 )
-def test_closed_doors(note, door):
-    nc, bash = noted("nc", note), noted("timeout", note)
-    assert parse_nc_probe(nc.rc, nc.stderr) is door
-    assert parse_bash_probe(bash.rc, bash.stdout, bash.stderr) is door
+def test_closed_ports(note, expected):
+    nc, bash = find_capture("nc", note), find_capture("timeout", note)
+    assert parse_nc_probe(nc.rc, nc.stderr) is expected
+    assert parse_bash_probe(bash.rc, bash.stdout, bash.stderr) is expected
 
 
 @pytest.mark.parametrize(
-    ("note", "door"),
+    ("note", "expected"),
     [
         ("open", TcpResult.OPEN),
         ("closed", TcpResult.REFUSED),
@@ -109,73 +111,77 @@ def test_closed_doors(note, door):
         ("black hole", TcpResult.NO_ROUTE),
     ],
 )
-def test_ncat(note, door):
-    capture = noted("ncat", note)
-    assert parse_nc_probe(capture.rc, capture.stderr) is door
+def test_ncat(note, expected):
+    capture = find_capture("ncat", note)
+    assert parse_nc_probe(capture.rc, capture.stderr) is expected
 
 
-def test_a_learnt_mtu_outlives_its_reason():
+def test_a_cached_path_mtu_outlives_its_cause():
     request = HostCommand("rke-cp01", "ping", 1.0)
     for note in ("the gateway's leg takes 1400 bytes", "mended, and the node has learnt 1400"):
-        ping = read_ping_result({request: output(request, noted("ping", note))}, request, MONITOR)
+        ping = read_ping_result(
+            {request: output(request, find_capture("ping", note))}, request, MONITOR
+        )
         assert (ping.received, ping.errors) == (0, 3)
         assert "mtu=1400" in ping.output
-    learnt = noted("ip -j route get", "the node has learnt 1400")
+    learnt = find_capture("ip -j route get", "the node has learnt 1400")
     assert isinstance(parse_route_lookup(output(request, learnt)), Route)
 
 
 @pytest.mark.parametrize("arping", ["arping", "busybox arping"])
-def test_claims(arping):
-    assert parse_arping(noted(arping, "nobody else has it").stdout) == ((), 0)
-    machines, count = parse_arping(noted(arping, "somebody has it").stdout)
+def test_arp_replies(arping):
+    assert parse_arping(find_capture(arping, "nobody else has it").stdout) == ((), 0)
+    machines, count = parse_arping(find_capture(arping, "somebody has it").stdout)
     assert (len(machines), len(machines[0]), count) == (1, 17, 1)
 
 
 @pytest.mark.parametrize("note", ["nobody has it", "somebody has it"])
-def test_the_other_arping_is_not_taken_for_this_one(note):
-    other = noted("arping", f"the other arping, {note}")
+def test_an_unsupported_arping_falls_back_to_busybox(note):
+    other = find_capture("arping", f"the other arping, {note}")
     client = Answering(
         {
             "sudo -n arping": other,
-            "sudo -n busybox arping": noted("busybox arping", "nobody else has it"),
+            "sudo -n busybox arping": find_capture("busybox arping", "nobody else has it"),
         }
     )
-    claims = ArpProbes(CLUSTER, client).replies(IPv4Address("192.168.96.31"))
-    assert claims.mac_addresses == ()
+    replies = ArpProbes(CLUSTER, client).replies(IPv4Address("192.168.96.31"))
+    assert replies.mac_addresses == ()
     assert len(client.asked) == 2
 
 
 @pytest.mark.parametrize(
-    "words", ["sudo: arping: command not found", "sudo: busybox: command not found"]
+    "stderr", ["sudo: arping: command not found", "sudo: busybox: command not found"]
 )
-def test_without_any_arping_nothing_is_known(words):
-    missing = Captured("", "", f"{words}\n", 1)
+def test_missing_arping_is_inconclusive(stderr):
+    missing = Captured("", "", f"{stderr}\n", 1)
     client = Answering({"sudo -n": missing})
     with pytest.raises(InconclusiveError, match="install iputils-arping"):
         ArpProbes(CLUSTER, client).replies(IPv4Address("192.168.96.31"))
 
 
-def test_a_leg_that_is_down_is_not_a_missing_tool():
-    client = Answering({"sudo -n arping": noted("arping", "the leg is down")})
-    with pytest.raises(InconclusiveError, match="is the leg up"):
+def test_an_interface_that_is_down_is_not_reported_as_a_missing_tool():
+    client = Answering({"sudo -n arping": find_capture("arping", "the leg is down")})
+    with pytest.raises(InconclusiveError, match="is the Ceph interface up"):
         ArpProbes(CLUSTER, client).replies(IPv4Address("192.168.96.31"))
 
 
 @pytest.mark.parametrize(
-    "unable",
+    "unusable",
     [
         *like(FILE, r"^(?:inetutils-|busybox )traceroute"),
         Captured("", "", "bash: line 1: traceroute: command not found\n", 127),
     ],
-    ids=lambda each: each.command or "none",
+    ids=lambda capture: capture.command or "none",
 )
-def test_a_traceroute_that_cannot_tell_is_replaced(unable):
-    client = Answering({"traceroute": unable, "tracepath": noted("tracepath", "all is well")})
+def test_an_unusable_traceroute_falls_back_to_tracepath(unusable):
+    client = Answering(
+        {"traceroute": unusable, "tracepath": find_capture("tracepath", "all is well")}
+    )
     traces = Traceroutes(CLUSTER, client).to_monitors()
     assert {trace.tool for trace in traces} == {"tracepath"}
     assert all(isinstance(trace.hops, tuple) and len(trace.hops) == 2 for trace in traces)
 
 
-def test_a_traceroute_that_says_no_is_not_replaced():
-    client = Answering({"traceroute": noted("traceroute", "no route")})
+def test_a_traceroute_that_finds_no_route_does_not_fall_back():
+    client = Answering({"traceroute": find_capture("traceroute", "no route")})
     assert {trace.tool for trace in Traceroutes(CLUSTER, client).to_monitors()} == {"traceroute"}

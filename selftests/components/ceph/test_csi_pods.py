@@ -1,4 +1,4 @@
-"""F2.pods: which pods of the CSI driver have to run, and where."""
+"""Tests of F2.pods: which pods of the CSI driver must run, and on which nodes."""
 
 import json
 from contextlib import nullcontext
@@ -18,41 +18,41 @@ PLUGIN, PROVISIONER = "nodeplugin", "provisioner"
 
 
 def pod(name, component, node, **other):
-    """A pod of the driver that runs; `other` is merged into its status or its metadata."""
+    """Return a running driver pod. `other` is merged into its status or its metadata."""
     labels = {"app": "ceph-csi-rbd", "component": component}
-    about = {"name": name, "namespace": "kube-system", "uid": name, "labels": labels}
+    metadata = {"name": name, "namespace": "kube-system", "uid": name, "labels": labels}
     container = {"name": "csi-rbdplugin", "ready": other.pop("ready", True), "state": {}}
     status = {
         "phase": other.pop("phase", "Running"),
         "conditions": [{"type": "Ready", "status": "True"}],
         "containerStatuses": [container],
     }
-    return {"metadata": about | other, "spec": {"nodeName": node}, "status": status}
+    return {"metadata": metadata | other, "spec": {"nodeName": node}, "status": status}
 
 
 def driver(**restarts):
-    """Pods of the driver by name, and how often the container of each was started again."""
+    """Return driver pods with the given names and restart counts."""
     pods = [pod(name, PLUGIN, WORKERS[0]) for name in restarts]
-    for each, count in zip(pods, restarts.values(), strict=True):
-        each["status"]["containerStatuses"][0]["restartCount"] = count
-        each["spec"]["containers"] = [{"name": "csi-rbdplugin"}]
+    for item, count in zip(pods, restarts.values(), strict=True):
+        item["status"]["containerStatuses"][0]["restartCount"] = count
+        item["spec"]["containers"] = [{"name": "csi-rbdplugin"}]
     return parse_selected_pods(json.dumps({"kind": "PodList", "items": pods}))
 
 
 @pytest.mark.parametrize(
-    ("before", "now", "lost"),
+    ("before", "after", "lost"),
     [
         ({"a": 3}, {"a": 4}, None),
         ({"a": 3}, {"a": 5}, "`a`"),
         ({"a": 3}, {"b": 0}, "replaced"),
-        # One that came meanwhile: of its logs, too, only the last two are kept.
+        # A pod that was created during the test also keeps only its last two logs.
         ({"a": 0}, {"a": 0, "b": 1}, None),
         ({"a": 0}, {"a": 0, "b": 2}, "`b`"),
     ],
 )
-def test_logs_that_are_lost_are_not_silent(before, now, lost):
+def test_lost_logs_are_reported(before, after, lost):
     with pytest.raises(InconclusiveError, match=lost) if lost else nullcontext():
-        require_no_lost_logs(driver(**before), driver(**now))
+        require_no_lost_logs(driver(**before), driver(**after))
 
 
 HEALTHY = {
@@ -63,15 +63,15 @@ FIRST = f"plugin-{WORKERS[0]}"
 
 
 @pytest.mark.parametrize(
-    ("changes", "says"),
+    ("changes", "message"),
     [
         ({}, None),
-        # Where control planes take it, it runs there as well.
+        # The plugin may also run on control-plane nodes.
         ({"x": pod("x", PLUGIN, "rke-cp01")}, None),
         ({"x": pod("x", "snapshot-controller", "rke-cp01")}, None),
         ({FIRST: None}, "no pod on rke-platform01"),
         ({"x": pod("x", PLUGIN, WORKERS[0])}, "2 pods on rke-platform01, expected one"),
-        # As many as workers, and one worker without.
+        # There are as many pods as workers, but one worker has none.
         ({FIRST: pod("x", PLUGIN, WORKERS[1])}, "no pod on rke-platform01"),
         ({FIRST: pod(FIRST, PLUGIN, WORKERS[0], ready=False)}, "not Ready"),
         ({"x": pod("x", PLUGIN, "rke-platform09")}, "which the inventory has not"),
@@ -83,13 +83,13 @@ FIRST = f"plugin-{WORKERS[0]}"
          "is Succeeded"),
         ({"provisioner-2": pod("provisioner-2", PROVISIONER, WORKERS[2],
                                deletionTimestamp="2026-11-30T12:00:00Z")}, "is Terminating"),
-        # Whatever the driver has beside these two.
+        # The driver's other components must be ready too.
         ({"x": pod("x", "snapshot-controller", WORKERS[0], ready=False)}, "`x` on rke-platform01"),
         (dict.fromkeys(HEALTHY), "no pod in kube-system has the label"),
     ],
 )  # fmt: skip
-def test_the_drivers_pods(changes, says):
-    items = [each for each in (HEALTHY | changes).values() if each]
-    seen = parse_selected_pods(json.dumps({"kind": "PodList", "items": items}))
-    found = "; ".join(check_csi_pods_running(seen, CLUSTER))
-    assert (says in found) if says else not found, found
+def test_the_drivers_pods(changes, message):
+    items = [item for item in (HEALTHY | changes).values() if item]
+    pods = parse_selected_pods(json.dumps({"kind": "PodList", "items": items}))
+    text = "; ".join(check_csi_pods_running(pods, CLUSTER))
+    assert (message in text) if message else not text, text

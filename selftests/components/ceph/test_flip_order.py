@@ -1,4 +1,4 @@
-"""Gates that are due before the flip say so where they first hold after it."""
+"""Gates that must pass before Ceph routing is enabled record a deviation if they pass later."""
 
 import pytest
 
@@ -19,33 +19,33 @@ OFF, UNTIMED = ON._replace(variables=RoutingVariables(False, None)), ON._replace
 
 
 @pytest.mark.parametrize(
-    ("flip", "earlier", "says"),
+    ("routing", "earlier", "message"),
     [
         (OFF, [], ""),
         (Unknown("no answer"), [], ""),
-        (ON, [], "1970-01-01T00:02:00Z, after the flip (1970-01-01T00:01:00Z)"),
+        (ON, [], "1970-01-01T00:02:00Z, after Ceph routing was enabled (1970-01-01T00:01:00Z)"),
         (ON, [{FAILED_AT_KEY: 1}], "00:02:00Z, after"),
         (ON, [summarize_gate_order(ON, [], 60)], "00:01:00Z, after"),
         (ON, [{"held at": 59}, {"held at": 90}], ""),
         (ON, [summarize_gate_order(OFF, [], 90)], ""),
         (ON, [{}], ""),
-        (UNTIMED, [], "after the flip (time not known)"),
+        (UNTIMED, [], "after Ceph routing was enabled (time not known)"),
         (UNTIMED, [{"held at": 59}], ""),
     ],
 )
-def test_the_order(flip, earlier, says):
-    facts = summarize_gate_order(flip, earlier, 120)
-    assert says in facts["deviation"] if says else "deviation" not in facts
-    assert facts.get("remarks") == ([facts["deviation"]] if says else None)
+def test_a_late_first_pass_is_a_deviation(routing, earlier, message):
+    facts = summarize_gate_order(routing, earlier, 120)
+    assert message in facts["deviation"] if message else "deviation" not in facts
+    assert facts.get("remarks") == ([facts["deviation"]] if message else None)
 
 
 @pytest.mark.parametrize(
     ("text", "rc", "seconds"),
     [("60\n", 0, 60), ("", 0, None), ("60", 129, None), ("9" * 20, 0, None)],
 )
-def test_the_time_of_the_commit(text, rc, seconds):
-    *_, lines, _, when = CephRouting.config.first_requests(wetopi())
-    assert "--format=%ct" in when.command
-    answers = {"": ("a" * 40 + "\n", 0), lines.command: ("", 1), when.command: (text, rc)}
-    client = Answering({key: Captured("", out, "", code) for key, (out, code) in answers.items()})
+def test_the_commit_time_is_parsed(text, rc, seconds):
+    *_, lines, _, time_request = CephRouting.config.first_requests(wetopi())
+    assert "--format=%ct" in time_request.command
+    outputs = {"": ("a" * 40 + "\n", 0), lines.command: ("", 1), time_request.command: (text, rc)}
+    client = Answering({key: Captured("", out, "", code) for key, (out, code) in outputs.items()})
     assert CephRouting(wetopi(), client).config().commit_time == seconds

@@ -1,4 +1,4 @@
-"""F1.c: what the gateway's rules do with the packets between nodes and monitors."""
+"""Tests of F1.c: what the gateway's rules do with packets between the nodes and the monitors."""
 
 import json
 from ipaddress import IPv4Address
@@ -38,14 +38,14 @@ BACK = [
 
 
 def ruleset_text(*rules, elements=(CEPH,), policy="drop", more=()):
-    at = {"family": "inet", "table": "wetopi_filter"}
+    table = {"family": "inet", "table": "wetopi_filter"}
     base = {"type": "filter", "hook": "forward", "prio": 0, "policy": policy}
     entries = [
         {"metainfo": {}},
-        {"chain": at | {"name": "forward"} | base},
-        {"set": at | {"name": "ceph_net", "elem": [*elements]}},
+        {"chain": table | {"name": "forward"} | base},
+        {"set": table | {"name": "ceph_net", "elem": [*elements]}},
         *more,
-        *({"rule": at | {"chain": "forward", "expr": rule}} for rule in rules),
+        *({"rule": table | {"chain": "forward", "expr": rule}} for rule in rules),
     ]
     return json.dumps({"nftables": entries})
 
@@ -116,7 +116,7 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
         (ruleset(GENERAL, OUT, [match(STATE, ["established"], "in"), *BACK]), "PASS"),
         (ruleset([{"limit": {"rate": 9}}, {"drop": None}], OUT, BACK), "PASS"),
         (ruleset(GENERAL, [match(STATE, "new"), *OUT], BACK), "PASS"),
-        # A connection is more than its first packet and the answer to that.
+        # A connection is more than its first packet and the reply.
         (ruleset([match(STATE, "new"), *OUT], BACK), "FAIL"),
         (
             ruleset([match(STATE, "established"), match(SADDR, LAN), {"drop": None}], OUT, BACK),
@@ -142,22 +142,22 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
         (ruleset(GENERAL, [{"limit": {"rate": 9}}, *OUT], BACK), "UNKNOWN"),
         (ruleset(GENERAL, OUT, [match(SADDR, "@nowhere"), ACCEPT]), "UNKNOWN"),
         (parse_ruleset('{"nftables": [{"metainfo": {}}]}'), "FAIL"),
-        # Verdicts by a map with a name, and fields that are looked at together.
+        # Named verdict maps and concatenated fields.
         (ruleset(BY_MAP, BACK, more=[JUMP, IN_JUMP, DISPATCH]), "PASS"),
         (ruleset(BY_NO_MAP, OUT, BACK), "UNKNOWN"),
         (ruleset([match(TOGETHER, MONITOR_PORTS), ACCEPT], BACK), "PASS"),
         (ruleset([match(TOGETHER, "@conc"), ACCEPT], BACK, more=[CONC]), "PASS"),
         (ruleset([match(TOGETHER, "@nowhere"), ACCEPT], BACK), "UNKNOWN"),
         (ruleset([match(TOGETHER, NARROW), {"drop": None}], OUT, BACK), "UNKNOWN"),
-        # What looks at no address is no rule for the way back, as much as it accepts.
+        # An accept rule that matches no address or interface does not open the return path.
         (ruleset(OUT, [*REPLY, ACCEPT]), "FAIL"),
         (ruleset(OUT, [*REPLY, *BACK]), "PASS"),
-        # What decides nothing, and what nobody can say of whether it holds.
+        # Statements without a verdict, and conditions that cannot be predicted.
         (ruleset(CLAMP, METER, [target("LOG")], [target("TCPMSS")], OUT, BACK), "PASS"),
         (ruleset(COUNT, OUT, BACK), "PASS"),
         (ruleset(QUOTA, OUT, BACK), "UNKNOWN"),
         (ruleset([*METER, {"drop": None}], OUT, BACK), "UNKNOWN"),
-        # What iptables made; older nft do not tell what it is.
+        # iptables statements, which older nft versions do not identify.
         (ruleset([target("REJECT")], OUT, BACK), "FAIL"),
         (ruleset([target("QUEUE")], OUT, BACK), "UNKNOWN"),
         (ruleset([*MATCHED, {"drop": None}], OUT, BACK), "UNKNOWN"),

@@ -1,4 +1,4 @@
-"""Runners of phase F2's gates, ended at any step: nothing of their volume stays, and only that."""
+"""When a run of phase F2 is killed at any step, its volume is removed and no other is."""
 
 import json
 
@@ -14,28 +14,28 @@ pytestmark = pytest.mark.thorough
 
 GATES = ("F2.bound", "F2.b", "F2.c", "F2.d", "F2.e")
 SELECTED = f"--gate={','.join(GATES)}"
-OURS, THEIRS = "rke2-acceptance", "customers"
+SUITE_PREFIX, TENANT = "rke2-acceptance", "customers"
 KINDS = ("Namespace", "PersistentVolume", "PersistentVolumeClaim", "Pod")
-SPOKEN_FOR = {"PersistentVolume", "PersistentVolumeClaim", "Namespace"}
+TENANT_KINDS = {"PersistentVolume", "PersistentVolumeClaim", "Namespace"}
 
 
-def volumes(folder, **limits):
-    return lab_and_runners(folder, phase=Phase.F, nodes=6, **limits)
+def start_lab(directory, **limits):
+    return lab_and_runners(directory, phase=Phase.F, nodes=6, **limits)
 
 
 def populate(lab):
-    """A claim of somebody else, with its volume and image."""
+    """Create another tenant's claim, with its volume and image."""
 
     def put():
         world = lab.world
-        world.objects.put(builders.build_namespace(world.seed, THEIRS, world.now()))
-        about = {"name": "data", "namespace": THEIRS, "uid": world.seed.derive_uuid("theirs")}
+        world.objects.put(builders.build_namespace(world.seed, TENANT, world.now()))
+        metadata = {"name": "data", "namespace": TENANT, "uid": world.seed.derive_uuid("theirs")}
         spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": "ceph-rbd"}
-        claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": about}
+        claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata}
         world.objects.put({**claim, "spec": spec, "status": {"phase": "Pending"}})
 
     lab.inside(put)
-    assert lab.eventually(lambda: sorted(SPOKEN_FOR - of(lab, THEIRS))) == []
+    assert lab.eventually(lambda: sorted(TENANT_KINDS - find_kinds(lab, TENANT))) == []
 
 
 def objects(lab):
@@ -43,32 +43,32 @@ def objects(lab):
         yield from lab.world.objects.iterate(kind)
 
 
-def of(lab, space):
-    """The kinds of objects that there are of a namespace, itself included; call it inside."""
-    return {each["kind"] for each in objects(lab) if space in json.dumps(each)}
+def find_kinds(lab, namespace):
+    """Return the kinds of objects that mention the namespace. Call this in `lab.inside`."""
+    return {item["kind"] for item in objects(lab) if namespace in json.dumps(item)}
 
 
-def seen(lab, space):
-    return lab.inside(lambda: of(lab, space))
+def read_kinds(lab, namespace):
+    return lab.inside(lambda: find_kinds(lab, namespace))
 
 
-def images(lab):
-    """How many there are, also in the trash."""
+def count_images(lab):
+    """Return the number of RBD images, including those in the trash."""
     storage = lab.world.storage
     return lab.inside(lambda: len(storage.images) + len(storage.trash))
 
 
-def clean(lab, before):
-    """Nothing of ours is there, and all of theirs."""
-    assert seen(lab, OURS) == set()
-    assert seen(lab, THEIRS) == SPOKEN_FOR
-    assert images(lab) == before
+def assert_cleaned_up(lab, before):
+    """Assert that the suite's objects are gone and the other tenant's remain."""
+    assert read_kinds(lab, SUITE_PREFIX) == set()
+    assert read_kinds(lab, TENANT) == TENANT_KINDS
+    assert count_images(lab) == before
 
 
-def places(runners):
-    """Gate, number and title of each step of a healthy run."""
-    ended = runners.run(SELECTED)
-    assert ended.status == 0, ended.text
+def list_steps(runners):
+    """Return the gate, number and title of each step of a healthy run."""
+    result = runners.run(SELECTED)
+    assert result.status == 0, result.text
     run = f"-{runners.last_run.lower()}"
     return [
         (gate, number, title.replace(run, ""))
@@ -78,70 +78,72 @@ def places(runners):
 
 
 def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path):
-    with volumes(tmp_path) as (lab, runners):
+    with start_lab(tmp_path) as (lab, runners):
         populate(lab)
-        before = images(lab)
-        steps = places(runners)
+        before = count_images(lab)
+        steps = list_steps(runners)
         assert len(steps) > 17
-        told = 0
-        for gate, at, title in steps:
-            ended = runners.run(SELECTED, kill=Kill(gate, at))
-            assert ended.status == -9, ended.text
+        reported = 0
+        for gate, step, title in steps:
+            result = runners.run(SELECTED, kill=Kill(gate, step))
+            assert result.status == -9, result.text
             dead = runners.last_run
-            assert seen(lab, THEIRS) == SPOKEN_FOR
-            left = seen(lab, dead.lower())
+            assert read_kinds(lab, TENANT) == TENANT_KINDS
+            remaining = read_kinds(lab, dead.lower())
             runners.verify()
-            # The first phase from E on begins with it, whatever is asked there.
+            # Any run of phase E or later starts with the cleanup, whichever gates it selects.
             following = runners.run("--gate=E.3")
             assert following.status == 0, following.text
-            assert ("Namespace" in left) == (f"(run {dead}); it is removed" in following.text)
-            told += "Namespace" in left
-            clean(lab, before)
+            assert ("Namespace" in remaining) == (f"(run {dead}); it is removed" in following.text)
+            reported += "Namespace" in remaining
+            assert_cleaned_up(lab, before)
             assert "nobody knows whether" not in following.text, title
-        assert told > 10
+        assert reported > 10
         assert "dead run" not in runners.run("--gate=E.3").text
 
 
-def test_after_a_signal_all_is_removed_at_once_and_told(tmp_path):
-    with volumes(tmp_path) as (lab, runners):
+def test_after_a_signal_everything_is_removed_and_reported(tmp_path):
+    with start_lab(tmp_path) as (lab, runners):
         populate(lab)
-        before = images(lab)
-        for number, (gate, at, title) in enumerate(places(runners)):
-            means = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
-            ended = runners.run(SELECTED, kill=Kill(gate, at, means))
-            assert ended.status == 2, (title, ended.text)
-            assert f"interrupted by {means}" in ended.text
-            assert "Traceback" not in ended.text
-            clean(lab, before)
+        before = count_images(lab)
+        for number, (gate, step, title) in enumerate(list_steps(runners)):
+            signal_name = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
+            result = runners.run(SELECTED, kill=Kill(gate, step, signal_name))
+            assert result.status == 2, (title, result.text)
+            assert f"interrupted by {signal_name}" in result.text
+            assert "Traceback" not in result.text
+            assert_cleaned_up(lab, before)
             run = runners.last_run.lower()
-            space = f"Namespace {OURS}-volume-{run} is removed, and gone"
-            assert f"interrupted by {means}; undone: {space}" in " ".join(ended.text.split()), title
+            namespace = f"Namespace {SUITE_PREFIX}-volume-{run} is removed, and gone"
+            assert f"interrupted by {signal_name}; undone: {namespace}" in " ".join(
+                result.text.split()
+            ), title
             if gate == "F2.c" and "make Pod" in title:
-                assert f"PersistentVolumeClaim ceph-rbd-test-{run}" in ended.text
+                assert f"PersistentVolumeClaim ceph-rbd-test-{run}" in result.text
             runners.verify()
 
 
-def test_a_volume_that_is_retained_is_told_by_every_run_until_it_is_gone(tmp_path):
-    with volumes(tmp_path) as (lab, runners):
+def test_every_run_reports_a_retained_volume_until_it_is_gone(tmp_path):
+    with start_lab(tmp_path) as (lab, runners):
 
         def retain():
-            made = lab.world.objects.get("StorageClass", "", "ceph-rbd")
-            assert made is not None
-            lab.world.objects.put({**made, "reclaimPolicy": "Retain"})
+            storage_class = lab.world.objects.get("StorageClass", "", "ceph-rbd")
+            assert storage_class is not None
+            lab.world.objects.put({**storage_class, "reclaimPolicy": "Retain"})
 
         lab.inside(retain)
-        ended = runners.run(SELECTED, kill=Kill("F2.c", 1))
-        assert ended.status == -9, ended.text
+        result = runners.run(SELECTED, kill=Kill("F2.c", 1))
+        assert result.status == -9, result.text
         dead = runners.last_run
         for _ in range(2):
             text = " ".join(runners.run("--gate=E.3").text.split())
             assert f"dead run {dead} left a volume seen PersistentVolume `pvc-" in text
             assert "its reclaim policy is Retain look kubectl delete pv pvc-" in text
-        assert seen(lab, OURS) == {"PersistentVolume"}
+        assert read_kinds(lab, SUITE_PREFIX) == {"PersistentVolume"}
 
         def delete():
-            for each in [*lab.world.objects.iterate("PersistentVolume")]:
-                lab.world.objects.delete("PersistentVolume", "", each["metadata"]["name"])
+            for item in [*lab.world.objects.iterate("PersistentVolume")]:
+                lab.world.objects.delete("PersistentVolume", "", item["metadata"]["name"])
 
         lab.inside(delete)
         for _ in range(2):

@@ -1,4 +1,4 @@
-"""F1.nat: which rules that change addresses are bound to the WAN; forms as nft 1.0.6 tells them."""
+"""Tests of F1.nat: which NAT rules are limited to the WAN, in the JSON format of nft 1.0.6."""
 
 import json
 
@@ -14,22 +14,22 @@ from selftests.components.deciding import verdict_of
 
 
 def nat(*rules, more=()):
-    at = {"family": "ip", "table": "wetopi_nat"}
+    table = {"family": "ip", "table": "wetopi_nat"}
     base = {"type": "nat", "hook": "postrouting", "prio": 100, "policy": "accept"}
-    chain = {"chain": at | {"name": "postrouting"} | base}
+    chain = {"chain": table | {"name": "postrouting"} | base}
     entries = [{"metainfo": {}}, chain, *more]
-    entries += [{"rule": at | {"chain": "postrouting", "expr": rule}} for rule in rules]
+    entries += [{"rule": table | {"chain": "postrouting", "expr": rule}} for rule in rules]
     return parse_ruleset(json.dumps({"nftables": entries}))
 
 
 WAN = match({"meta": {"key": "oifname"}}, "eth1")
-HIDE = {"masquerade": None}
+MASQUERADE = {"masquerade": None}
 INNER = {"chain": {"family": "ip", "table": "wetopi_nat", "name": "inner"}}
-IN_INNER = {"rule": {"family": "ip", "table": "wetopi_nat", "chain": "inner", "expr": [HIDE]}}
+IN_INNER = {"rule": {"family": "ip", "table": "wetopi_nat", "chain": "inner", "expr": [MASQUERADE]}}
 TO_INNER = {"jump": {"target": "inner"}}
 OIFNAME, IIFNAME = ({"meta": {"key": key}} for key in ("oifname", "iifname"))
-OF_TABLE = {"family": "ip", "table": "wetopi_nat"}
-WANS = {"set": OF_TABLE | {"name": "wans", "type": "ifname", "elem": ["eth1"]}}
+NAT_TABLE = {"family": "ip", "table": "wetopi_nat"}
+WANS = {"set": NAT_TABLE | {"name": "wans", "type": "ifname", "elem": ["eth1"]}}
 SNATS = {"map": {"key": SADDR, "data": "@snats"}}
 TOGETHER = {"concat": [SADDR, OIFNAME]}
 NETMAP = {"family": "ip", "addr": {"map": {"key": SADDR, "data": {"set": []}}}, "flags": "netmap"}
@@ -42,20 +42,20 @@ def vmap(key, *pairs):
 
 
 def dispatch(*pairs):
-    """A map with a name, by which the inner chain may be come to."""
-    named = {"map": OF_TABLE | {"name": "disp", "map": "verdict", "elem": [*pairs]}}
-    return [INNER, IN_INNER, named]
+    """Return a named verdict map and the inner chain that it may jump to."""
+    named_map = {"map": NAT_TABLE | {"name": "disp", "map": "verdict", "elem": [*pairs]}}
+    return [INNER, IN_INNER, named_map]
 
 
 BY_MAP = {"vmap": {"key": OIFNAME, "data": "@disp"}}
 
 
 def inward(*statements):
-    """A chain of prerouting with one rule."""
+    """Return a prerouting chain with one rule."""
     base = {"name": "pre", "type": "nat", "hook": "prerouting", "prio": -100, "policy": "accept"}
     return [
-        {"chain": OF_TABLE | base},
-        {"rule": OF_TABLE | {"chain": "pre", "expr": [*statements]}},
+        {"chain": NAT_TABLE | base},
+        {"rule": NAT_TABLE | {"chain": "pre", "expr": [*statements]}},
     ]
 
 
@@ -66,39 +66,39 @@ MARKS = [
     {"chain": INET | {"name": "fwd", "type": "filter", "hook": "forward", "prio": -150}},
     {"rule": INET | {"chain": "fwd", "expr": [target("CONNMARK")]}},
 ]
-SIX = {"family": "ip6", "table": "nat6"}
-HIDE_SIX = [
-    {"chain": SIX | {"name": "post", "type": "nat", "hook": "postrouting", "prio": 100}},
-    {"rule": SIX | {"chain": "post", "expr": [HIDE]}},
+IPV6_TABLE = {"family": "ip6", "table": "nat6"}
+IPV6_MASQUERADE = [
+    {"chain": IPV6_TABLE | {"name": "post", "type": "nat", "hook": "postrouting", "prio": 100}},
+    {"rule": IPV6_TABLE | {"chain": "post", "expr": [MASQUERADE]}},
 ]
 
 
 @pytest.mark.parametrize(
     ("rules", "verdict"),
     [
-        (nat([match(SADDR, LAN), WAN, HIDE]), "PASS"),
-        (nat([match({"meta": {"key": "oifname"}}, {"set": ["eth1"]}), HIDE]), "PASS"),
+        (nat([match(SADDR, LAN), WAN, MASQUERADE]), "PASS"),
+        (nat([match({"meta": {"key": "oifname"}}, {"set": ["eth1"]}), MASQUERADE]), "PASS"),
         (nat([WAN, TO_INNER], more=[INNER, IN_INNER]), "PASS"),
-        (nat([WAN, HIDE], [match(SADDR, LAN), HIDE]), "FAIL"),
-        (nat([WAN, HIDE], [{"snat": {"addr": "10.72.0.2"}}]), "FAIL"),
-        (nat([match({"meta": {"key": "oifname"}}, "eth0", "!="), HIDE]), "FAIL"),
-        (nat([match({"meta": {"key": "oifname"}}, {"set": ["eth1", "eth2"]}), HIDE]), "FAIL"),
+        (nat([WAN, MASQUERADE], [match(SADDR, LAN), MASQUERADE]), "FAIL"),
+        (nat([WAN, MASQUERADE], [{"snat": {"addr": "10.72.0.2"}}]), "FAIL"),
+        (nat([match({"meta": {"key": "oifname"}}, "eth0", "!="), MASQUERADE]), "FAIL"),
+        (nat([match({"meta": {"key": "oifname"}}, {"set": ["eth1", "eth2"]}), MASQUERADE]), "FAIL"),
         (nat([TO_INNER], more=[INNER, IN_INNER]), "FAIL"),
-        (nat([WAN, HIDE], [{"xt": {"type": "target", "name": "MASQUERADE"}}]), "FAIL"),
+        (nat([WAN, MASQUERADE], [{"xt": {"type": "target", "name": "MASQUERADE"}}]), "FAIL"),
         (nat(), "FAIL"),
-        (nat([match({"meta": {"key": "oifname"}}, "@wan"), HIDE]), "UNKNOWN"),
-        (nat([match({"meta": {"key": "oif"}}, "eth1"), COUNTER, HIDE]), "PASS"),
+        (nat([match({"meta": {"key": "oifname"}}, "@wan"), MASQUERADE]), "UNKNOWN"),
+        (nat([match({"meta": {"key": "oif"}}, "eth1"), COUNTER, MASQUERADE]), "PASS"),
         (nat([match(OIFNAME, "@wans"), {"snat": {"addr": SNATS}}], more=[WANS]), "PASS"),
         (nat([match(OIFNAME, "eth*"), {"masquerade": {"flags": "random"}}]), "FAIL"),
-        (nat([match(IIFNAME, "eth1"), HIDE]), "FAIL"),
-        (nat([WAN, HIDE], [{"snat": NETMAP}]), "FAIL"),
-        (nat([match({"fib": {"result": "type", "flags": ["daddr"]}}, "local"), HIDE]), "FAIL"),
-        # Fields that are looked at together.
-        (nat([match(TOGETHER, {"set": [{"concat": [LAN, "eth1"]}]}), HIDE]), "PASS"),
-        (nat([match(TOGETHER, {"set": [{"concat": [LAN, each]} for each in ("eth1", "eth2")]}),
-              HIDE]), "FAIL"),
-        (nat([match(TOGETHER, "@nowhere"), HIDE]), "UNKNOWN"),
-        # By a map: what counts is what leads there, and by which interface.
+        (nat([match(IIFNAME, "eth1"), MASQUERADE]), "FAIL"),
+        (nat([WAN, MASQUERADE], [{"snat": NETMAP}]), "FAIL"),
+        (nat([match({"fib": {"result": "type", "flags": ["daddr"]}}, "local"), MASQUERADE]), "FAIL"),
+        # Concatenated fields.
+        (nat([match(TOGETHER, {"set": [{"concat": [LAN, "eth1"]}]}), MASQUERADE]), "PASS"),
+        (nat([match(TOGETHER, {"set": [{"concat": [LAN, nic]} for nic in ("eth1", "eth2")]}),
+              MASQUERADE]), "FAIL"),
+        (nat([match(TOGETHER, "@nowhere"), MASQUERADE]), "UNKNOWN"),
+        # With a map, the interfaces of the entries that jump to the chain decide.
         (nat([vmap(OIFNAME, ["eth1", TO_INNER])], more=[INNER, IN_INNER]), "PASS"),
         (nat([vmap(OIFNAME, ["eth1", TO_INNER], ["eth2", TO_INNER])], more=[INNER, IN_INNER]),
          "FAIL"),
@@ -108,44 +108,44 @@ HIDE_SIX = [
         (nat([WAN, vmap(IIFNAME, ["eth0", TO_INNER])], more=[INNER, IN_INNER]), "PASS"),
         (nat([BY_MAP], more=dispatch(["eth1", TO_INNER])), "PASS"),
         (nat([BY_MAP], more=dispatch(["eth0", TO_INNER], ["eth1", {"accept": None}])), "FAIL"),
-        (nat([WAN, HIDE], [BY_MAP], more=[INNER, IN_INNER]), "UNKNOWN"),
-        # A chain whose name is the beginning of another's.
-        (nat([WAN, HIDE], [{"jump": {"target": "inner2"}}], more=[INNER, IN_INNER]), "PASS"),
-        # Rules of iptables: what they do is told by newer nft only.
+        (nat([WAN, MASQUERADE], [BY_MAP], more=[INNER, IN_INNER]), "UNKNOWN"),
+        # A chain whose name is a prefix of another chain's name.
+        (nat([WAN, MASQUERADE], [{"jump": {"target": "inner2"}}], more=[INNER, IN_INNER]), "PASS"),
+        # Only newer nft versions report what an iptables rule does.
         (nat([WAN, COUNTER, target("MASQUERADE")]), "PASS"),
         (nat([match(SADDR, LAN), COMMENT, COUNTER, target("MASQUERADE")]), "FAIL"),
-        (nat([WAN, HIDE], [COUNTER, target("NETMAP")]), "FAIL"),
-        (nat([WAN, HIDE], [COUNTER, target("SAME")]), "UNKNOWN"),
+        (nat([WAN, MASQUERADE], [COUNTER, target("NETMAP")]), "FAIL"),
+        (nat([WAN, MASQUERADE], [COUNTER, target("SAME")]), "UNKNOWN"),
         (nat([WAN, target("SAME")]), "PASS"),
-        (nat([WAN, HIDE], [COUNTER, {"xt": None}]), "UNKNOWN"),
-        (nat([WAN, HIDE], [COUNTER, target("LOG")]), "PASS"),
-        (nat([WAN, HIDE], more=MARKS), "PASS"),
-        # Inwards it is the interface that a packet comes in by.
-        (nat([WAN, HIDE], more=inward(FROM_WAN, TO_PORT)), "PASS"),
-        (nat([WAN, HIDE], more=inward(FROM_WAN, target("REDIRECT"))), "PASS"),
-        (nat([WAN, HIDE], more=inward(TO_PORT)), "FAIL"),
-        (nat([WAN, HIDE], more=inward(WAN, TO_PORT)), "FAIL"),
-        (nat([WAN, HIDE], more=inward(target("NETMAP"))), "FAIL"),
-        # The nodes' addresses are of IPv4.
-        (nat([WAN, HIDE], more=HIDE_SIX), "PASS"),
+        (nat([WAN, MASQUERADE], [COUNTER, {"xt": None}]), "UNKNOWN"),
+        (nat([WAN, MASQUERADE], [COUNTER, target("LOG")]), "PASS"),
+        (nat([WAN, MASQUERADE], more=MARKS), "PASS"),
+        # Inbound NAT must be limited by the input interface.
+        (nat([WAN, MASQUERADE], more=inward(FROM_WAN, TO_PORT)), "PASS"),
+        (nat([WAN, MASQUERADE], more=inward(FROM_WAN, target("REDIRECT"))), "PASS"),
+        (nat([WAN, MASQUERADE], more=inward(TO_PORT)), "FAIL"),
+        (nat([WAN, MASQUERADE], more=inward(WAN, TO_PORT)), "FAIL"),
+        (nat([WAN, MASQUERADE], more=inward(target("NETMAP"))), "FAIL"),
+        # The nodes' addresses are IPv4, so IPv6 rules are ignored.
+        (nat([WAN, MASQUERADE], more=IPV6_MASQUERADE), "PASS"),
     ],
 )  # fmt: skip
 def test_nat(rules, verdict):
     table = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
-    paths = HostRoutes("wetopi-natgw01", table, {})
-    assert verdict_of(lambda: check_nat_limited_to_wan(rules, paths, CLUSTER)) == verdict
+    host_routes = HostRoutes("wetopi-natgw01", table, {})
+    assert verdict_of(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER)) == verdict
 
 
-def test_without_a_single_wan_nothing_is_said_of_nat():
-    two = (
+def test_nat_is_inconclusive_without_exactly_one_wan():
+    multipath = (
         '[{"dst":"default","flags":[],"nexthops":['
         '{"gateway":"203.0.113.1","dev":"eth1","weight":1,"flags":[]},'
         '{"gateway":"203.0.113.9","dev":"eth3","weight":1,"flags":[]}]}]'
     )
-    for table in ((), parse_routes(two), Unknown("nobody there")):
-        paths = HostRoutes("wetopi-natgw01", table, {})
+    for table in ((), parse_routes(multipath), Unknown("nobody there")):
+        host_routes = HostRoutes("wetopi-natgw01", table, {})
         with pytest.raises(InconclusiveError):
-            check_nat_limited_to_wan(nat([WAN, HIDE]), paths, CLUSTER)
+            check_nat_limited_to_wan(nat([WAN, MASQUERADE]), host_routes, CLUSTER)
 
 
 @pytest.mark.parametrize(
@@ -156,8 +156,8 @@ def test_without_a_single_wan_nothing_is_said_of_nat():
         ("eth0", ',{"dst":"10.72.0.0/23","dev":"eth0","flags":[]}'),
     ],
 )
-def test_an_interface_to_the_nodes_or_to_ceph_is_no_wan(device, routes):
+def test_an_interface_to_the_nodes_or_ceph_is_not_the_wan(device, routes):
     default = f'{{"dst":"default","gateway":"192.0.2.1","dev":"{device}","flags":[]}}'
-    paths = HostRoutes("wetopi-natgw01", parse_routes(f"[{default}{routes}]"), {})
-    with pytest.raises(InconclusiveError, match=f"leaves by {device}, which leads to"):
-        check_nat_limited_to_wan(nat([match(OIFNAME, device), HIDE]), paths, CLUSTER)
+    host_routes = HostRoutes("wetopi-natgw01", parse_routes(f"[{default}{routes}]"), {})
+    with pytest.raises(InconclusiveError, match=f"uses {device}, which leads to"):
+        check_nat_limited_to_wan(nat([match(OIFNAME, device), MASQUERADE]), host_routes, CLUSTER)

@@ -1,4 +1,4 @@
-"""What the gateway and the nodes answer on the way to Ceph: measured outputs, and anything else."""
+"""Tests of the network parsers, with measured output and with arbitrary input."""
 
 import json
 from contextlib import suppress
@@ -96,13 +96,13 @@ DOCUMENTS = st.recursive(
 @pytest.mark.parametrize("parse", PARSERS)
 @settings(max_examples=60, deadline=None)
 @given(text=LINES | DOCUMENTS)
-def test_anything_is_read_or_refused(parse, text):
+def test_any_text_is_parsed_or_rejected(parse, text):
     with suppress(ParseError):
         parse(text)
 
 
 @pytest.mark.parametrize(
-    ("rc", "stderr", "met"),
+    ("rc", "stderr", "expected"),
     [
         (0, "Connection to 192.168.96.10 3300 port [tcp/*] succeeded!", TcpResult.OPEN),
         (0, "Connection to mon (192.168.96.10) 3300 port [tcp/ceph] succeeded!", TcpResult.OPEN),
@@ -134,12 +134,12 @@ def test_anything_is_read_or_refused(parse, text):
         (127, "bash: nc: command not found", None),
     ],
 )
-def test_each_kind_of_nc(rc, stderr, met):
-    assert parse_nc_probe(rc, stderr) is met
+def test_each_kind_of_nc(rc, stderr, expected):
+    assert parse_nc_probe(rc, stderr) is expected
 
 
 @pytest.mark.parametrize(
-    ("rc", "stdout", "stderr", "met"),
+    ("rc", "stdout", "stderr", "expected"),
     [
         (0, "OK\n", "", TcpResult.OPEN),
         (0, "", "", None),
@@ -149,12 +149,12 @@ def test_each_kind_of_nc(rc, stderr, met):
         (1, "", "bash: /dev/tcp/x/1: No such file or directory", None),
     ],
 )
-def test_bash(rc, stdout, stderr, met):
-    assert parse_bash_probe(rc, stdout, stderr) is met
+def test_bash(rc, stdout, stderr, expected):
+    assert parse_bash_probe(rc, stdout, stderr) is expected
 
 
 @pytest.mark.parametrize(
-    ("text", "switch"),
+    ("text", "expected"),
     [
         ("", RoutingVariables(enabled=False, address=None)),
         ((
@@ -170,12 +170,12 @@ def test_bash(rc, stdout, stderr, met):
         ("natgw_ceph_address: eth2", None),
     ],
 )  # fmt: skip
-def test_the_switch(text, switch):
-    if switch is None:
+def test_routing_variables(text, expected):
+    if expected is None:
         with pytest.raises(ParseError):
             parse_routing_variables(text)
     else:
-        assert parse_routing_variables(text) == switch
+        assert parse_routing_variables(text) == expected
 
 
 def test_a_route_of_each_kind():
@@ -191,27 +191,30 @@ def test_a_route_of_each_kind():
     assert parse_routes("") == ()
 
 
-def test_what_a_host_calls_its_interface_is_made_safe():
-    (found,) = parse_routes('[{"dst":"192.168.96.10","dev":"eth\\u001b[2J\\n","type":"\\u0007"}]')
-    assert str(found) == r"\x07 192.168.96.10/32 dev eth\x1b[2J\n"
+def test_interface_names_are_sanitized():
+    (route,) = parse_routes('[{"dst":"192.168.96.10","dev":"eth\\u001b[2J\\n","type":"\\u0007"}]')
+    assert str(route) == r"\x07 192.168.96.10/32 dev eth\x1b[2J\n"
 
 
-def test_a_missing_interface_is_told_beside_the_others():
-    found = parse_rp_filter_settings(
+def test_a_missing_interface_does_not_hide_the_others():
+    filter_settings = parse_rp_filter_settings(
         "net.ipv4.conf.all.rp_filter = 2\nnet.ipv4.conf.eth0.rp_filter = 1\n"
     )
-    assert (found.get_effective_value("eth0"), found.get_effective_value("eth2")) == (2, None)
+    assert (
+        filter_settings.get_effective_value("eth0"),
+        filter_settings.get_effective_value("eth2"),
+    ) == (2, None)
 
 
-def test_a_plan_of_modules_tells_what_is_configured():
+def test_configured_attributes_are_read_from_modules():
     document = tofu_plan.build_plan_document(world_at("f"))
-    found = parse_tofu_plan(json.dumps(document))
+    plan = parse_tofu_plan(json.dumps(document))
     assert (
         "initialization"
-        in found.configured_attributes["module.vm.proxmox_virtual_environment_vm.this"]
+        in plan.configured_attributes["module.vm.proxmox_virtual_environment_vm.this"]
     )
-    assert [each.change.actions for each in found.changes] == [("update",), ("no-op",)]
+    assert [resource.change.actions for resource in plan.changes] == [("update",), ("no-op",)]
     with pytest.raises(ParseError, match="format_version"):
         parse_tofu_plan(json.dumps(document | {"format_version": "2.0"}))
-    with pytest.raises(ParseError, match="no plan"):
+    with pytest.raises(ParseError, match="not a plan"):
         parse_tofu_plan('{"format_version": "1.0", "values": {}}')

@@ -1,4 +1,4 @@
-"""F1: what the gateway's routes and filters and the nodes' probes are judged to mean."""
+"""Tests of F1: the verdicts on the gateway's routes and filters and on the nodes' probes."""
 
 import json
 from ipaddress import IPv4Address
@@ -44,15 +44,15 @@ from selftests.components.world import wetopi
 
 CLUSTER = wetopi()
 MONITOR = IPv4Address("192.168.96.10")
-OWN = IPv4Address("192.168.96.31")
+CEPH_ADDRESS = IPv4Address("192.168.96.31")
 GATEWAY = IPv4Address("10.72.0.2")
 INTERFACES = (
     Interface("eth0", up=True, addresses=(GATEWAY,)),
     Interface("eth1", up=True, addresses=(IPv4Address("203.0.113.31"),)),
-    Interface("eth2", up=True, addresses=(OWN,)),
+    Interface("eth2", up=True, addresses=(CEPH_ADDRESS,)),
 )
-FLIP = RoutingConfig(
-    "ops01:infrastructure", "a" * 40, RoutingVariables(enabled=True, address=OWN), "b" * 40
+ROUTING = RoutingConfig(
+    "ops01:infrastructure", "a" * 40, RoutingVariables(enabled=True, address=CEPH_ADDRESS), "b" * 40
 )
 
 GOOD = PingResult(str(MONITOR), 0, 3, 3, "0")
@@ -82,22 +82,22 @@ FULL = PingResult(str(MONITOR), 1, 3, 0, "100", output="ping: sendmsg: No buffer
     ],
 )
 def test_mtu(fitting, too_long, verdict):
-    seen = [MtuProbe(node.name, str(MONITOR), GOOD, LONG) for node in CLUSTER.nodes[1:]]
-    seen.append(MtuProbe(CLUSTER.nodes[0].name, str(MONITOR), fitting, too_long))
-    assert verdict_of(lambda: check_path_mtu(seen, CLUSTER)) == verdict
+    probes = [MtuProbe(node.name, str(MONITOR), GOOD, LONG) for node in CLUSTER.nodes[1:]]
+    probes.append(MtuProbe(CLUSTER.nodes[0].name, str(MONITOR), fitting, too_long))
+    assert verdict_of(lambda: check_path_mtu(probes, CLUSTER)) == verdict
 
 
-def test_a_smaller_mtu_is_told_with_what_remembers_it():
-    seen = [MtuProbe(node.name, str(MONITOR), FRAG, LONG) for node in CLUSTER.nodes]
-    (first, *_) = check_path_mtu(seen, CLUSTER)
-    assert "too long for the way, which takes 1400 bytes at most" in first
+def test_a_smaller_mtu_is_reported_with_how_to_flush_the_cache():
+    probes = [MtuProbe(node.name, str(MONITOR), FRAG, LONG) for node in CLUSTER.nodes]
+    (first, *_) = check_path_mtu(probes, CLUSTER)
+    assert "too long for the path, whose MTU is 1400 bytes" in first
     assert "`sudo ip route flush cache`" in first
 
 
-def test_a_node_that_was_not_asked_is_not_passed_over():
-    seen = [MonitorPing(node.name, str(MONITOR), GOOD) for node in CLUSTER.nodes]
-    assert check_monitors_reply_to_ping(seen, CLUSTER) == ()
-    for some in (seen[1:], []):
+def test_a_node_that_was_not_probed_is_inconclusive():
+    probes = [MonitorPing(node.name, str(MONITOR), GOOD) for node in CLUSTER.nodes]
+    assert check_monitors_reply_to_ping(probes, CLUSTER) == ()
+    for some in (probes[1:], []):
         with pytest.raises(InconclusiveError):
             check_monitors_reply_to_ping(some, CLUSTER)
 
@@ -108,11 +108,11 @@ def route(text):
 
 THROUGH = route('[{"dst":"192.168.96.10","gateway":"10.72.0.2","dev":"eth0"}]')
 ON_LINK = route('[{"dst":"192.168.96.10","dev":"eth0"}]')
-STRANGER = route('[{"dst":"192.168.96.10","gateway":"10.72.0.1","dev":"eth0"}]')
+OTHER_ROUTER = route('[{"dst":"192.168.96.10","gateway":"10.72.0.1","dev":"eth0"}]')
 
 
 @pytest.mark.parametrize(
-    ("text", "way", "verdict"),
+    ("text", "lookup", "verdict"),
     [
         (" 1  10.72.0.2  0.2 ms  0.1 ms\n 2  192.168.96.10  0.4 ms", THROUGH, "PASS"),
         (" 1  10.72.0.2  0.2 ms * 0.1 ms\n 2  192.168.96.10  0.4 ms !X", THROUGH, "PASS"),
@@ -122,10 +122,10 @@ STRANGER = route('[{"dst":"192.168.96.10","gateway":"10.72.0.1","dev":"eth0"}]')
         (" 1  10.72.0.2  0.2 ms\n 2  10.9.9.9  1 ms\n 3  192.168.96.10  1 ms", THROUGH, "FAIL"),
         (" 1  10.72.0.2  0.2 ms !H", THROUGH, "FAIL"),
         (" 1  10.72.0.1  0.2 ms\n 2  192.168.96.10  0.4 ms", THROUGH, "FAIL"),
-        (" 1  10.72.0.1  0.2 ms\n 2  192.168.96.10  0.4 ms", STRANGER, "FAIL"),
+        (" 1  10.72.0.1  0.2 ms\n 2  192.168.96.10  0.4 ms", OTHER_ROUTER, "FAIL"),
         (" 1  10.72.0.2  0.2 ms\n 2  192.168.96.10  0.4 ms", ON_LINK, "FAIL"),
         (" 1  * * *\n 2  192.168.96.10  0.4 ms", THROUGH, "UNKNOWN"),
-        # The monitor answers no more probes for now; or somebody silent is between.
+        # Either the monitor is rate-limiting its replies, or there is a silent hop in between.
         (" 1  10.72.0.2  0.2 ms\n 2  * * *\n 3  192.168.96.10  0.4 ms", THROUGH, "UNKNOWN"),
         (" 1  10.72.0.2  0.2 ms\n 2  * * *\n 3  10.72.0.2  9 ms !H", THROUGH, "FAIL"),
         (" 1  10.72.0.2  0.2 ms\n 2  10.72.0.2  0.4 ms !X", THROUGH, "FAIL"),
@@ -135,19 +135,19 @@ STRANGER = route('[{"dst":"192.168.96.10","gateway":"10.72.0.1","dev":"eth0"}]')
         (" 1  10.72.0.2  0.2 ms\n 2  192.168.96.10  0.4 ms", Unknown("?"), "UNKNOWN"),
     ],
 )
-def test_trace(text, way, verdict):
+def test_trace(text, lookup, verdict):
     good = parse_traceroute(" 1  10.72.0.2  0.2 ms\n 2  192.168.96.10  0.4 ms")
     first = CLUSTER.nodes[0].name
-    mine = text if isinstance(text, Unknown) else parse_traceroute(text)
-    seen = [
-        Trace(node.name, MONITOR, mine if node.name == first else good) for node in CLUSTER.nodes
+    hops = text if isinstance(text, Unknown) else parse_traceroute(text)
+    probes = [
+        Trace(node.name, MONITOR, hops if node.name == first else good) for node in CLUSTER.nodes
     ]
-    ways = [
-        HostRoutes(node.name, (), {MONITOR: way if node.name == first else THROUGH})
+    lookups = [
+        HostRoutes(node.name, (), {MONITOR: lookup if node.name == first else THROUGH})
         for node in CLUSTER.nodes
     ]
-    judge = check_traces_use_gateway
-    assert verdict_of(lambda: judge(seen, ways, INTERFACES, CLUSTER)) == verdict
+    check = check_traces_use_gateway
+    assert verdict_of(lambda: check(probes, lookups, INTERFACES, CLUSTER)) == verdict
 
 
 @pytest.mark.parametrize(
@@ -164,17 +164,22 @@ def test_trace(text, way, verdict):
         (None, "UNKNOWN"),
     ],
 )  # fmt: skip
-def test_the_leg(text, verdict):
-    to = '[{"dst":"%s","dev":"%s","prefsrc":"%s"}]'
-    ways = {MONITOR: route(to % (MONITOR, "eth2", OWN))}
-    ways |= {node.address: route(to % (node.address, "eth0", GATEWAY)) for node in CLUSTER.nodes}
+def test_the_gateways_connected_route(text, verdict):
+    template = '[{"dst":"%s","dev":"%s","prefsrc":"%s"}]'
+    lookups = {MONITOR: route(template % (MONITOR, "eth2", CEPH_ADDRESS))}
+    lookups |= {
+        node.address: route(template % (node.address, "eth0", GATEWAY)) for node in CLUSTER.nodes
+    }
     table = Unknown("not asked") if text is None else parse_routes(text)
-    paths = HostRoutes("wetopi-natgw01", table, ways)
-    assert verdict_of(lambda: check_gateway_routes(paths, INTERFACES, FLIP, CLUSTER)) == verdict
+    host_routes = HostRoutes("wetopi-natgw01", table, lookups)
+    assert (
+        verdict_of(lambda: check_gateway_routes(host_routes, INTERFACES, ROUTING, CLUSTER))
+        == verdict
+    )
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "at_rest", "ping", "verdict"),
+    ("before", "after", "idle_drops", "ping", "verdict"),
     [
         (7, 7, None, GOOD, "PASS"),
         (7, 10, 0, GOOD, "FAIL"),
@@ -186,36 +191,36 @@ def test_the_leg(text, verdict):
         (7, 0, None, GOOD, "UNKNOWN"),
     ],
 )
-def test_the_filter(before, after, at_rest, ping, verdict):
-    echoes = tuple(MonitorPing(node.name, str(MONITOR), ping) for node in CLUSTER.nodes)
+def test_reverse_path_filter(before, after, idle_drops, ping, verdict):
+    pings = tuple(MonitorPing(node.name, str(MONITOR), ping) for node in CLUSTER.nodes)
     filters = RpFilterSettings({"all": 0, "eth0": 1, "eth2": 2})
-    judge = check_no_rp_filter_drops
-    drops = RpFilterDrops(before, after, echoes, at_rest)
-    assert verdict_of(lambda: judge(drops, filters, CLUSTER)) == verdict
+    check = check_no_rp_filter_drops
+    drops = RpFilterDrops(before, after, pings, idle_drops)
+    assert verdict_of(lambda: check(drops, filters, CLUSTER)) == verdict
     missing = RpFilterSettings({"all": 1, "eth0": 1})
-    assert verdict_of(lambda: judge(RpFilterDrops(7, 7, echoes), missing, CLUSTER)) == "UNKNOWN"
+    assert verdict_of(lambda: check(RpFilterDrops(7, 7, pings), missing, CLUSTER)) == "UNKNOWN"
 
 
 @pytest.mark.parametrize(
     ("text", "address"),
     [
-        ("192.168.96.31 is ours, 192.168.96.10 the monitor", OWN),
-        ("192.168.96.31/20, on 10.72.0.2", OWN),
+        ("192.168.96.31 is ours, 192.168.96.10 the monitor", CEPH_ADDRESS),
+        ("192.168.96.31/20, on 10.72.0.2", CEPH_ADDRESS),
         ("it is free", None),
         ("192.168.96.31 or 192.168.96.32", None),
         ("192.168.111.255", None),
         ("192.168.96.310", None),
     ],
 )
-def test_the_stated_address(text, address):
-    statement = Attestation("F1.a", text, "Ana", "2026-08-30T03:10:00Z")
+def test_the_attested_address(text, address):
+    attestation = Attestation("F1.a", text, "Ana", "2026-08-30T03:10:00Z")
     if address:
-        assert get_attested_address(statement, CLUSTER) == address
-        assert not check_address_as_attested(address, FLIP)
-        assert check_address_as_attested(IPv4Address("192.168.96.99"), FLIP)
+        assert get_attested_address(attestation, CLUSTER) == address
+        assert not check_address_as_attested(address, ROUTING)
+        assert check_address_as_attested(IPv4Address("192.168.96.99"), ROUTING)
     else:
         with pytest.raises(InconclusiveError):
-            get_attested_address(statement, CLUSTER)
+            get_attested_address(attestation, CLUSTER)
 
 
 @pytest.mark.parametrize(
@@ -225,8 +230,8 @@ def test_the_stated_address(text, address):
         (["NO-CARRIER", "BROADCAST", "MULTICAST", "UP"], "UNKNOWN"),
     ],
 )
-def test_silence_on_a_leg_without_a_link_says_nothing(flags, verdict):
-    told = [{"ifname": "eth2", "flags": flags, "addr_info": []}]
-    (leg,) = parse_interfaces(json.dumps(told))
-    assert leg.up
-    assert verdict_of(lambda: require_carrier(leg) or ()) == verdict
+def test_an_interface_without_carrier_is_inconclusive(flags, verdict):
+    links = [{"ifname": "eth2", "flags": flags, "addr_info": []}]
+    (interface,) = parse_interfaces(json.dumps(links))
+    assert interface.up
+    assert verdict_of(lambda: require_carrier(interface) or ()) == verdict

@@ -1,4 +1,4 @@
-"""Plans of the real OpenTofu, as it told them, each with its right verdict."""
+"""Each plan that was recorded from the real OpenTofu gets the expected verdict."""
 
 import json
 
@@ -10,47 +10,47 @@ from rke2_acceptance.lab.components.ceph import tofu_plan
 from selftests.components.ceph.real_plans import FOLDER, PRODUCTION, cluster, decided, replayed
 from selftests.lab.world import world_at
 
-# What a recording lacks, and what only a failed check or drift adds.
-CUT = {"output_changes", "prior_state", "relevant_attributes", "timestamp"}
+# These keys are removed from recordings.
+OMITTED_KEYS = {"output_changes", "prior_state", "relevant_attributes", "timestamp"}
 
 
-def leg(name="drift-of-addresses"):
+def load_recorded_plan(name="drift-of-addresses"):
     return json.loads((FOLDER / f"{name}.json").read_text())["show"]["document"]
 
 
-def of_gateway(document):
-    (found,) = [
-        each
-        for each in document["resource_changes"]
-        if each["address"] == tofu.INVENTORY_VALUES["resource"]
+def get_gateway_change(document):
+    (gateway,) = [
+        resource
+        for resource in document["resource_changes"]
+        if resource["address"] == tofu.INVENTORY_VALUES["resource"]
     ]
-    return found["change"]
+    return gateway["change"]
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-def test_its_verdict_is_right(case):
-    verdict, said = decided(cluster(case, PRODUCTION), replayed(FOLDER / f"{case.name}.json"))
-    assert (verdict, case.expected_text in said) == (case.verdict, True), said
-    assert tofu.HYPERVISOR_PASSWORD not in said
+def test_each_plan_gets_the_expected_verdict(case):
+    verdict, message = decided(cluster(case, PRODUCTION), replayed(FOLDER / f"{case.name}.json"))
+    assert (verdict, case.expected_text in message) == (case.verdict, True), message
+    assert tofu.HYPERVISOR_PASSWORD not in message
 
 
 def test_every_case_is_recorded_and_nothing_else():
     assert {path.stem for path in FOLDER.iterdir()} == {case.name for case in CASES}
 
 
-def test_what_is_planted_is_in_the_plan():
-    assert tofu.HYPERVISOR_PASSWORD in json.dumps(leg())
+def test_the_planted_password_is_in_the_plan():
+    assert tofu.HYPERVISOR_PASSWORD in json.dumps(load_recorded_plan())
 
 
-def test_the_lab_tells_a_plan_as_the_real_one_does():
-    real, ours = leg(), tofu_plan.build_plan_document(world_at("f"))
-    assert set(ours) == set(real) | CUT
-    assert ours["format_version"] == real["format_version"]
-    assert ours["terraform_version"] == real["terraform_version"]
+def test_the_lab_plan_has_the_structure_of_a_real_one():
+    real, simulated = load_recorded_plan(), tofu_plan.build_plan_document(world_at("f"))
+    assert set(simulated) == set(real) | OMITTED_KEYS
+    assert simulated["format_version"] == real["format_version"]
+    assert simulated["terraform_version"] == real["terraform_version"]
     for name in ("resource_drift", "resource_changes"):
-        assert set(ours[name][0]) == set(real[name][-1])
-        assert set(ours[name][0]["change"]) == set(real[name][-1]["change"])
-    change, lab_change = of_gateway(real), of_gateway(ours)
+        assert set(simulated[name][0]) == set(real[name][-1])
+        assert set(simulated[name][0]["change"]) == set(real[name][-1]["change"])
+    change, lab_change = get_gateway_change(real), get_gateway_change(simulated)
     assert lab_change["after_unknown"] == change["after_unknown"]
     for state in ("before", "after"):
         assert set(lab_change[state]) ^ set(change[state]) <= {"id"}
@@ -62,7 +62,7 @@ def test_the_lab_tells_a_plan_as_the_real_one_does():
 
 
 def test_a_plan_does_not_name_blocks_that_are_dynamic():
-    """The NICs are; drift of them counts all the same (`drift-of-a-nic`)."""
-    module = leg()["configuration"]["root_module"]["module_calls"]["vm"]["module"]
+    """The NICs are dynamic blocks, but their drift still counts (see `drift-of-a-nic`)."""
+    module = load_recorded_plan()["configuration"]["root_module"]["module_calls"]["vm"]["module"]
     assert "initialization" in module["resources"][0]["expressions"]
     assert "network_device" not in module["resources"][0]["expressions"]

@@ -1,4 +1,4 @@
-"""The gateway's counter of dropped packets is read around the very pings that F1.ping judges."""
+"""The gateway's drop counter is read before and after the same pings that F1.ping checks."""
 
 from dataclasses import replace
 
@@ -21,7 +21,7 @@ PING = (
 )
 
 
-def test_the_counter_encloses_the_pings_that_are_judged():
+def test_the_counter_is_read_around_the_checked_pings():
     world = World(wetopi())
     gateway = world.cluster.gateway
     assert gateway is not None
@@ -29,28 +29,28 @@ def test_the_counter_encloses_the_pings_that_are_judged():
     for request in Pings.to_monitors.first_requests(world.cluster):
         lost, good = Reply(PING.format(0, 100), rc=1), Reply(PING.format(3, 0))
         world.say(request.host, request.command, lost, good)
-    kernels, echoes = ReversePathFilter(world.cluster, world), Pings(world.cluster, world)
-    # The phase's batch, at the end of which nobody knows what came first.
+    rp_filter, pings = ReversePathFilter(world.cluster, world), Pings(world.cluster, world)
+    # This is the phase's batch, in which the order of the commands is not defined.
     world.send(
         [
             *ReversePathFilter.drops.first_requests(world.cluster),
             *Pings.to_monitors.first_requests(world.cluster),
         ]
     )
-    asked = len(world.sent)
-    drops = kernels.drops()
-    sent = [getattr(each, "command", "") for each in world.sent[asked:]]
+    sent_before = len(world.sent)
+    drops = rp_filter.drops()
+    sent = [getattr(sent_request, "command", "") for sent_request in world.sent[sent_before:]]
     assert sent[0] == sent[-1] == COUNTER
     assert sorted(sent[1:-1]) == sorted(
-        each.command for each in Pings.to_monitors.first_requests(world.cluster)
+        sent_request.command for sent_request in Pings.to_monitors.first_requests(world.cluster)
     )
     assert (drops.before, drops.after) == (7, 7)
-    asked = len(world.sent)
-    assert echoes.to_monitors() == drops.pings
-    assert len(world.sent) == asked
-    assert [each.ping.received for each in drops.pings if not isinstance(each.ping, Unknown)] == (
-        [3] * len(world.cluster.nodes)
-    )
+    sent_before = len(world.sent)
+    assert pings.to_monitors() == drops.pings
+    assert len(world.sent) == sent_before
+    assert [
+        probe.ping.received for probe in drops.pings if not isinstance(probe.ping, Unknown)
+    ] == ([3] * len(world.cluster.nodes))
 
 
 (REAL_PING,) = like("ceph-way.out", r"^ping -n -c 3 -W 2 192.*# all is well$")
@@ -58,12 +58,12 @@ CLUSTER = wetopi()
 
 
 def counter(value):
-    """What /proc/net/netstat says."""
+    """Return the content of /proc/net/netstat with the given drop count."""
     return Captured("", f"TcpExt: IPReversePathFilter\nTcpExt: {value}\n", "", 0)
 
 
-class Counting(Answering):
-    """The counter is another one at each look."""
+class CountingClient(Answering):
+    """A client that returns the next counter value each time the counter is read."""
 
     def __init__(self, *values):
         super().__init__({"ping": REAL_PING})
@@ -77,20 +77,20 @@ class Counting(Answering):
 
 
 @pytest.mark.parametrize(
-    ("values", "at_rest"), [((7, 7), None), ((7, 10, 10), 0), ((7, 10, 14), 4)]
+    ("values", "idle_drops"), [((7, 7), None), ((7, 10, 10), 0), ((7, 10, 14), 4)]
 )
-def test_it_is_watched_at_rest_only_where_it_grew(values, at_rest):
-    client = Counting(5, *values)  # the first is the batch's
+def test_idle_drops_are_measured_only_if_the_counter_grew(values, idle_drops):
+    client = CountingClient(5, *values)  # the batch reads the first value
     drops = ReversePathFilter(CLUSTER, client).drops()
-    assert (drops.before, drops.after, drops.idle_drops) == (*values[:2], at_rest)
+    assert (drops.before, drops.after, drops.idle_drops) == (*values[:2], idle_drops)
     assert all(not isinstance(echo.ping, str) for echo in drops.pings)
     sent = [request.command for request in client.asked if isinstance(request, HostCommand)]
-    own = sent[1:]
-    assert own[0].startswith("cat")
-    assert [each.split()[0] for each in own[1:7]] == ["ping"] * 6
-    assert own[7].startswith("cat")
-    assert len(own) == 8 + (at_rest is not None)
-    assert own[8:] == ["sleep 1 && cat /proc/net/netstat"] * (at_rest is not None)
+    commands = sent[1:]
+    assert commands[0].startswith("cat")
+    assert [command.split()[0] for command in commands[1:7]] == ["ping"] * 6
+    assert commands[7].startswith("cat")
+    assert len(commands) == 8 + (idle_drops is not None)
+    assert commands[8:] == ["sleep 1 && cat /proc/net/netstat"] * (idle_drops is not None)
 
 
 def test_sysctl_writes_the_dot_of_a_vlan_interface_as_a_slash():

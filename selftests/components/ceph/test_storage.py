@@ -1,4 +1,4 @@
-"""What Ceph, its CSI driver and the API answer of volumes: real forms, and anything else."""
+"""Tests of the parsers for Ceph, CSI and volume output, with real and with arbitrary input."""
 
 import json
 from contextlib import suppress
@@ -77,13 +77,13 @@ SECRET = {"kind": "Secret", "data": {"userID": "a3ViZXJuZXRlcw==", "userKey": "a
 MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 
 
-def judged_class(text):
-    seen = parse_storage_class(text)
-    json.dumps(summarize_storage_class(seen))
-    return format_findings(check_rbd_storage_class(seen, wetopi()))
+def check_class_text(text):
+    storage_class = parse_storage_class(text)
+    json.dumps(summarize_storage_class(storage_class))
+    return format_findings(check_rbd_storage_class(storage_class, wetopi()))
 
 
-def judged_log(text):
+def check_log_text(text):
     logs = [PodLog("p", parse_container_log("c", text))]
     json.dumps(summarize_csi_logs(logs, ("pvc", "")))
     with suppress(InconclusiveError):
@@ -92,14 +92,14 @@ def judged_log(text):
 
 
 SAMPLES = {
-    "class": (judged_class, json.dumps(CLASS)),
+    "class": (check_class_text, json.dumps(CLASS)),
     "claim": (parse_claim, json.dumps(CLAIM)),
     "volume": (parse_volume, json.dumps(VOLUME)),
     "volumes": (parse_volumes, json.dumps(VOLUMES)),
     "images": (parse_rbd_images, IMAGES),
     "trash": (parse_rbd_trash, TRASH),
     "tracked": (lambda text: parse_csi_config_file("values.yaml", text), TRACKED),
-    "log": (judged_log, LOG),
+    "log": (check_log_text, LOG),
     "secret": (parse_ceph_user, json.dumps(SECRET)),
     "mounts": (
         lambda text: MountedDevice(find_mounted_device(text, "/mnt/data")).is_not_rbd,
@@ -114,14 +114,14 @@ class TestAnyAnswer(AnyAnswer):
 
 @quick
 @given(data=st.data())
-def test_the_content_of_a_secret_stays_where_it_is_read(data):
-    """Nothing but verdicts, whatever its keys hold."""
+def test_the_content_of_a_secret_is_not_kept(data):
+    """The parsed result never contains the values of the Secret's keys."""
     content = data.draw(st.text(min_size=8, max_size=40))
     text = json.dumps({"data": {"userID": content, "userKey": content}})
     assert content not in repr(parse_ceph_user(text))
 
 
-def test_what_the_pool_holds():
+def test_pool_listings_are_parsed():
     assert parse_rbd_images(IMAGES) == {"csi-vol-1", "csi-vol-2"}
     assert parse_rbd_images("[]") == frozenset()
     assert parse_rbd_trash(TRASH) == {"csi-vol-3"}
@@ -148,7 +148,7 @@ def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim():
 
 
 @pytest.mark.parametrize(
-    ("change", "found"),
+    ("change", "message"),
     [
         ({}, ""),
         ({"allowVolumeExpansion": None}, None),
@@ -161,50 +161,54 @@ def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim():
         ({"parameters": {}}, "its node-stage Secret is"),
     ],
 )
-def test_the_class(change, found):
+def test_storage_class_settings(change, message):
     text = json.dumps({**CLASS, **change})
-    if found is None:
+    if message is None:
         with pytest.raises(ParseError):
             parse_storage_class(text)
     else:
-        seen = format_findings(check_rbd_storage_class(parse_storage_class(text), wetopi()))
-        assert (found in seen) if found else not seen
+        findings = format_findings(check_rbd_storage_class(parse_storage_class(text), wetopi()))
+        assert (message in findings) if message else not findings
 
 
-def test_absent_keys_of_a_class_are_as_the_api_fills_them_in():
-    few = {key: CLASS[key] for key in ("kind", "metadata", "provisioner")}
-    seen = parse_storage_class(json.dumps(few))
-    assert (seen.expands, seen.reclaim, seen.binding) == (False, "Delete", "Immediate")
+def test_missing_class_fields_take_the_api_defaults():
+    minimal = {key: CLASS[key] for key in ("kind", "metadata", "provisioner")}
+    storage_class = parse_storage_class(json.dumps(minimal))
+    assert (storage_class.expands, storage_class.reclaim, storage_class.binding) == (
+        False,
+        "Delete",
+        "Immediate",
+    )
 
 
-def asked_of(names, *proxmox):
+def rbd_requests(names, *proxmox):
     cluster = replace(wetopi(), names=names, proxmox=proxmox)
     return Rbd.pool_contents.first_requests(cluster, "kubernetes")
 
 
-def test_where_rbd_is_asked():
-    images, trash = asked_of({"rbd_host": "rke-cp02", "rbd_user": "csi-reader"})
+def test_rbd_runs_on_the_configured_host():
+    images, trash = rbd_requests({"rbd_host": "rke-cp02", "rbd_user": "csi-reader"})
     assert isinstance(images, HostCommand)
     assert isinstance(trash, HostCommand)
     assert images.host == "rke-cp02"
     assert images.command == "sudo -n rbd --id csi-reader ls kubernetes --format json"
     assert trash.command == "sudo -n rbd --id csi-reader trash ls kubernetes --format json --all"
-    (first, _) = asked_of({"rbd_host": "px1"}, ProxmoxNode("px1", "192.0.2.11", 22, "root"))
+    (first, _) = rbd_requests({"rbd_host": "px1"}, ProxmoxNode("px1", "192.0.2.11", 22, "root"))
     assert isinstance(first, HostCommand)
     assert (first.host, first.command) == ("px1", "rbd ls kubernetes --format json")
 
 
-def test_without_a_host_for_rbd_it_is_said_what_to_set():
-    for names, why in (
+def test_a_missing_rbd_host_is_reported_with_setup_steps():
+    for names, reason in (
         ({}, "has no `rbd_host`"),
         ({"rbd_host": "mon1"}, "`rbd_host: mon1`, which"),
     ):
-        assert asked_of(names) == []
+        assert rbd_requests(names) == []
         cluster = replace(wetopi(), names=names)
-        with pytest.raises(InconclusiveError) as undecided:
+        with pytest.raises(InconclusiveError) as error:
             Rbd(cluster, World(cluster)).pool_contents("kubernetes")
-        text = str(undecided.value)
-        assert why in text
+        text = str(error.value)
+        assert reason in text
         for part in (
             "wetopi.yaml",
             "wetopi-ops01, rke-cp01",

@@ -1,4 +1,4 @@
-"""F0.plan and F0.apply: which plans add the gateway's NIC, and nothing else."""
+"""Tests of F0.plan and F0.apply: which plans add the gateway's NIC and nothing else."""
 
 import json
 import re
@@ -27,7 +27,7 @@ CLUSTER = wetopi()
 SHA = "ab" * 32
 
 
-def judged(change=lambda _: None):
+def build_plan(change=lambda _: None):
     document = tofu_plan.build_plan_document(world_at("f"))
     change(document)
     return read(json.dumps(document))
@@ -41,9 +41,9 @@ def gateway(document):
     return document["resource_changes"][0]["change"]
 
 
-def test_the_plan_of_the_leg():
-    assert check_plan_adds_one_nic(judged(), CLUSTER, "192.168.96.31") == ()
-    facts = summarize_tofu_plan(judged(), CLUSTER)
+def test_the_expected_plan_passes():
+    assert check_plan_adds_one_nic(build_plan(), CLUSTER, "192.168.96.31") == ()
+    facts = summarize_tofu_plan(build_plan(), CLUSTER)
     assert facts["sha256"] == SHA
     assert facts["address"] == "192.168.96.31/20"
     assert facts["cloud-init"] == "unchanged"
@@ -51,61 +51,62 @@ def test_the_plan_of_the_leg():
 
 
 @pytest.mark.parametrize(
-    ("how", "says"),
+    ("variant", "message"),
     [
         ("destroys", 'destroys, replaces or forgets `module.vm["wetopi-ops01"]'),
         ("forgets", "destroys, replaces or forgets"),
         ("replaces", "is not updated in place"),
-        ("first-nic", "NIC 0 of the gateway does not stay as it is"),
+        ("first-nic", "NIC 0 of the gateway would change"),
         ("two-nics", "would have 4"),
         ("firewall", "`firewall` of the new NIC is `True`, must be `false`"),
         ("more-memory", "also changes `memory`"),
         ("drifted", "`network_device` drifted"),
-        ("other-address", "192.168.69.31/20 is not a free one"),
+        ("other-address", "192.168.69.31/20 is not a usable address"),
     ],
 )
-def test_other_plans_fail(how, says):
-    shown = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), how))
-    assert shown is not None
-    found = check_plan_adds_one_nic(read(shown.decode()), CLUSTER, None)
-    assert says in "; ".join(found)
+def test_other_plans_fail(variant, message):
+    plan_json = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), variant))
+    assert plan_json is not None
+    findings = check_plan_adds_one_nic(read(plan_json.decode()), CLUSTER, None)
+    assert message in "; ".join(findings)
 
 
 def test_cloud_init_may_get_the_allocated_address_and_no_other():
-    shown = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), "cloud-init"))
-    assert shown is not None
-    found = read(shown.decode())
-    assert check_plan_adds_one_nic(found, CLUSTER, None) == ()
-    assert summarize_tofu_plan(found, CLUSTER)["cloud-init"] == "192.168.96.31/20"
-    other = read(shown.decode().replace('{"address":"192.168.96.31/20",', '{"address":"dhcp",'))
+    plan_json = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), "cloud-init"))
+    assert plan_json is not None
+    plan = read(plan_json.decode())
+    assert check_plan_adds_one_nic(plan, CLUSTER, None) == ()
+    assert summarize_tofu_plan(plan, CLUSTER)["cloud-init"] == "192.168.96.31/20"
+    other = read(plan_json.decode().replace('{"address":"192.168.96.31/20",', '{"address":"dhcp",'))
     assert "cloud-init" in check_plan_adds_one_nic(other, CLUSTER, None)[0]
 
 
-def test_an_address_that_was_not_stated_fails():
+def test_an_address_that_was_not_attested_fails():
     assert (
-        "192.168.96.77 was stated" in check_plan_adds_one_nic(judged(), CLUSTER, "192.168.96.77")[0]
+        "192.168.96.77 was attested"
+        in check_plan_adds_one_nic(build_plan(), CLUSTER, "192.168.96.77")[0]
     )
 
 
 @pytest.mark.parametrize(
-    ("change", "says"),
+    ("change", "message"),
     [
-        (lambda d: d.update(errored=True), "incomplete .planning ended with an error"),
-        (lambda d: d.update(complete=False), "incomplete .* left changes for later"),
+        (lambda d: d.update(errored=True), "incomplete .planning failed"),
+        (lambda d: d.update(complete=False), "incomplete .* changes were deferred"),
         (lambda d: d.update(deferred_changes=[{"reason": "resource_config_unknown"}]),
-         r"left changes for later \(deferred\)"),
-        (lambda d: d.update(resource_changes=[]), "speaks 0 times"),
+         "some changes were deferred"),
+        (lambda d: d.update(resource_changes=[]), "appears 0 times"),
         (lambda d: gateway(d)["after_unknown"].update(network_device=True), "known after"),
         (lambda d: gateway(d)["after_unknown"]["network_device"].__setitem__(0, True), "NIC 0"),
-        (lambda d: d["variables"]["vms"].update(value={}), "name none as"),
+        (lambda d: d["variables"]["vms"].update(value={}), "give none as"),
         (lambda d: (d.update(configuration={}),
-                    d["resource_drift"][0]["change"]["before"].update(tags=[])), "does not tell"),
+                    d["resource_drift"][0]["change"]["before"].update(tags=[])), "does not show"),
         (lambda d: d["resource_drift"][0]["change"]["before"].update(disk=[{"size": 8}]), "`disk`"),
     ],
 )  # fmt: skip
-def test_what_is_not_known_is_undecided(change, says):
-    with pytest.raises(InconclusiveError, match=says):
-        check_plan_adds_one_nic(judged(change), CLUSTER, None)
+def test_unknown_values_are_inconclusive(change, message):
+    with pytest.raises(InconclusiveError, match=message):
+        check_plan_adds_one_nic(build_plan(change), CLUSTER, None)
 
 
 def test_an_incomplete_plan_that_destroys_fails():
@@ -113,14 +114,14 @@ def test_an_incomplete_plan_that_destroys_fails():
         document["errored"] = True
         document["resource_changes"][1]["change"]["actions"] = ["delete"]
 
-    assert check_plan_adds_one_nic(judged(change), CLUSTER, None)
+    assert check_plan_adds_one_nic(build_plan(change), CLUSTER, None)
 
 
 OTHER_ADDRESS = 'module.vms["wetopi-natgw01"].proxmox_virtual_environment_vm.vm[0]'
 
 
-def elsewhere(address):
-    """The gateway is at another address than the inventory says."""
+def move_gateway(address):
+    """Return an edit that gives the gateway a different resource address than the inventory."""
 
     def change(document):
         document["resource_changes"][0]["address"] = address
@@ -130,11 +131,11 @@ def elsewhere(address):
 
 
 @pytest.mark.parametrize("address", [OTHER_ADDRESS, "proxmox_virtual_environment_vm.gw"])
-def test_a_gateway_at_another_address_is_named_and_not_judged(address):
-    """By its number or name, wherever it is: the operator corrects one line."""
-    with pytest.raises(InconclusiveError) as undecided:
-        check_plan_adds_one_nic(judged(elsewhere(address)), CLUSTER, None)
-    text = str(undecided.value)
+def test_a_gateway_at_another_address_is_suggested_but_not_checked(address):
+    """The gateway is recognized by its VM ID or name, so the operator corrects only one line."""
+    with pytest.raises(InconclusiveError) as error:
+        check_plan_adds_one_nic(build_plan(move_gateway(address)), CLUSTER, None)
+    text = str(error.value)
     assert (
         f"`{address}` looks like the gateway); next: if it is, set `tofu: {{resource: …}}`" in text
     )
@@ -142,17 +143,17 @@ def test_a_gateway_at_another_address_is_named_and_not_judged(address):
     assert 'looked for `module.vm["wetopi-natgw01"].proxmox' in text
 
 
-def test_without_anything_like_the_gateway_the_plans_addresses_are_told():
+def test_the_plans_addresses_are_listed_if_none_resembles_the_gateway():
     def change(document):
-        elsewhere("null_resource.a")(document)
+        move_gateway("null_resource.a")(document)
         gateway(document)["before"] = gateway(document)["after"] = {"id": "1"}
         document["resource_changes"] *= 6
         document["resource_changes"][0]["change"]["actions"] = ["no-op"]
 
-    with pytest.raises(InconclusiveError) as undecided:
-        check_plan_adds_one_nic(judged(change), CLUSTER, None)
-    assert "it speaks of `null_resource.a`, `module.vm" in str(undecided.value)
-    assert " and 4 more); next: compare `tofu state list`" in str(undecided.value)
+    with pytest.raises(InconclusiveError) as error:
+        check_plan_adds_one_nic(build_plan(change), CLUSTER, None)
+    assert "the plan contains `null_resource.a`, `module.vm" in str(error.value)
+    assert " and 4 more); next: compare `tofu state list`" in str(error.value)
 
 
 @pytest.mark.parametrize(
@@ -168,28 +169,28 @@ def test_without_anything_like_the_gateway_the_plans_addresses_are_told():
         (["forget", "create"], "FAIL"),
     ],
 )
-def test_whichever_the_gateway_is_it_is_the_only_one(actions, verdict):
-    """An update beside another one is of another resource, whatever the inventory says."""
+def test_a_second_change_fails_even_if_the_gateway_is_not_found(actions, verdict):
+    """Of two changes, at least one is not the gateway's, whatever the inventory says."""
 
     def change(document):
-        elsewhere(OTHER_ADDRESS)(document)
+        move_gateway(OTHER_ADDRESS)(document)
         document["resource_changes"][1]["change"]["actions"] = actions
 
-    assert verdict_of(lambda: check_plan_adds_one_nic(judged(change), CLUSTER, None)) == verdict
+    assert verdict_of(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None)) == verdict
 
 
 @pytest.mark.parametrize("actions", [["create"], ["no-op"]])
-def test_one_change_that_is_no_update_is_not_the_gateways(actions):
+def test_a_single_change_is_the_gateways_only_if_it_is_an_update(actions):
     def change(document):
-        elsewhere(OTHER_ADDRESS)(document)
+        move_gateway(OTHER_ADDRESS)(document)
         gateway(document)["actions"] = actions
 
-    verdict = verdict_of(lambda: check_plan_adds_one_nic(judged(change), CLUSTER, None))
+    verdict = verdict_of(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
     assert verdict == ("FAIL" if actions == ["create"] else "UNKNOWN")
 
 
 @pytest.mark.parametrize(
-    ("about", "says"),
+    ("attributes", "message"),
     [
         ({"vm_id": 8001}, "its vm_id is 8001, the gateway's is 8031"),
         ({"vm_id": None, "name": "wetopi-ops01"}, "its name is `wetopi-ops01`"),
@@ -197,21 +198,21 @@ def test_one_change_that_is_no_update_is_not_the_gateways(actions):
         ({"vm_id": None, "name": None}, None),
     ],
 )
-def test_an_address_of_another_vm_is_not_judged(about, says):
+def test_the_address_of_another_vm_is_inconclusive(attributes, message):
     def change(document):
-        gateway(document)["before"].update(about)
-        gateway(document)["after"].update(about)
+        gateway(document)["before"].update(attributes)
+        gateway(document)["after"].update(attributes)
         document["resource_drift"] = []
 
-    if says is None:
-        assert check_plan_adds_one_nic(judged(change), CLUSTER, None) == ()
+    if message is None:
+        assert check_plan_adds_one_nic(build_plan(change), CLUSTER, None) == ()
         return
-    with pytest.raises(InconclusiveError, match=re.escape(says)):
-        check_plan_adds_one_nic(judged(change), CLUSTER, None)
+    with pytest.raises(InconclusiveError, match=re.escape(message)):
+        check_plan_adds_one_nic(build_plan(change), CLUSTER, None)
 
 
 def test_deposed_objects_are_destroyed():
-    """The same address twice; one of them is what an earlier replacement left."""
+    """An address appears twice if an earlier replacement left a deposed object."""
 
     def change(document):
         old = json.loads(json.dumps(document["resource_changes"][0]))
@@ -219,16 +220,16 @@ def test_deposed_objects_are_destroyed():
         old["change"]["after"] = None
         document["resource_changes"].append(old)
 
-    assert "destroys" in check_plan_adds_one_nic(judged(change), CLUSTER, None)[0]
+    assert "destroys" in check_plan_adds_one_nic(build_plan(change), CLUSTER, None)[0]
 
 
-def test_what_is_read_or_put_out_changes_nothing():
+def test_data_sources_and_outputs_are_not_changes():
     def change(document):
         read = {"actions": ["read"], "before": None, "after": {}, "after_unknown": True}
         document["resource_changes"].append({"address": "data.x.y", "mode": "data", "change": read})
         document["output_changes"] = {"x": {"actions": ["delete"], "before": 1, "after": None}}
 
-    assert check_plan_adds_one_nic(judged(change), CLUSTER, None) == ()
+    assert check_plan_adds_one_nic(build_plan(change), CLUSTER, None) == ()
 
 
 @pytest.mark.parametrize(
@@ -247,21 +248,21 @@ def test_the_new_nic(nic, verdict):
     def change(document):
         gateway(document)["after"]["network_device"][-1].update(nic)
 
-    assert verdict_of(lambda: check_plan_adds_one_nic(judged(change), CLUSTER, None)) == verdict
+    assert verdict_of(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None)) == verdict
 
 
-def test_an_import_is_no_part_of_it():
+def test_an_import_fails():
     def change(document):
         document["resource_changes"][1]["change"]["importing"] = {"id": "8001"}
 
-    assert "imports" in check_plan_adds_one_nic(judged(change), CLUSTER, None)[0]
+    assert "imports" in check_plan_adds_one_nic(build_plan(change), CLUSTER, None)[0]
 
 
-def test_who_applied_it_names_the_plan():
-    def stated(text):
+def test_the_attestation_must_name_the_plans_digest():
+    def attestation(text):
         return Attestation("F0.apply", text, "Ana", "2026-08-30T03:10:00Z")
 
-    require_attested_plan_digest(stated(f"applied {SHA.upper()}"), {"sha256": SHA})
+    require_attested_plan_digest(attestation(f"applied {SHA.upper()}"), {"sha256": SHA})
     for text, fact in (
         ("applied", {"sha256": SHA}),
         ("cd" * 32, {"sha256": SHA}),
@@ -270,10 +271,10 @@ def test_who_applied_it_names_the_plan():
         (SHA, {}),
     ):
         with pytest.raises(InconclusiveError):
-            require_attested_plan_digest(stated(text), fact)
+            require_attested_plan_digest(attestation(text), fact)
 
 
-def test_reaching_into_attributes():
+def test_attribute_helpers():
     tree = {"a": [{"b": [1, 2]}], "c": [{"d": 1}, {"d": 2}]}
     assert get_attribute(tree, ("a", "b")) == [1, 2]
     assert get_attribute(tree, ("c", "d")) is None
@@ -286,6 +287,6 @@ def test_reaching_into_attributes():
 def test_an_ephemeral_resource_is_opened_and_changes_nothing():
     change = {"actions": ["open"], "before": None, "after": None, "after_unknown": {}}
     token = {"address": "ephemeral.random_password.token", "mode": "ephemeral", "change": change}
-    found = judged(lambda document: document["resource_changes"].append(token))
-    assert check_plan_adds_one_nic(found, CLUSTER, None) == ()
-    assert summarize_tofu_plan(found, CLUSTER) == summarize_tofu_plan(judged(), CLUSTER)
+    plan = build_plan(lambda document: document["resource_changes"].append(token))
+    assert check_plan_adds_one_nic(plan, CLUSTER, None) == ()
+    assert summarize_tofu_plan(plan, CLUSTER) == summarize_tofu_plan(build_plan(), CLUSTER)

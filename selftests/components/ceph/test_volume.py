@@ -1,4 +1,4 @@
-"""The life of a volume, step by step: what the cluster and the pool may make of it."""
+"""Tests of each step of a volume's lifecycle, against a fake cluster and pool with faults."""
 
 import pytest
 
@@ -15,40 +15,40 @@ NAME = f"ceph-rbd-test-{RUN.lower()}"
 STEPS = ("bound", "b", "c", "d")
 
 
-def lived(api, change=None):
-    """At which step it ended, with which verdict, and what was said; all of it is removed."""
-    life = VolumeLifecycle(api.trial("F2.volume"))
+def run_lifecycle(api, change=None):
+    """Run the lifecycle and clean up. Return the last step, its verdict and its message."""
+    lifecycle = VolumeLifecycle(api.trial("F2.volume"))
     steps = {
-        "bound": lambda: life.provision()[0],
-        "b": life.write_marker,
-        "c": life.recreate_pod_and_read,
-        "d": life.delete_claim,
+        "bound": lambda: lifecycle.provision()[0],
+        "b": lifecycle.write_marker,
+        "c": lifecycle.recreate_pod_and_read,
+        "d": lifecycle.delete_claim,
     }
-    at, verdict, text = "d", "PASS", ""
-    for at in STEPS:
-        (change or {}).get(at, lambda: None)()
+    last_step, verdict, text = "d", "PASS", ""
+    for last_step in STEPS:
+        (change or {}).get(last_step, lambda: None)()
         try:
-            if findings := steps[at]():
+            if findings := steps[last_step]():
                 verdict, text = "FAIL", format_findings(findings)
                 break
-        except InconclusiveError as undecided:
-            verdict, text = "UNKNOWN", str(undecided)
+        except InconclusiveError as error:
+            verdict, text = "UNKNOWN", str(error)
             break
     try:
-        life.close()
-    except InconclusiveError as undecided:
-        text += f" THEN {undecided}"
-    return at, verdict, text
+        lifecycle.close()
+    except InconclusiveError as error:
+        text += f" THEN {error}"
+    return last_step, verdict, text
 
 
-def left(api):
-    return {each["kind"] for each in api.objects.values()}
+def remaining_kinds(api):
+    return {item["kind"] for item in api.objects.values()}
 
 
-def test_a_whole_life():
+def test_the_complete_lifecycle_passes():
     api = CephApi()
-    assert lived(api) == ("d", "PASS", "")
-    assert left(api) == set()
+    assert run_lifecycle(api) == ("d", "PASS", "")
+    assert remaining_kinds(api) == set()
     assert api.images == ["csi-vol-theirs"]
     assert api.states(CLAIM_STEP) == ["sending", "done"]
 
@@ -58,41 +58,56 @@ def unready(pod):
 
 
 MAP_FAILED = "MountVolume.MountDevice failed: rbd: map failed (exit status 110)"
-CHOSEN = {"pv.kubernetes.io/bound-by-controller": "yes"}
-OF_ANOTHER = {"claimRef": {"name": "x", "namespace": "x", "uid": "another"}}
+BOUND_BY_CONTROLLER = {"pv.kubernetes.io/bound-by-controller": "yes"}
+OTHER_CLAIM = {"claimRef": {"name": "x", "namespace": "x", "uid": "another"}}
 
 
 @pytest.mark.parametrize(
-    ("api", "at", "verdict", "says"),
+    ("api", "last_step", "verdict", "message"),
     [
         (CephApi(provisions=False), "bound", "FAIL", "is Pending after 60 s, must be Bound"),
-        (CephApi(of=OF_ANOTHER), "bound", "UNKNOWN", "not the RBD image of claim"),
-        (CephApi(of={"csi": {"driver": "nfs.csi.k8s.io"}}), "bound", "UNKNOWN", "not the RBD"),
-        (CephApi(notes=CHOSEN), "bound", "UNKNOWN", "a volume that was there before it"),
+        (CephApi(volume_spec=OTHER_CLAIM), "bound", "UNKNOWN", "not the RBD image of claim"),
+        (
+            CephApi(volume_spec={"csi": {"driver": "nfs.csi.k8s.io"}}),
+            "bound",
+            "UNKNOWN",
+            "not the RBD",
+        ),
+        (
+            CephApi(annotations=BOUND_BY_CONTROLLER),
+            "bound",
+            "UNKNOWN",
+            "bound to an existing volume",
+        ),
         (CephApi(refuses={"POST /api/v1/namespaces/rke2": 403}), "bound", "UNKNOWN", "HTTP 403"),
         (CephApi(mounts="overlay / overlay rw 0 0\n"), "b", "FAIL", "has nothing mounted"),
         (CephApi(mounts="tmpfs /mnt/data tmpfs rw 0 0\n"), "b", "FAIL", "has `tmpfs` mounted"),
-        (CephApi(mounts=""), "b", "UNKNOWN", "does not tell its mounts"),
-        (CephApi(forgets=True), "c", "FAIL", "reads nothing"),
-        (CephApi(sticks=("/pods/",)), "c", "UNKNOWN", "was deleted and is still there"),
-        (CephApi(rbd=1), "d", "UNKNOWN", "couldn't connect"),
-        (CephApi(sticks=("/persistentvolumeclaims/",)), "d", "UNKNOWN", "is still there"),
-        (CephApi(trashes=True), "d", "FAIL", "waits in the trash of kubernetes"),
-        # In neither list, while it is moved from one to the other.
-        (CephApi(trashes=True, between=True), "d", "FAIL", "waits in the trash of kubernetes"),
-        (CephApi(keeps=True), "d", "FAIL", "is still in pool kubernetes"),
+        (CephApi(mounts=""), "b", "UNKNOWN", "cannot read the pod's mounts"),
+        (CephApi(loses_marker=True), "c", "FAIL", "read nothing"),
+        (CephApi(undeletable=("/pods/",)), "c", "UNKNOWN", "was deleted but still exists"),
+        (CephApi(rbd_status=1), "d", "UNKNOWN", "couldn't connect"),
+        (CephApi(undeletable=("/persistentvolumeclaims/",)), "d", "UNKNOWN", "still exists"),
+        (CephApi(trashes=True), "d", "FAIL", "is still in the trash of kubernetes"),
+        # The image is in neither list while it is being moved to the trash.
+        (
+            CephApi(trashes=True, trash_race=True),
+            "d",
+            "FAIL",
+            "is still in the trash of kubernetes",
+        ),
+        (CephApi(keeps_both=True), "d", "FAIL", "is still in pool kubernetes"),
         (CephApi(reclaim="Retain"), "d", "FAIL", "is still in pool kubernetes (reclaim policy"),
         (CephApi(keeps_volume=True), "d", "UNKNOWN", "its driver has not deleted it"),
     ],
 )
-def test_what_becomes_of_it(api, at, verdict, says):
-    ended = lived(api)
-    assert ended[:2] == (at, verdict), ended
-    assert says in ended[2]
-    # Whatever is left is told by its name, or was found.
-    assert left(api) <= {"PersistentVolume"}
-    told = verdict == "FAIL" or "PersistentVolume `pvc-" in ended[2]
-    assert told or left(api) == set()
+def test_each_fault_stops_the_lifecycle_at_its_step(api, last_step, verdict, message):
+    outcome = run_lifecycle(api)
+    assert outcome[:2] == (last_step, verdict), outcome
+    assert message in outcome[2]
+    # Anything that remains is either named in the message or part of a failure.
+    assert remaining_kinds(api) <= {"PersistentVolume"}
+    reported = verdict == "FAIL" or "PersistentVolume `pvc-" in outcome[2]
+    assert reported or remaining_kinds(api) == set()
 
 
 @pytest.mark.parametrize(
@@ -101,7 +116,7 @@ def test_what_becomes_of_it(api, at, verdict, says):
         (("FailedMount", MAP_FAILED), "FAIL"),
         (("FailedAttachVolume", "timed out"), "FAIL"),
         (("FailedScheduling", "0/6 nodes"), "UNKNOWN"),
-        # It was mounted in the end: what a kubelet fails at then is something else.
+        # The volume was mounted eventually, so the kubelet's later failure has another cause.
         (("FailedMount", MAP_FAILED, "Failed", "Failed to pull image"), "UNKNOWN"),
         (("FailedMount", MAP_FAILED, "BackOff", "Back-off pulling image"), "UNKNOWN"),
     ],
@@ -110,79 +125,89 @@ def test_a_pod_that_does_not_run(warnings, verdict):
     api = CephApi(becomes=unready)
     pairs = zip(warnings[::2], warnings[1::2], strict=True)
     api.events = [(reason, message) for reason, message in pairs]
-    at, seen, text = lived(api)
-    assert (at, seen) == ("b", verdict), text
-    assert left(api) == set()
+    last_step, observed, text = run_lifecycle(api)
+    assert (last_step, observed) == ("b", verdict), text
+    assert remaining_kinds(api) == set()
 
 
 def test_an_image_that_was_never_listed_proves_nothing():
     api = CephApi()
-    _, verdict, text = lived(api, {"d": api.images.clear})
+    _, verdict, text = run_lifecycle(api, {"d": api.images.clear})
     assert verdict == "UNKNOWN"
-    assert "ask another pool, namespace or cluster" in text
+    assert "use the same pool, namespace and cluster" in text
 
 
-def test_a_volume_that_is_retained_is_told_when_the_life_is_cut_short():
-    api = CephApi(reclaim="Retain", forgets=True)
-    at, verdict, text = lived(api)
-    assert (at, verdict) == ("c", "FAIL")
+def test_a_retained_volume_is_reported_when_the_lifecycle_stops_early():
+    api = CephApi(reclaim="Retain", loses_marker=True)
+    last_step, verdict, text = run_lifecycle(api)
+    assert (last_step, verdict) == ("c", "FAIL")
     assert "THEN PersistentVolume `pvc-" in text
     assert "its reclaim policy is Retain; next: kubectl delete pv pvc-" in text
     assert "rbd rm kubernetes/csi-vol-" in text
     assert api.states(CLAIM_STEP) == ["sending", "failed"]
-    # Nobody waits for what nobody does.
+    # The driver never deletes a retained volume, so the run must not wait for it.
     assert api.now < api.cluster.limits.trial_removal
 
 
-def test_volumes_of_others_are_none_of_its_own():
-    api = CephApi(forgets=True)
+def test_volumes_of_other_namespaces_are_left_alone():
+    api = CephApi(loses_marker=True)
     other = CephApi(reclaim="Retain")
-    lived(other)
-    theirs = {path: item for path, item in other.objects.items() if "persistentvolumes" in path}
-    for item in theirs.values():
+    run_lifecycle(other)
+    foreign = {path: item for path, item in other.objects.items() if "persistentvolumes" in path}
+    for item in foreign.values():
         item["spec"]["claimRef"] |= {"namespace": "customers", "uid": "theirs"}
         item["spec"]["persistentVolumeReclaimPolicy"] = "Delete"
-    api.objects |= theirs
-    api.keeps = True
-    assert lived(api)[1] == "FAIL"
-    assert api.objects.keys() >= theirs.keys()
+    api.objects |= foreign
+    api.keeps_both = True
+    assert run_lifecycle(api)[1] == "FAIL"
+    assert api.objects.keys() >= foreign.keys()
 
 
 @pytest.mark.parametrize(
-    ("then", "says"),
+    ("later_pods", "message"),
     [
-        ([], "were replaced meanwhile"),
-        ([driver("provisioner-0", uid="another")], "were replaced meanwhile"),
-        ([driver("provisioner-0", restarts=2)], "was started twice"),
+        ([], "were replaced during the test"),
+        ([driver("provisioner-0", uid="another")], "were replaced during the test"),
+        ([driver("provisioner-0", restarts=2)], "restarted twice"),
     ],
 )
-def test_logs_that_are_lost_decide_nothing(then, says):
+def test_lost_logs_are_inconclusive(later_pods, message):
     api = CephApi(becomes=running)
-    life = VolumeLifecycle(api.trial("F2.volume"))
-    for step in (life.provision, life.write_marker, life.recreate_pod_and_read, life.delete_claim):
+    lifecycle = VolumeLifecycle(api.trial("F2.volume"))
+    for step in (
+        lifecycle.provision,
+        lifecycle.write_marker,
+        lifecycle.recreate_pod_and_read,
+        lifecycle.delete_claim,
+    ):
         step()
-    api.drivers = then
-    with pytest.raises(InconclusiveError, match=says):
-        life.fetch_driver_logs()
+    api.drivers = later_pods
+    with pytest.raises(InconclusiveError, match=message):
+        lifecycle.fetch_driver_logs()
 
 
-def test_logs_are_read_for_as_long_as_any_clock_may_lag():
+def test_logs_are_read_from_before_the_claim():
     api = CephApi()
-    life = VolumeLifecycle(api.trial("F2.volume"))
-    for step in (life.provision, life.write_marker, life.recreate_pod_and_read, life.delete_claim):
+    lifecycle = VolumeLifecycle(api.trial("F2.volume"))
+    for step in (
+        lifecycle.provision,
+        lifecycle.write_marker,
+        lifecycle.recreate_pod_and_read,
+        lifecycle.delete_claim,
+    ):
         step()
     api.drivers = [driver("provisioner-0", restarts=1)]
     with pytest.raises(InconclusiveError, match="could not be read"):
-        life.fetch_driver_logs()
-    asked = [line for line in api.lines if "/log?" in line]
-    assert len(asked) == 2
-    assert all("container=csi-rbdplugin&" in line for line in asked)
-    assert all("sinceTime=2026-11-30T11:50:00Z" in line for line in asked)
-    assert sum("previous=true" in line for line in asked) == 1
+        lifecycle.fetch_driver_logs()
+    log_requests = [line for line in api.lines if "/log?" in line]
+    assert len(log_requests) == 2
+    assert all("container=csi-rbdplugin&" in line for line in log_requests)
+    assert all("sinceTime=2026-11-30T11:50:00Z" in line for line in log_requests)
+    assert sum("previous=true" in line for line in log_requests) == 1
 
 
-class Ending(CephApi):
-    """Its driver ends and is started anew whenever its log is read."""
+class RestartingDriverApi(CephApi):
+    """A fake API whose driver restarts whenever its log is read."""
 
     def _answer(self, request):
         if not isinstance(request, KubeGet) or "/log?" not in request.path:
@@ -191,22 +216,27 @@ class Ending(CephApi):
         return HttpResponse(request, 200, b"", AT, 0.1)
 
 
-def test_what_was_logged_before_a_restart_while_logs_are_read_is_missed():
-    life = VolumeLifecycle(Ending().trial("F2.volume"))
-    for step in (life.provision, life.write_marker, life.recreate_pod_and_read, life.delete_claim):
+def test_a_restart_while_logs_are_read_is_inconclusive():
+    lifecycle = VolumeLifecycle(RestartingDriverApi().trial("F2.volume"))
+    for step in (
+        lifecycle.provision,
+        lifecycle.write_marker,
+        lifecycle.recreate_pod_and_read,
+        lifecycle.delete_claim,
+    ):
         step()
-    with pytest.raises(InconclusiveError, match="started anew while their logs were read"):
-        life.fetch_driver_logs()
+    with pytest.raises(InconclusiveError, match="restarted while their logs were being read"):
+        lifecycle.fetch_driver_logs()
 
 
 def test_the_gates_are_selected_together():
-    life = VolumeLifecycle(CephApi().trial("F2.volume"))
+    lifecycle = VolumeLifecycle(CephApi().trial("F2.volume"))
     for step in (
-        life.write_marker,
-        life.recreate_pod_and_read,
-        life.delete_claim,
-        life.fetch_driver_logs,
+        lifecycle.write_marker,
+        lifecycle.recreate_pod_and_read,
+        lifecycle.delete_claim,
+        lifecycle.fetch_driver_logs,
     ):
         with pytest.raises(InconclusiveError, match=r"F2\.bound"):
             step()
-    life.close()
+    lifecycle.close()

@@ -1,4 +1,4 @@
-"""E.0: the administrator's kubeconfig on ops01, held against cp01's."""
+"""Tests of E.0: the administrator's kubeconfig on ops01 is compared with cp01's."""
 
 import pytest
 
@@ -15,34 +15,38 @@ from selftests.components.preconditions.test_provisioning import LOCALE, provisi
 from selftests.components.world import Reply
 from selftests.lab.world import ask, world_at
 
-ORIGINAL, THERE = kubeconfigs()
-HEAD = "600 ubuntu regular file\n"
+ORIGINAL, BASTION_COPY = kubeconfigs()
+STAT_HEADER = "600 ubuntu regular file\n"
 
 
-def faulty(fault):
+def faulty_kubeconfig(fault):
     return ask(world_at("e", fault), OPS, "cat secrets/rke2-admin-kubeconfig").out
 
 
 @pytest.mark.parametrize(
-    ("text", "verdict", "said"),
+    ("text", "verdict", "message"),
     [
-        (f"{HEAD}{THERE}", "PASS", ""),
-        (f"644 ubuntu regular file\n{THERE}", "FAIL", "mode `644`, must be 600"),
-        (f"400 ubuntu regular file\n{THERE}", "FAIL", "mode `400`, must be 600"),
-        (f"{HEAD}{ORIGINAL}", "FAIL", "leads to `https://127.0.0.1:6443`"),
-        (f"{HEAD}{THERE.replace(':6443', ':6444')}", "FAIL", "leads to"),
-        (HEAD + faulty("ops-kubeconfig-foreign"), "FAIL", "another CA"),
-        (HEAD + faulty("ops-kubeconfig-expired"), "FAIL", "another client certificate"),
+        (f"{STAT_HEADER}{BASTION_COPY}", "PASS", ""),
+        (f"644 ubuntu regular file\n{BASTION_COPY}", "FAIL", "mode `644`, must be 600"),
+        (f"400 ubuntu regular file\n{BASTION_COPY}", "FAIL", "mode `400`, must be 600"),
+        (f"{STAT_HEADER}{ORIGINAL}", "FAIL", "points to `https://127.0.0.1:6443`"),
+        (f"{STAT_HEADER}{BASTION_COPY.replace(':6443', ':6444')}", "FAIL", "points to"),
+        (STAT_HEADER + faulty_kubeconfig("ops-kubeconfig-foreign"), "FAIL", "different CA"),
+        (
+            STAT_HEADER + faulty_kubeconfig("ops-kubeconfig-expired"),
+            "FAIL",
+            "different client certificate",
+        ),
         ("600 ubuntu regular empty file\n", "FAIL", "is not the kubeconfig that RKE2 writes"),
-        (f"{HEAD}kind: Config\n", "FAIL", "is not the kubeconfig"),
-        (THERE, "UNKNOWN", "gave no mode and content"),
-        ("", "UNKNOWN", "gave no mode and content"),
+        (f"{STAT_HEADER}kind: Config\n", "FAIL", "is not the kubeconfig"),
+        (BASTION_COPY, "UNKNOWN", "cannot read the mode and content"),
+        ("", "UNKNOWN", "cannot read the mode and content"),
     ],
     ids=range(11),
 )
-def test_kubeconfig(text, verdict, said):
-    decided = provisioned(READ_KUBECONFIG, Reply(text)).expect(verdict, said)
-    assert "LS0t" not in decided.text
+def test_kubeconfig(text, verdict, message):
+    outcome = provisioned(READ_KUBECONFIG, Reply(text)).expect(verdict, message)
+    assert "LS0t" not in outcome.text
 
 
 @pytest.mark.parametrize(
@@ -68,15 +72,15 @@ def test_a_kubeconfig_that_cannot_be_read(stderr, verdict):
         Reply(),
     ],
 )
-def test_without_cp01s_own_nothing_is_current(reply):
+def test_an_unreadable_server_kubeconfig_is_inconclusive(reply):
     assert provisioned(READ_ORIGINAL, reply, FIRST).verdict == "UNKNOWN"
     world = installed()
     world.say(FIRST, READ_ORIGINAL, reply)
-    world.say(OPS, READ_KUBECONFIG, Reply(f"644 ubuntu regular file\n{THERE}"))
+    world.say(OPS, READ_KUBECONFIG, Reply(f"644 ubuntu regular file\n{BASTION_COPY}"))
     assert decide(world, "E.0").verdict == "FAIL"
 
 
 def test_the_kubeconfig_lists_every_control_plane():
     world = installed()
     del world.nodes["rke-cp03"]
-    decide(world, "E.0").expect("FAIL", "lists no node rke-cp03")
+    decide(world, "E.0").expect("FAIL", "has no node rke-cp03")

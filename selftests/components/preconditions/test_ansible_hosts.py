@@ -1,4 +1,4 @@
-"""Gate 0.5: the rendered Ansible inventory, read as Ansible reads a file."""
+"""Tests of gate 0.5: the rendered Ansible inventory is parsed as Ansible parses a file."""
 
 import json
 from contextlib import suppress
@@ -41,11 +41,11 @@ def grouped(hosts):
 
 
 def by_group(hosts):
-    platform = {name: about for name, about in hosts.items() if "platform" in name}
-    rest = {name: about for name, about in hosts.items() if name not in platform}
+    platform = {name: variables for name, variables in hosts.items() if "platform" in name}
+    rest = {name: variables for name, variables in hosts.items() if name not in platform}
     return json.dumps(
         {
-            # Ansible passes over what a program would answer.
+            # Ansible ignores `_meta` in a static file.
             "_meta": {"hostvars": {"rke-cp01": {"ansible_host": "10.72.0.99"}}},
             "rke_platform": {"hosts": platform},
             "rest": {"hosts": rest},
@@ -62,7 +62,7 @@ def findings(text, facts=PRIVATE):
     )
 
 
-def undecided(text):
+def inconclusive_reason(text):
     with pytest.raises(InconclusiveError) as caught:
         findings(text)
     return str(caught.value)
@@ -73,37 +73,37 @@ def test_both_forms_are_read(form):
     assert findings(form(vms())) == ""
 
 
-def test_what_only_a_program_may_answer_is_no_inventory():
-    """Ansible asks a file that is executable, and so none of mode 600, for `_meta` and lists."""
+def test_the_format_of_inventory_scripts_is_rejected():
+    """Ansible accepts `_meta` and lists only from an executable, which mode 600 rules out."""
     meta = {"hostvars": {**vms(), "localhost": LOCAL}}
-    with pytest.raises(ParseError, match="not one host"):
+    with pytest.raises(ParseError, match="has no hosts"):
         findings(json.dumps({"_meta": meta}))
     with pytest.raises(ParseError, match=r"got `array` - at `\$.hosts`"):
         findings(json.dumps({"_meta": meta, "all": {"hosts": [*vms(), "localhost"]}}))
     with pytest.raises(ParseError, match=r"got `array` - at `\$.children`"):
         findings(json.dumps({"all": {"children": ["rke_platform"]}}))
-    found = findings(json.dumps({"_meta": meta, "all": {"hosts": dict.fromkeys(vms())}}))
-    assert "rke-cp01 has address nothing" in found
+    output = findings(json.dumps({"_meta": meta, "all": {"hosts": dict.fromkeys(vms())}}))
+    assert "rke-cp01 has address nothing" in output
 
 
-def test_of_groups_that_say_different_things_the_one_counts_that_ansible_takes():
-    """The deepest, then the one with the highest priority, then the last by name."""
+def test_conflicting_groups_follow_ansibles_precedence():
+    """The deepest group wins, then the one with the highest priority, then the last by name."""
 
-    def inventory(first, second, **of_second):
+    def inventory(first, second, **second_variables):
         hosts = vms()
         del hosts["rke-cp01"]["ansible_ssh_common_args"]
         groups = {
             name: {"vars": {"ansible_ssh_common_args": jump}, "hosts": {"rke-cp01": None}}
             for name, jump in (("a_group", first), ("b_group", second))
         }
-        groups["b_group"]["vars"] |= of_second
+        groups["b_group"]["vars"] |= second_variables
         return json.dumps({"all": {"hosts": {**hosts, "localhost": LOCAL}, "children": groups}})
 
-    astray = JUMP.replace("ubuntu", "root")
-    assert findings(inventory(astray, JUMP)) == ""
-    assert "jump through `root@" in findings(inventory(JUMP, astray))
-    assert findings(inventory(JUMP, astray, ansible_group_priority=-1)) == ""
-    assert "jump through" in findings(inventory(JUMP, astray, ansible_group_priority="10"))
+    wrong_jump = JUMP.replace("ubuntu", "root")
+    assert findings(inventory(wrong_jump, JUMP)) == ""
+    assert "jump through `root@" in findings(inventory(JUMP, wrong_jump))
+    assert findings(inventory(JUMP, wrong_jump, ansible_group_priority=-1)) == ""
+    assert "jump through" in findings(inventory(JUMP, wrong_jump, ansible_group_priority="10"))
 
 
 def test_a_group_is_as_deep_as_its_longest_line_of_parents():
@@ -123,12 +123,12 @@ def test_a_group_is_as_deep_as_its_longest_line_of_parents():
 
 
 def test_groups_that_are_their_own_children_are_refused():
-    with pytest.raises(ParseError, match="among its own children"):
+    with pytest.raises(ParseError, match="its own descendant"):
         findings(json.dumps({"a": {"hosts": {"x": None}, "children": {"b": {"children": "a"}}}}))
 
 
 def test_a_group_hides_the_host_of_its_name():
-    """Of `hosts: rke-cp01` Ansible makes that group's hosts, whatever host bears the name."""
+    """Ansible resolves `hosts: rke-cp01` to the group of that name, even if a host has it too."""
     inventory = {
         "all": {"hosts": {**vms(), "localhost": LOCAL}},
         "rke-cp01": {"hosts": {"rke-cp02": None}},
@@ -144,20 +144,20 @@ def test_a_group_hides_the_host_of_its_name():
     assert findings(json.dumps(inventory)) == ""
 
 
-def test_what_is_made_of_other_variables_is_not_known():
+def test_templated_variables_are_inconclusive():
     hosts = vms()
     hosts["rke-cp01"] |= {"ansible_host": "{{ addresses['rke-cp01'] }}"}
-    assert "ansible_host of rke-cp01 is made of other variables" in undecided(grouped(hosts))
+    assert "ansible_host of rke-cp01 is a template" in inconclusive_reason(grouped(hosts))
     hosts["rke-cp02"] |= {"ansible_host": "10.72.0.99"}
     assert "rke-cp02 has address" in findings(grouped(hosts))
     everywhere = {"ansible_ssh_extra_args": "-o LogLevel={{ level }}", "ansible_become": "{{ no }}"}
     inventory = {"all": {"vars": everywhere, "hosts": {**vms(), "localhost": LOCAL}}}
-    said = undecided(json.dumps(inventory))
-    assert "ansible_ssh_extra_args of rke-cp01" in said
-    assert "of localhost" not in said
+    message = inconclusive_reason(json.dumps(inventory))
+    assert "ansible_ssh_extra_args of rke-cp01" in message
+    assert "of localhost" not in message
 
 
-def test_variables_of_groups_count_and_the_host_has_the_last_word():
+def test_host_variables_override_group_variables():
     hosts = vms()
     for name in ("rke-platform01", "rke-platform02", "rke-platform03"):
         del hosts[name]["ansible_ssh_common_args"]
@@ -177,7 +177,7 @@ def test_variables_of_groups_count_and_the_host_has_the_last_word():
 
 
 @pytest.mark.parametrize(
-    ("name", "change", "said"),
+    ("name", "change", "message"),
     [
         ("rke-cp01", {"ansible_host": "10.72.0.210"}, "has address"),
         # The older name, which Ansible reads last.
@@ -207,24 +207,24 @@ def test_variables_of_groups_count_and_the_host_has_the_last_word():
         ("wetopi-ops01", {"ansible_host": "10.72.0.10"}, ""),
     ],
 )
-def test_each_vm_is_reached_through_the_bastion(name, change, said):
+def test_each_vm_is_reached_through_the_bastion(name, change, message):
     hosts = vms()
     hosts[name] |= change
-    found = findings(grouped(hosts))
-    assert (said in found) if said else found == ""
+    output = findings(grouped(hosts))
+    assert (message in output) if message else output == ""
 
 
-def test_no_argument_is_told():
+def test_ssh_arguments_are_never_quoted():
     hosts = vms()
     command = "sshpass -p hunter2 ssh -W %h:%p ubuntu@203.0.113.9"
     hosts["rke-cp01"] |= {"ansible_ssh_common_args": f"-o ProxyCommand='{command}'"}
-    found = findings(grouped(hosts))
-    assert "its SSH arguments have a ProxyCommand that is not ssh -W %h:%p" in found
-    assert "hunter2" not in found
+    output = findings(grouped(hosts))
+    assert "its SSH arguments have a ProxyCommand that is not ssh -W %h:%p" in output
+    assert "hunter2" not in output
 
 
 @pytest.mark.parametrize(
-    ("local", "said"),
+    ("local", "message"),
     [
         (None, "localhost is missing"),
         ({"ansible_connection": "ssh", "ansible_become": False}, "ansible_connection `ssh`"),
@@ -238,20 +238,20 @@ def test_no_argument_is_told():
         ({"ansible_connection": "local", "ansible_become": [False]}, "ansible_become None"),
     ],
 )
-def test_localhost_is_local_and_unprivileged(local, said):
+def test_localhost_is_local_and_unprivileged(local, message):
     hosts = {**vms(), **({"localhost": local} if local else {})}
-    found = findings(json.dumps({"all": {"hosts": hosts}}))
-    assert (said in found) if said else found == ""
+    output = findings(json.dumps({"all": {"hosts": hosts}}))
+    assert (message in output) if message else output == ""
 
 
 def test_missing_and_unknown_vms_and_an_open_file_are_named():
     hosts = vms()
     del hosts["rke-cp03"]
     hosts["stranger"] = {"ansible_host": "10.72.0.99"}
-    found = findings(grouped(hosts), replace(PRIVATE, mode=0o640))
-    assert "rke-cp03 is missing" in found
-    assert "`stranger` is no VM of this cluster" in found
-    assert "0640" in found
+    output = findings(grouped(hosts), replace(PRIVATE, mode=0o640))
+    assert "rke-cp03 is missing" in output
+    assert "`stranger` is not a VM of this cluster" in output
+    assert "0640" in output
 
 
 @quick
@@ -260,7 +260,7 @@ def test_missing_and_unknown_vms_and_an_open_file_are_named():
         st.none() | st.booleans() | st.text(), lambda x: st.lists(x) | st.dictionaries(st.text(), x)
     )
 )
-def test_any_document_is_read_or_refused(document):
+def test_any_document_is_parsed_or_rejected(document):
     for text in (json.dumps(document), str(document)):
         with suppress(ParseError):
             parse_ansible_hosts(text)

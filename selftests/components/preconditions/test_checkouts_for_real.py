@@ -1,4 +1,4 @@
-"""0.1 and 0.2 against real Git: what hides a change, and what forges a history."""
+"""Tests of 0.1 and 0.2 with real Git: hidden changes and forged histories."""
 
 import os
 import shutil
@@ -6,19 +6,25 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.components.preconditions import checkouts as judge
+from rke2_acceptance.components.preconditions import checkouts
 from rke2_acceptance.components.preconditions.checkouts import Checkouts
-from selftests.components.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
+from selftests.components.preconditions.git_helpers import (
+    Checkout,
+    LocalClient,
+    clone,
+    get_outcome,
+    make_checkout,
+)
 
 
-def reviewed(cluster):
-    seen = Checkouts(cluster, Here()).infrastructure
-    return verdict(lambda: judge.check_infrastructure_checkout(seen()))
+def check_checkout(cluster):
+    query = Checkouts(cluster, LocalClient()).infrastructure
+    return get_outcome(lambda: checkouts.check_infrastructure_checkout(query()))
 
 
 @pytest.fixture
 def checkout(tmp_path):
-    return made(tmp_path / "infrastructure")
+    return make_checkout(tmp_path / "infrastructure")
 
 
 def detached(checkout):
@@ -36,9 +42,9 @@ def ignored_files(checkout):
 
 
 @pytest.mark.parametrize("state", [detached, in_a_worktree, clone, ignored_files])
-def test_where_a_checkout_lies_and_how_it_got_there_is_no_matter(state, checkout):
-    found = state(checkout) or checkout
-    assert reviewed(found.cluster()) == ("PASS", "")
+def test_the_location_and_origin_of_a_checkout_do_not_matter(state, checkout):
+    repository = state(checkout) or checkout
+    assert check_checkout(repository.cluster()) == ("PASS", "")
 
 
 def assumed_unchanged(checkout):
@@ -46,33 +52,33 @@ def assumed_unchanged(checkout):
     checkout.write("ansible/site.yml", "changed\n")
 
 
-def left_out_of_the_work_tree(checkout):
+def skip_worktree(checkout):
     checkout.git("update-index", "--skip-worktree", "ansible/site.yml")
     checkout.write("ansible/site.yml", "changed\n")
 
 
-def commit_apart_from_a_cut_history(checkout):
+def commit_disconnected_in_a_shallow_clone(checkout):
     checkout.git("config", "uploadpack.allowAnySHA1InWant", "true")
-    found = clone(checkout, "--depth", "1")
-    found.git("fetch", "-q", "--depth", "1", "origin", checkout.commits[1])
-    return found
+    repository = clone(checkout, "--depth", "1")
+    repository.git("fetch", "-q", "--depth", "1", "origin", checkout.commits[1])
+    return repository
 
 
-def cut_history(checkout):
+def shallow_clone(checkout):
     return clone(checkout, "--depth", "1")
 
 
-def head_beyond_a_cut_origin(checkout):
-    found = clone(checkout, "--depth", "1")
-    found.git("checkout", "-q", "--orphan", "other")
-    found.git("commit", "-q", "-m", "Other")
-    return found
+def orphan_head_in_a_shallow_clone(checkout):
+    repository = clone(checkout, "--depth", "1")
+    repository.git("checkout", "-q", "--orphan", "other")
+    repository.git("commit", "-q", "-m", "Other")
+    return repository
 
 
 def worktree_without_its_repository(checkout):
-    found = in_a_worktree(checkout)
+    repository = in_a_worktree(checkout)
     shutil.rmtree(checkout.path)
-    return found
+    return repository
 
 
 def tag_named_like_the_commit(checkout):
@@ -82,9 +88,9 @@ def tag_named_like_the_commit(checkout):
 def nothing_checked_out(checkout):
     target = checkout.path.with_name("unborn")
     target.mkdir()
-    found = Checkout(target, checkout.commits)
-    found.git("init", "-q")
-    return found
+    repository = Checkout(target, checkout.commits)
+    repository.git("init", "-q")
+    return repository
 
 
 def broken_configuration(checkout):
@@ -102,7 +108,7 @@ def another_work_tree(checkout):
     checkout.write("ansible/site.yml", "changed\n")
 
 
-def folder_beside_what_is_hidden(checkout):
+def subdirectory_with_a_hidden_change_outside(checkout):
     checkout.git("update-index", "--assume-unchanged", "README.md")
     checkout.write("README.md", "changed\n")
     return Checkout(checkout.path / "ansible", checkout.commits)
@@ -112,12 +118,12 @@ def folder_beside_what_is_hidden(checkout):
     "state",
     [
         another_work_tree,
-        folder_beside_what_is_hidden,
+        subdirectory_with_a_hidden_change_outside,
         assumed_unchanged,
-        left_out_of_the_work_tree,
-        commit_apart_from_a_cut_history,
-        cut_history,
-        head_beyond_a_cut_origin,
+        skip_worktree,
+        commit_disconnected_in_a_shallow_clone,
+        shallow_clone,
+        orphan_head_in_a_shallow_clone,
         worktree_without_its_repository,
         tag_named_like_the_commit,
         nothing_checked_out,
@@ -125,10 +131,10 @@ def folder_beside_what_is_hidden(checkout):
         never_fetched,
     ],
 )
-def test_what_cannot_be_known_is_neither_clean_nor_wrong(state, checkout):
-    found = state(checkout) or checkout
-    said = reviewed(found.cluster())
-    assert said[0] == "UNKNOWN", said
+def test_an_unverifiable_checkout_is_inconclusive(state, checkout):
+    repository = state(checkout) or checkout
+    outcome = check_checkout(repository.cluster())
+    assert outcome[0] == "UNKNOWN", outcome
 
 
 def changed_behind_a_monitor(checkout):
@@ -143,7 +149,7 @@ def changed_behind_a_monitor(checkout):
 
 
 def changed_in_a_submodule(checkout):
-    other = made(checkout.path.with_name("other"))
+    other = make_checkout(checkout.path.with_name("other"))
     allowed = ("-c", "protocol.file.allow=always")
     checkout.git(*allowed, "submodule", "add", "-q", str(other.path), "sub")
     checkout.git("config", "-f", ".gitmodules", "submodule.sub.ignore", "all")
@@ -183,14 +189,14 @@ def grafted_parent(checkout):
     checkout.fetch(forged)
 
 
-def grafted_into_the_reviewed_line(checkout):
+def grafted_into_main(checkout):
     checkout.git("checkout", "-q", "-b", "side")
-    mine = checkout.commit("Nobody's")
+    unreviewed = checkout.commit("Nobody's")
     checkout.commits.pop()
-    graft(checkout, f"{checkout.commits[-1]} {checkout.commits[1]} {mine}")
+    graft(checkout, f"{checkout.commits[-1]} {checkout.commits[1]} {unreviewed}")
 
 
-def another_file_of_the_same_time(checkout):
+def replaced_with_the_same_mtime(checkout):
     checkout.git("config", "core.trustctime", "false")
     checkout.git("config", "core.checkStat", "minimal")
     path, long_ago = checkout.path / "ansible/site.yml", (0, 0)
@@ -205,12 +211,12 @@ def newer_than_what_was_fetched(checkout):
     checkout.commit("Newer")
 
 
-def not_there(checkout):
+def deleted(checkout):
     shutil.rmtree(checkout.path)
 
 
 @pytest.mark.parametrize(
-    ("state", "why"),
+    ("state", "reason"),
     [
         (changed_behind_a_monitor, "M ansible/site.yml"),
         (changed_in_a_submodule, "M sub"),
@@ -218,46 +224,46 @@ def not_there(checkout):
         (hostile_names, r"\033[31m"),
         (forged_parent, "nor a descendant"),
         (grafted_parent, "nor a descendant"),
-        (grafted_into_the_reviewed_line, "not on origin/main as it was fetched"),
-        (another_file_of_the_same_time, "M ansible/site.yml"),
-        (newer_than_what_was_fetched, "not on origin/main as it was fetched"),
-        (not_there, "there is no checkout"),
+        (grafted_into_main, "not on origin/main as last fetched"),
+        (replaced_with_the_same_mtime, "M ansible/site.yml"),
+        (newer_than_what_was_fetched, "not on origin/main as last fetched"),
+        (deleted, "there is no checkout"),
     ],
 )
-def test_what_is_wrong_shows(state, why, checkout):
+def test_hidden_changes_and_forged_histories_fail(state, reason, checkout):
     state(checkout)
-    said = reviewed(checkout.cluster())
-    assert said[0] == "FAIL", said
-    assert why in said[1]
-    assert "\x1b" not in said[1]
+    outcome = check_checkout(checkout.cluster())
+    assert outcome[0] == "FAIL", outcome
+    assert reason in outcome[1]
+    assert "\x1b" not in outcome[1]
 
 
-def test_a_fix_is_what_touches_the_tasks_of_both_roles(checkout):
+def test_the_fix_must_touch_the_tasks_of_both_roles(checkout):
     files = ("docs/rke2-server/README.md", "ansible/roles/rke2-agent/tasks/x.yml")
     other = checkout.commit("Speak of both roles", **dict.fromkeys(files, "x\n"))
     checkout.fetch()
     cluster = replace(checkout.cluster(), commits={"infrastructure": other})
-    said = reviewed(cluster)
-    assert said[0] == "FAIL"
-    assert "does not touch the tasks of role rke2-server" in said[1]
+    outcome = check_checkout(cluster)
+    assert outcome[0] == "FAIL"
+    assert "does not touch the tasks of role rke2-server" in outcome[1]
 
 
-def test_looking_writes_nothing(checkout):
+def test_the_check_does_not_write_the_index(checkout):
     index = checkout.path / ".git/index"
     os.utime(checkout.path / "ansible/site.yml")
     before = index.stat()
-    assert reviewed(checkout.cluster())[0] == "PASS"
+    assert check_checkout(checkout.cluster())[0] == "PASS"
     after = index.stat()
-    # The time of the last reading may be another: it is read.
+    # The access time is not compared, because the index is read.
     assert (after.st_ino, after.st_mtime_ns) == (before.st_ino, before.st_mtime_ns)
 
 
-def test_git_that_is_missing_is_no_missing_checkout(checkout, monkeypatch):
+def test_missing_git_is_not_reported_as_a_missing_checkout(checkout, monkeypatch):
     cluster = checkout.cluster()
     monkeypatch.setenv("PATH", "/nowhere")
-    said = reviewed(cluster)
-    assert said[0] == "UNKNOWN"
-    assert "tool missing" in said[1]
+    outcome = check_checkout(cluster)
+    assert outcome[0] == "UNKNOWN"
+    assert "tool missing" in outcome[1]
 
 
 @pytest.mark.parametrize(
@@ -269,8 +275,8 @@ def test_git_that_is_missing_is_no_missing_checkout(checkout, monkeypatch):
         ("docs/my-decisions", "FAIL"),
     ],
 )
-def test_decisions_lie_among_the_decisions(path, expected, checkout):
+def test_adrs_must_be_in_the_decisions_directory(path, expected, checkout):
     names = ("ADR-0004-rke2-api-endpoint.md", "ADR-0005-cilium-first-addon.md")
     checkout.commit("Decide", **{f"{path}/{name}": "Accepted.\n" for name in names})
-    seen = Checkouts(checkout.cluster(), Here()).docs()
-    assert verdict(lambda: judge.check_required_adrs_merged(seen))[0] == expected
+    docs = Checkouts(checkout.cluster(), LocalClient()).docs()
+    assert get_outcome(lambda: checkouts.check_required_adrs_merged(docs))[0] == expected

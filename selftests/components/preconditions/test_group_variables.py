@@ -1,4 +1,4 @@
-"""0.7: the playbooks' group variables have the inventory's facts."""
+"""Tests of 0.7: the playbooks' group variables match the inventory's settings."""
 
 from contextlib import suppress
 from dataclasses import replace
@@ -16,7 +16,7 @@ from rke2_acceptance.components.preconditions.group_variables import (
 from rke2_acceptance.inventory.cluster import GroupVars
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.damage import quick
-from selftests.components.preconditions.checkout_stand import Here, verdict
+from selftests.components.preconditions.git_helpers import LocalClient, get_outcome
 from selftests.components.world import wetopi
 
 NAMES = {fact: f"rke2_{fact}" for fact in GroupVars.FACTS}
@@ -35,28 +35,30 @@ empty:
 """
 
 
-def judged(folder, text, names=NAMES):
+def check_variables(directory, text, names=NAMES):
     if text is not None:
-        (folder / "all.yml").write_text(text)
+        (directory / "all.yml").write_text(text)
     cluster = replace(
-        wetopi(), controller={"infrastructure": folder}, group_vars=GroupVars("all.yml", names)
+        wetopi(), controller={"infrastructure": directory}, group_vars=GroupVars("all.yml", names)
     )
-    seen = AnsibleGroupVariables(cluster, Here())
-    return verdict(lambda: check_group_vars_match_inventory(seen.configured_variables(), cluster))
+    observer = AnsibleGroupVariables(cluster, LocalClient())
+    return get_outcome(
+        lambda: check_group_vars_match_inventory(observer.configured_variables(), cluster)
+    )
 
 
 def test_variables_that_agree(tmp_path):
-    assert judged(tmp_path, GOOD) == ("PASS", "")
-    assert judged(tmp_path, GOOD.replace("rke2_vip: 10.72.0.20", "rke2_vip: 10.72.0.20/23"))[0] == (
-        "PASS"
-    )
+    assert check_variables(tmp_path, GOOD) == ("PASS", "")
+    assert check_variables(
+        tmp_path, GOOD.replace("rke2_vip: 10.72.0.20", "rke2_vip: 10.72.0.20/23")
+    )[0] == ("PASS")
     listed = GOOD.replace('["10.72.0.23", 10.72.0.20, 10.72.0.21, 10.72.0.22]', "|SANS|")
     joined = listed.replace("|SANS|", "10.72.0.20,10.72.0.21, 10.72.0.22,10.72.0.23")
-    assert judged(tmp_path, joined) == ("PASS", "")
+    assert check_variables(tmp_path, joined) == ("PASS", "")
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "message"),
     [
         ("rke2_vip: 10.72.0.20", "rke2_vip: 10.72.0.200", "`vip` is `10.72.0.200`"),
         ("rke2_vip: 10.72.0.20", "rke2_vip: 10.72.0.20/24", "`10.72.0.20/24`"),
@@ -67,53 +69,53 @@ def test_variables_that_agree(tmp_path):
         (", 10.72.0.22]", ", 10.72.0.22, 10.72.0.99]", "10.72.0.99"),
         (":9345", ":6443", "`https://10.72.0.20:6443`"),
         ("rke2_pods: 10.64.0.0/14", "rke2_pods: [10.64.0.0/14]", "`pods`"),
-        ("rke2_pods: 10.64.0.0/14", "rke2_pods:", "is no address"),
-        ("rke2_pods: 10.64.0.0/14", "rke2_pods: 0123456789abcdef", "is no address"),
+        ("rke2_pods: 10.64.0.0/14", "rke2_pods:", "is not an address"),
+        ("rke2_pods: 10.64.0.0/14", "rke2_pods: 0123456789abcdef", "is not an address"),
     ],
 )
-def test_variables_that_do_not(old, new, said, tmp_path):
+def test_variables_that_differ(old, new, message, tmp_path):
     assert old in GOOD
-    found = judged(tmp_path, GOOD.replace(old, new))
-    assert found[0] == "FAIL"
-    assert said in found[1]
-    assert "0123456789abcdef" not in found[1]
+    outcome = check_variables(tmp_path, GOOD.replace(old, new))
+    assert outcome[0] == "FAIL"
+    assert message in outcome[1]
+    assert "0123456789abcdef" not in outcome[1]
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "message"),
     [
         ("rke2_vip:", "rke2_api_vip:", "has no variable rke2_vip"),
-        ("https://10.72.0.20", "https://{{ rke2_vip }}", "made of other variables"),
-        ("rke2_pods: 10.64.0.0/14", "rke2_pods: {v4: 10.64.0.0/14}", "neither a text nor a list"),
-        ("rke2_pods: 10.64.0.0/14", "rke2_vip: 10.64.0.0/14", "given twice"),
+        ("https://10.72.0.20", "https://{{ rke2_vip }}", "is a template"),
+        ("rke2_pods: 10.64.0.0/14", "rke2_pods: {v4: 10.64.0.0/14}", "neither a string nor a list"),
+        ("rke2_pods: 10.64.0.0/14", "rke2_vip: 10.64.0.0/14", "defined twice"),
         ("# shared", "[", "not YAML"),
-        (GOOD, "$ANSIBLE_VAULT;1.1;AES256\n6231\n", "not a table"),
-        (GOOD, "- rke2_vip\n", "not a table"),
+        (GOOD, "$ANSIBLE_VAULT;1.1;AES256\n6231\n", "not a mapping"),
+        (GOOD, "- rke2_vip\n", "not a mapping"),
     ],
 )
-def test_variables_that_cannot_be_read(old, new, said, tmp_path):
-    found = judged(tmp_path, GOOD.replace(old, new))
-    assert found[0] == "UNKNOWN"
-    assert said in found[1]
-    assert "6231" not in found[1]
+def test_variables_that_cannot_be_read(old, new, message, tmp_path):
+    outcome = check_variables(tmp_path, GOOD.replace(old, new))
+    assert outcome[0] == "UNKNOWN"
+    assert message in outcome[1]
+    assert "6231" not in outcome[1]
 
 
-def test_a_file_that_is_not_there_is_no_agreement(tmp_path):
-    assert judged(tmp_path, None)[0] == "UNKNOWN"
+def test_a_missing_file_is_inconclusive(tmp_path):
+    assert check_variables(tmp_path, None)[0] == "UNKNOWN"
 
 
-def test_a_known_difference_is_told_beside_what_is_not_known(tmp_path):
+def test_a_difference_fails_even_if_another_variable_is_unknown(tmp_path):
     text = GOOD.replace("rke2_vip: 10.72.0.20", "rke2_vip: 10.72.0.9").replace("rke2_pods", "pods")
-    assert judged(tmp_path, text)[0] == "FAIL"
+    assert check_variables(tmp_path, text)[0] == "FAIL"
 
 
-def test_an_inventory_that_names_none_asks_nothing():
+def test_nothing_is_queried_without_group_vars():
     cluster = wetopi()
     assert cluster.group_vars is None
     assert AnsibleGroupVariables.configured_variables.first_requests(cluster) == []
     assert (
         check_group_vars_match_inventory(
-            AnsibleGroupVariables(cluster, Here()).configured_variables(), cluster
+            AnsibleGroupVariables(cluster, LocalClient()).configured_variables(), cluster
         )
         == ()
     )
@@ -121,25 +123,25 @@ def test_an_inventory_that_names_none_asks_nothing():
 
 @quick
 @given(st.text())
-def test_any_text_is_read_or_refused(text):
-    for each in (text, f"a: {text}", f"a: [{text}"):
+def test_any_text_is_parsed_or_rejected(text):
+    for document in (text, f"a: {text}", f"a: [{text}"):
         with suppress(ParseError):
-            parse_group_variables(each)
+            parse_group_variables(document)
 
 
-def test_a_deep_text_is_refused():
+def test_deeply_nested_yaml_is_rejected():
     with pytest.raises(ParseError):
         parse_group_variables("a: " + "[" * 5000)
 
 
-def test_what_was_not_compared_is_on_record():
+def test_the_facts_show_what_was_not_compared():
     cluster = wetopi()
     nothing = summarize_compared_settings(cluster)
     assert nothing["Ceph"] == "192.168.96.0/20"
     assert nothing["group variables"].startswith("not compared: ")
-    named = GroupVars("all.yml", {"vip": "a", "pods": "b"})
+    group_vars = GroupVars("all.yml", {"vip": "a", "pods": "b"})
     without = replace(cluster.network, ceph=None)
-    some = summarize_compared_settings(replace(cluster, network=without, group_vars=named))
+    some = summarize_compared_settings(replace(cluster, network=without, group_vars=group_vars))
     assert some["Ceph"] == f"not compared: {cluster.source.name} names no network.ceph"
     assert some["group variables"] == "pods, vip; not node_lan, services, tls_san, server_url"
     assert summarize_compared_settings(replace(cluster, group_vars=GroupVars("all.yml", NAMES)))[

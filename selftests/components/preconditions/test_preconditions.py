@@ -1,4 +1,4 @@
-"""Phase 0: the cluster's facts, and the controller."""
+"""Tests of phase 0: the cluster's network settings and the workstation."""
 
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
@@ -15,31 +15,31 @@ from rke2_acceptance.components.preconditions.workstation import (
 )
 from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
 from rke2_acceptance.queries.results import Unknown
-from selftests.components.preconditions.checkout_stand import verdict as judged
+from selftests.components.preconditions.git_helpers import get_outcome
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()
 
 
-def test_the_facts_of_wetopi_agree():
+def test_the_wetopi_settings_are_consistent():
     assert check_network_settings_consistent(CLUSTER) == ()
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ({"vip": ip_address("10.99.0.1")}, "the VIP 10.99.0.1 is not in the node LAN"),
         ({"services": ip_network("10.64.0.0/16")}, "overlap"),
-        ({"tls_san": (ip_address("10.72.0.20"),)}, "10.72.0.21 is missing in the TLS names"),
+        ({"tls_san": (ip_address("10.72.0.20"),)}, "10.72.0.21 is missing from the TLS names"),
         (
             {"tls_san": (*CLUSTER.network.tls_san, ip_address("10.72.0.99"))},
             "10.72.0.99 is a TLS name, but neither",
         ),
     ],
 )
-def test_facts_that_do_not_fit_together_are_named(change, said):
+def test_inconsistent_settings_are_reported(change, message):
     cluster = replace(CLUSTER, network=replace(CLUSTER.network, **change))
-    assert said in "; ".join(check_network_settings_consistent(cluster))
+    assert message in "; ".join(check_network_settings_consistent(cluster))
 
 
 @pytest.mark.parametrize(
@@ -56,12 +56,15 @@ def test_facts_that_do_not_fit_together_are_named(change, said):
 )
 def test_ansible_is_the_pinned_one(version, pinned, verdict):
     request = HostCommand(WORKSTATION, "ansible-playbook --version", 5)
-    seen = WorkstationState(ToolVersion("ansible-core", request, version), "rke-cp01")
+    state = WorkstationState(ToolVersion("ansible-core", request, version), "rke-cp01")
     cluster = replace(CLUSTER, versions={"ansible-core": pinned} if pinned else {})
-    assert judged(lambda: check_workstation_ready(seen, cluster))[0] == verdict
+    assert get_outcome(lambda: check_workstation_ready(state, cluster))[0] == verdict
 
 
-def test_without_a_way_to_the_first_control_plane_the_controller_is_not_ready():
+def test_an_unreachable_first_server_is_inconclusive():
     request = HostCommand(WORKSTATION, "ansible-playbook --version", 5)
-    seen = WorkstationState(ToolVersion("ansible-core", request, "2.21.3"), Unknown("no way"))
-    assert judged(lambda: check_workstation_ready(seen, CLUSTER)) == ("UNKNOWN", "no way")
+    state = WorkstationState(ToolVersion("ansible-core", request, "2.21.3"), Unknown("unreachable"))
+    assert get_outcome(lambda: check_workstation_ready(state, CLUSTER)) == (
+        "UNKNOWN",
+        "unreachable",
+    )

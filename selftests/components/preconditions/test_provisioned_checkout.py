@@ -1,4 +1,4 @@
-"""E.0: the infrastructure checkout on ops01."""
+"""Tests of E.0: the infrastructure checkout on ops01."""
 
 from dataclasses import replace
 
@@ -36,7 +36,7 @@ def unknown_commit(name, kind="commit"):
 
 
 @pytest.mark.parametrize(
-    ("command", "reply", "verdict", "said"),
+    ("command", "reply", "verdict", "message"),
     [
         (HEAD, Reply(stderr=GONE, rc=128), "FAIL", "there is no checkout"),
         (HEAD, Reply(stderr=f"{LOCALE}{GONE}", rc=128), "FAIL", "there is no checkout"),
@@ -52,19 +52,19 @@ def unknown_commit(name, kind="commit"):
         (CONTAINS, Reply(rc=1, stderr="error: could not read IPC response\n"), "UNKNOWN", ""),
         (CONTAINS, unknown_commit("d553643"), "FAIL", BEHIND),
         (CONTAINS, unknown_commit("d553643", "object"), "FAIL", BEHIND),
-        (CONTAINS, unknown_commit("HEAD"), "UNKNOWN", "proves nothing"),
+        (CONTAINS, unknown_commit("HEAD"), "UNKNOWN", "this is inconclusive"),
         (CONTAINS, Reply(rc=128, stderr="error: short object ID is ambiguous\n"), "UNKNOWN", ""),
-        (REVIEWED, Reply(rc=1), "FAIL", "not on origin/main as it was fetched"),
+        (REVIEWED, Reply(rc=1), "FAIL", "not on origin/main as last fetched"),
         (REVIEWED, unknown_commit("refs/remotes/origin/main"), "UNKNOWN", "fetch origin"),
         (CHANGES, Reply(" M ansible/x.yml\n?? notes\n"), "FAIL", "`M ansible/x.yml`; `?? notes`"),
         (CHANGES, Reply("nothing to commit, working tree clean\n"), "UNKNOWN", ""),
         (CHANGES, Reply("", "fatal: index file corrupt\n", 128), "UNKNOWN", "index file corrupt"),
-        (INSIDE, Reply("false\n\n"), "UNKNOWN", "looks at another work tree"),
-        (INSIDE, Reply("true\nansible/\n"), "UNKNOWN", "is `ansible/` of a checkout"),
+        (INSIDE, Reply("false\n\n"), "UNKNOWN", "work tree is not the checkout's directory"),
+        (INSIDE, Reply("true\nansible/\n"), "UNKNOWN", "subdirectory `ansible/` of a checkout"),
         (INSIDE, Reply("true\n"), "UNKNOWN", "not two lines"),
         (SHALLOW, Reply("perhaps\n"), "PASS", ""),
         (HEAD, Reply(stderr=DAMAGED, rc=128), "UNKNOWN", "worktrees/ops"),
-        (NAMED, Reply(f"{'a' * 40}\n"), "UNKNOWN", "the name of a branch or a tag"),
+        (NAMED, Reply(f"{'a' * 40}\n"), "UNKNOWN", "is also a branch or tag"),
         (NAMED, Reply(stderr="fatal: Needed a single revision\n", rc=128), "UNKNOWN", "Needed"),
         (CONTAINS, Reply(stderr=AMBIGUOUS, rc=128), "UNKNOWN", ""),
         (HIDDEN, Reply("h ansible/site.yml\nS ansible/x.yml\n"), "UNKNOWN", "`ansible/x.yml`"),
@@ -73,12 +73,12 @@ def unknown_commit(name, kind="commit"):
         (HIDDEN, Reply("", "bash: grep: command not found\n", 127), "UNKNOWN", "tool missing"),
     ],
 )
-def test_checkout(command, reply, verdict, said):
-    provisioned(command, reply).expect(verdict, said)
+def test_checkout(command, reply, verdict, message):
+    provisioned(command, reply).expect(verdict, message)
 
 
 @pytest.mark.parametrize("shallow", ["true\n", "?\n"])
-def test_a_history_that_is_cut_off_proves_nothing(shallow):
+def test_a_commit_missing_from_a_shallow_clone_is_inconclusive(shallow):
     world = installed()
     world.say(OPS, SHALLOW, Reply(shallow))
     world.say(OPS, CONTAINS, unknown_commit("d553643"))
@@ -86,7 +86,7 @@ def test_a_history_that_is_cut_off_proves_nothing(shallow):
 
 
 @pytest.mark.parametrize("command", [CONTAINS, REVIEWED])
-def test_no_in_a_history_that_is_cut_off_proves_nothing(command):
+def test_missing_ancestry_in_a_shallow_clone_is_inconclusive(command):
     world = installed()
     world.say(OPS, SHALLOW, Reply("true\n"))
     assert decide(world, "E.0").verdict == "PASS"
@@ -94,18 +94,18 @@ def test_no_in_a_history_that_is_cut_off_proves_nothing(command):
     decide(world, "E.0").expect("UNKNOWN", "fetch --unshallow")
 
 
-def test_changes_are_known_whatever_is_hidden():
+def test_changes_fail_even_if_skipped_files_cannot_be_listed():
     world = installed()
     world.say(OPS, CHANGES, Reply(" M ansible/x.yml\n"))
     world.say(OPS, HIDDEN, Reply(silent="ops01: no answer within 15 s"))
     assert decide(world, "E.0").verdict == "FAIL"
 
 
-def test_many_changes_are_told_in_part():
-    decided = provisioned(CHANGES, Reply("".join(f"?? file{n}\n" for n in range(20))))
-    assert "file4" in decided.text
-    assert "file5" not in decided.text
-    assert "and 15 more" in decided.text
+def test_a_long_list_of_changes_is_truncated():
+    outcome = provisioned(CHANGES, Reply("".join(f"?? file{n}\n" for n in range(20))))
+    assert "file4" in outcome.text
+    assert "file5" not in outcome.text
+    assert "and 15 more" in outcome.text
 
 
 def test_without_a_commit_in_the_inventory_the_key_is_named():
@@ -113,7 +113,7 @@ def test_without_a_commit_in_the_inventory_the_key_is_named():
     world.cluster = replace(world.cluster, commits={})
     for command in (NAMED, CONTAINS):
         world.say(OPS, command.replace("d553643", "HEAD"), *world.replies.pop((OPS, command)))
-    decided = decide(world, "E.0")
-    assert (decided.verdict, "commits: {infrastructure" in decided.text) == ("UNKNOWN", True)
+    outcome = decide(world, "E.0")
+    assert (outcome.verdict, "commits: {infrastructure" in outcome.text) == ("UNKNOWN", True)
     world.say(OPS, CHANGES, Reply(" M ansible/x.yml\n"))
     assert decide(world, "E.0").verdict == "FAIL"

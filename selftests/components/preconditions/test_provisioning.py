@@ -1,4 +1,4 @@
-"""E.0: what ops01 has, and what must not be left anywhere."""
+"""Tests of E.0: what ops01 must have, and which files must not be left behind."""
 
 from dataclasses import replace
 
@@ -24,7 +24,7 @@ from selftests.components.installed import (
 )
 from selftests.components.world import Reply
 
-NOT_THERE = "bash: line 1: {}: No such file or directory\n"
+NOT_FOUND = "bash: line 1: {}: No such file or directory\n"
 LOCALE = "bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 
 
@@ -36,17 +36,17 @@ def provisioned(command, reply, host=OPS):
 
 
 @pytest.mark.parametrize(
-    ("command", "reply", "verdict", "said"),
+    ("command", "reply", "verdict", "message"),
     [
         (ANSIBLE, Reply("ansible-playbook [core 2.21.2]\n"), "FAIL", "the inventory pins 2.21.3"),
         (ANSIBLE, Reply("ansible-playbook 2.9.27\n"), "UNKNOWN", "no version"),
-        (ANSIBLE, Reply(stderr=NOT_THERE.format("x"), rc=127), "FAIL", " is not there"),
+        (ANSIBLE, Reply(stderr=NOT_FOUND.format("x"), rc=127), "FAIL", " is not installed"),
         (ANSIBLE, Reply(stderr="ImportError: no module\n", rc=1), "UNKNOWN", "no module"),
         (HELM, Reply("v4.0.1+g12500dd\n"), "FAIL", "pins v3.19.0"),
         (HELM, Reply("v3.19.1+g12500dd\n"), "FAIL", "pins v3.19.0"),
         (HELM, Reply("v3.19.0\n", "WARNING: Kubernetes configuration file is group-readable\n"),
          "PASS", ""),
-        (HELM, Reply(stderr=NOT_THERE.format("~/bin/helm"), rc=127), "FAIL", "install helm v3.19"),
+        (HELM, Reply(stderr=NOT_FOUND.format("~/bin/helm"), rc=127), "FAIL", "install helm v3.19"),
         (HELM, Reply(stderr="bash: /home/ubuntu/bin/helm: Permission denied\n", rc=126),
          "UNKNOWN", "could not be started"),
         (HELM, Reply(stderr="helm: error while loading shared libraries\n", rc=127), "UNKNOWN", ""),
@@ -61,14 +61,14 @@ def provisioned(command, reply, host=OPS):
             CILIUM,
             Reply(stderr="timeout: failed to run command x: No such file or directory\n", rc=127),
             "FAIL",
-            " is not there",
+            " is not installed",
         ),
         (HUBBLE, Reply("hubble v1.18.0@HEAD-1 compiled with go1\n"), "FAIL", "v0.13.6"),
         (HUBBLE, Reply("hubble 0.13.6 compiled with go1.21 on linux/amd64\n"), "PASS", ""),
     ],
 )  # fmt: skip
-def test_programs(command, reply, verdict, said):
-    provisioned(command, reply).expect(verdict, said)
+def test_tool_versions(command, reply, verdict, message):
+    provisioned(command, reply).expect(verdict, message)
 
 
 @pytest.mark.parametrize("version", ["v2.17.0", "v4.0.1"])
@@ -80,40 +80,40 @@ def test_helm_is_v3_whatever_is_pinned(version):
 
 
 @pytest.mark.parametrize(
-    ("reply", "verdict", "said"),
+    ("reply", "verdict", "message"),
     [
         (Reply(rc=1, stderr="stat: cannot statx 'x': No such file or directory\n"), "FAIL",
-         "hosts.json is not there"),
+         "hosts.json does not exist"),
         (Reply("644 ubuntu 1788059400 regular file\n"), "PASS", ""),
         (Reply("600 ubuntu 1788059400 regular empty file\n"), "FAIL", "regular empty file"),
         (Reply("755 ubuntu 1788059400 directory\n"), "FAIL", "directory"),
-        (Reply("600 ubuntu regular file\n"), "UNKNOWN", "not mode, owner"),
+        (Reply("600 ubuntu regular file\n"), "UNKNOWN", "expected a mode, owner"),
         (Reply(rc=1, stderr="stat: cannot statx 'x': Permission denied\n"), "UNKNOWN", "denied"),
     ],
 )  # fmt: skip
-def test_rendered_inventory(reply, verdict, said):
-    provisioned(STAT_HOSTS, reply).expect(verdict, said)
+def test_rendered_inventory(reply, verdict, message):
+    provisioned(STAT_HOSTS, reply).expect(verdict, message)
 
 
 @pytest.mark.parametrize(
-    ("there", "own", "how"),
+    ("on_bastion", "on_workstation", "origin"),
     [
         (Reply(f"{DIGEST}  x\n"), Reply(f"{DIGEST}  y\n"), "a copy"),
         (Reply(f"{DIGEST}  x\n"), Reply(f"{'0' * 64}  y\n"), "rendered there, or changed since"),
         (Reply(f"{DIGEST}  x\n"), Reply(rc=1, stderr="sha256sum: y: No such file or directory\n"),
-         "the controller has none"),
+         "the workstation has none"),
         (Reply(silent="no"), Reply(f"{DIGEST}  y\n"), "not compared"),
         (Reply(f"{DIGEST}  x\n"), Reply(rc=1, stderr="sha256sum: y: Permission denied\n"),
          "not compared"),
     ],
 )  # fmt: skip
-def test_how_the_inventory_got_there_is_recorded(there, own, how):
+def test_how_the_inventory_got_there_is_recorded(on_bastion, on_workstation, origin):
     world = installed()
-    world.say(OPS, SUM_HOSTS, there)
-    world.say(WORKSTATION, own_digest(), own)
-    decided = decide(world, "E.0").expect("PASS")
-    facts = decided.facts["provisioning"]
-    assert how in facts["hosts.json"]["how it got there"]
+    world.say(OPS, SUM_HOSTS, on_bastion)
+    world.say(WORKSTATION, own_digest(), on_workstation)
+    outcome = decide(world, "E.0").expect("PASS")
+    facts = outcome.facts["provisioning"]
+    assert origin in facts["hosts.json"]["how it got there"]
     assert facts["hosts.json"]["changed"] == "2026-08-30T03:10:00Z"
     assert facts["checkout"]["head"] == COMMIT
     assert facts["versions"]["cilium-cli"] == "v0.19.1"
@@ -121,7 +121,7 @@ def test_how_the_inventory_got_there_is_recorded(there, own, how):
 
 @pytest.mark.parametrize("host", [FIRST, WORKSTATION])
 @pytest.mark.parametrize(
-    ("reply", "verdict", "said"),
+    ("reply", "verdict", "message"),
     [
         (Reply("/tmp/rke2-admin-kubeconfig\n"), "FAIL", "`/tmp/rke2-admin-kubeconfig` was left"),
         (Reply("/tmp/a\n/tmp/b\n"), "FAIL", "`/tmp/b` was left"),
@@ -130,7 +130,7 @@ def test_how_the_inventory_got_there_is_recorded(there, own, how):
         (Reply(silent="no answer"), "UNKNOWN", "no answer"),
     ],
 )  # fmt: skip
-def test_leftovers(host, reply, verdict, said):
-    decided = provisioned(FIND, reply, host).expect(verdict, said)
-    assert "\x1b" not in decided.text
-    assert verdict == "UNKNOWN" or host in decided.text
+def test_leftovers(host, reply, verdict, message):
+    outcome = provisioned(FIND, reply, host).expect(verdict, message)
+    assert "\x1b" not in outcome.text
+    assert verdict == "UNKNOWN" or host in outcome.text

@@ -1,4 +1,4 @@
-"""What `qm` and the first control plane tell: forms as Proxmox VE's source prints them."""
+"""Tests of the `qm` and first-start parsers, with output formats from Proxmox VE's source."""
 
 import json
 from contextlib import suppress
@@ -46,11 +46,11 @@ PROXMOX = (
 CLUSTER = replace(wetopi(), proxmox=PROXMOX)
 
 
-class Answers:
-    """Answers each command by the first of these whose key is in it."""
+class CannedClient:
+    """A client that returns the first canned output whose key occurs in the command."""
 
-    def __init__(self, **by_words):
-        self.by_words = by_words
+    def __init__(self, **outputs):
+        self.outputs = outputs
 
     def send(self, requests):
         return {request: self._answer(request) for request in requests}
@@ -59,8 +59,8 @@ class Answers:
 
     def _answer(self, request):
         assert isinstance(request, HostCommand)
-        for words, (stdout, stderr, rc) in self.by_words.items():
-            if words in request.command:
+        for substring, (stdout, stderr, rc) in self.outputs.items():
+            if substring in request.command:
                 return CommandResult(request, rc, stdout, stderr, AT, 0.01)
         return NoResponse(request, f"{request.host} is silent", AT, 1.0)
 
@@ -91,7 +91,7 @@ def test_the_tree_is_read_by_its_names():
         TREE.replace("  `-> current  ", "  `-> current 2026-08-29 23:59:59"),
     ],
 )
-def test_what_is_no_whole_tree_is_not_read(text):
+def test_an_incomplete_tree_is_rejected(text):
     with pytest.raises(ParseError):
         parse_snapshot_names(text)
 
@@ -106,7 +106,7 @@ def test_any_description_is_only_a_description(text):
 
 @quick
 @given(st.text(alphabet="`-> prekcunt0129:\n", max_size=80))
-def test_any_text_is_read_or_refused(text):
+def test_any_text_is_parsed_or_rejected(text):
     for parse in (
         parse_snapshot_names,
         parse_snapshot_detail,
@@ -117,7 +117,7 @@ def test_any_text_is_read_or_refused(text):
             parse(text)
 
 
-def test_the_detail_is_a_time_and_what_is_amiss():
+def test_the_detail_has_the_time_and_the_state():
     taken = datetime(2026, 8, 29, 22, 0, tzinfo=UTC)
     seconds = int(taken.timestamp())
     assert parse_snapshot_detail(f"snaptime: {seconds}\n") == SnapshotDetail(taken, "")
@@ -129,31 +129,35 @@ def test_the_detail_is_a_time_and_what_is_amiss():
             parse_snapshot_detail(text)
 
 
-def test_the_folder_knows_when_it_was_made():
+def test_the_directory_creation_time_is_parsed():
     assert parse_directory_birth_time("1756512000 directory\n") == datetime(2025, 8, 30, tzinfo=UTC)
     for text in ("0 directory\n", "- directory\n", "1756512000 regular file\n", ""):
         with pytest.raises(ParseError):
             parse_directory_birth_time(text)
 
 
-def test_root_needs_no_sudo_and_each_host_is_asked_once_for_its_time():
-    asked = [(each.host, each.command) for each in Proxmox.snapshots.first_requests(CLUSTER)]
-    assert ("ns3243421", "qm listsnapshot 8011") in asked
-    assert ("ns3243421", "qm listsnapshot 8031") in asked
-    assert ("ns3226939", "sudo -n qm listsnapshot 8012") in asked
-    assert len(asked) == len(set(asked))
-    assert {host for host, _ in asked} == {"ns3243421", "ns3226939", "rke-cp01"}
-    assert not any(each.stdin or each.secret for each in Proxmox.snapshots.first_requests(CLUSTER))
+def test_root_needs_no_sudo_and_no_command_is_sent_twice():
+    commands = [
+        (request.host, request.command) for request in Proxmox.snapshots.first_requests(CLUSTER)
+    ]
+    assert ("ns3243421", "qm listsnapshot 8011") in commands
+    assert ("ns3243421", "qm listsnapshot 8031") in commands
+    assert ("ns3226939", "sudo -n qm listsnapshot 8012") in commands
+    assert len(commands) == len(set(commands))
+    assert {host for host, _ in commands} == {"ns3243421", "ns3226939", "rke-cp01"}
+    assert not any(
+        request.stdin or request.secret for request in Proxmox.snapshots.first_requests(CLUSTER)
+    )
 
 
-def test_nothing_is_asked_without_access():
-    nobody = replace(CLUSTER, proxmox=())
-    assert Proxmox.snapshots.first_requests(nobody) == []
-    seen = Proxmox(nobody, Answers()).snapshots()
-    assert (seen.vms, seen.first_start) == ((), None)
+def test_nothing_is_queried_without_access():
+    no_access = replace(CLUSTER, proxmox=())
+    assert Proxmox.snapshots.first_requests(no_access) == []
+    snapshots = Proxmox(no_access, CannedClient()).snapshots()
+    assert (snapshots.vms, snapshots.first_start) == ((), None)
 
 
-def good():
+def healthy_outputs():
     return {
         "listsnapshot": (TREE.encode(), b"", 0),
         "qm config": (b"snaptime: 1788048000\n", b"", 0),
@@ -162,27 +166,29 @@ def good():
     }
 
 
-def test_a_silent_node_hides_no_other():
-    seen = Proxmox(CLUSTER, Answers(**good())).snapshots()
-    assert [each.machine for each in seen.vms] == ["rke-cp01", "rke-cp02", "wetopi-natgw01"]
-    assert all(each.names == ("golden", "pre-rke2-apply") for each in seen.vms)
-    assert seen.first_start is not None
-    assert seen.first_start.directory_created == datetime.fromtimestamp(1788050000, UTC)
-    assert isinstance(seen.first_start.cluster_created, Unknown)
+def test_an_unreachable_node_does_not_hide_the_others():
+    snapshots = Proxmox(CLUSTER, CannedClient(**healthy_outputs())).snapshots()
+    assert [vm.machine for vm in snapshots.vms] == ["rke-cp01", "rke-cp02", "wetopi-natgw01"]
+    assert all(vm.names == ("golden", "pre-rke2-apply") for vm in snapshots.vms)
+    assert snapshots.first_start is not None
+    assert snapshots.first_start.directory_created == datetime.fromtimestamp(1788050000, UTC)
+    assert isinstance(snapshots.first_start.cluster_created, Unknown)
 
 
-def test_a_description_in_another_encoding_is_no_reason_to_know_nothing():
+def test_a_description_in_another_encoding_is_tolerated():
     latin = TREE.replace("before", "avant\xe9").encode("latin-1")
-    seen = Proxmox(CLUSTER, Answers(**good() | {"listsnapshot": (latin, b"", 0)})).snapshots()
-    assert seen.vms[0].names == ("golden", "pre-rke2-apply")
+    snapshots = Proxmox(
+        CLUSTER, CannedClient(**healthy_outputs() | {"listsnapshot": (latin, b"", 0)})
+    ).snapshots()
+    assert snapshots.vms[0].names == ("golden", "pre-rke2-apply")
 
 
 @pytest.mark.parametrize(
-    ("answer", "why"),
+    ("output", "reason"),
     [
         (
             (b"", b"Configuration file 'nodes/ns3243421/qemu-server/8011.conf' does not exist", 2),
-            "ns3243421 knows no VM 8011, so rke-cp01 cannot be asked for there",
+            "ns3243421 has no VM 8011, so rke-cp01 cannot be queried there",
         ),
         ((b"", b"ipcc_send_rec[1] failed: Connection refused", 255), "ended with rc 255"),
         ((b"", b"bash: line 1: qm: command not found", 127), "could not be started"),
@@ -190,10 +196,12 @@ def test_a_description_in_another_encoding_is_no_reason_to_know_nothing():
         ((b"", b"", 0), "cannot be read"),
     ],
 )
-def test_an_error_is_never_the_absence_of_a_snapshot(answer, why):
-    seen = Proxmox(CLUSTER, Answers(**good() | {"listsnapshot": answer})).snapshots()
-    assert isinstance(seen.vms[0].names, Unknown)
-    assert why in seen.vms[0].names.reason
+def test_an_error_is_never_the_absence_of_a_snapshot(output, reason):
+    snapshots = Proxmox(
+        CLUSTER, CannedClient(**healthy_outputs() | {"listsnapshot": output})
+    ).snapshots()
+    assert isinstance(snapshots.vms[0].names, Unknown)
+    assert reason in snapshots.vms[0].names.reason
 
 
 ABSENT = f"stat: cannot statx '{SERVER_DATA_DIRECTORY}': No such file or directory\n".encode()
@@ -204,7 +212,7 @@ UNIT = (
 
 
 @pytest.mark.parametrize(
-    ("active", "started", "known"),
+    ("active", "started", "never_ran"),
     [
         ("inactive", "", True),
         ("failed", "", True),
@@ -212,22 +220,24 @@ UNIT = (
         ("activating", "", False),
     ],
 )
-def test_no_folder_means_no_start_only_if_the_unit_agrees(active, started, known):
+def test_a_missing_directory_means_no_start_only_if_the_unit_never_ran(active, started, never_ran):
     unit = UNIT.format(load="loaded", active=active, started=started).encode()
     first = {SERVER_DATA_DIRECTORY: (b"", ABSENT, 1), "systemctl": (unit, b"", 0)}
-    seen = Proxmox(CLUSTER, Answers(**good() | first)).snapshots().first_start
-    assert seen is not None
-    if known:
-        assert seen.directory_created is None
+    first_start = (
+        Proxmox(CLUSTER, CannedClient(**healthy_outputs() | first)).snapshots().first_start
+    )
+    assert first_start is not None
+    if never_ran:
+        assert first_start.directory_created is None
     else:
-        assert isinstance(seen.directory_created, Unknown)
-        assert "who removed it" in seen.directory_created.reason
+        assert isinstance(first_start.directory_created, Unknown)
+        assert "who removed it" in first_start.directory_created.reason
 
 
-def test_the_cluster_knows_its_first_namespace():
+def test_the_namespace_creation_time_is_parsed():
     uid = "8d7c0b1e-1111-4222-8333-444455556666"
-    made = {"name": "kube-system", "uid": uid, "creationTimestamp": "2026-08-30T01:02:03Z"}
-    item = json.dumps({"kind": "Namespace", "metadata": made})
+    metadata = {"name": "kube-system", "uid": uid, "creationTimestamp": "2026-08-30T01:02:03Z"}
+    item = json.dumps({"kind": "Namespace", "metadata": metadata})
     assert parse_namespace_creation_time(item) == datetime(2026, 8, 30, 1, 2, 3, tzinfo=UTC)
     with pytest.raises(ParseError):
         parse_namespace_creation_time(item.replace("kube-system", "default"))

@@ -1,4 +1,4 @@
-"""Where SSH arguments jump first, as OpenSSH reads them: the first of two settings counts."""
+"""Tests that the jump host is parsed as OpenSSH does, where the first of two settings wins."""
 
 import pytest
 from hypothesis import given
@@ -30,7 +30,7 @@ FORWARD = "ssh -i /opt/key -o IdentitiesOnly=yes -W %h:%p ubuntu@192.0.2.1"
         f"-o ProxyCommand='{FORWARD}'",
         f'-o ProxyCommand="{FORWARD} -q"',
         "-o ProxyCommand='/usr/bin/ssh -qW %h:%p -l ubuntu 192.0.2.1'",
-        # Whatever comes later does not count any more.
+        # Later settings are ignored.
         "-o ProxyJump=ubuntu@192.0.2.1 -o ProxyJump=root@203.0.113.9",
         "-o ProxyJump=ubuntu@192.0.2.1 -o ProxyCommand=none",
     ],
@@ -56,37 +56,37 @@ def test_a_hop_with_a_port(arguments):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "why"),
+    ("arguments", "reason"),
     [
-        ("", "name no jump at all"),
-        ("-i /opt/-J -o User=ubuntu@192.0.2.1", "name no jump at all"),
-        ("-i -Jubuntu@192.0.2.1", "name no jump at all"),
-        # The first word would be the host, and a HostName its address.
-        ("203.0.113.9 -J ubuntu@192.0.2.1", "another host"),
-        ("-- -J ubuntu@192.0.2.1", "another host"),
-        ("-J ubuntu@192.0.2.1 -o HostName=203.0.113.9", "another host"),
-        ("-o 'hostname 203.0.113.9' -J ubuntu@192.0.2.1", "another host"),
+        ("", "specify no jump host"),
+        ("-i /opt/-J -o User=ubuntu@192.0.2.1", "specify no jump host"),
+        ("-i -Jubuntu@192.0.2.1", "specify no jump host"),
+        # ssh would use a positional argument as the host, and HostName as its address.
+        ("203.0.113.9 -J ubuntu@192.0.2.1", "different host"),
+        ("-- -J ubuntu@192.0.2.1", "different host"),
+        ("-J ubuntu@192.0.2.1 -o HostName=203.0.113.9", "different host"),
+        ("-o 'hostname 203.0.113.9' -J ubuntu@192.0.2.1", "different host"),
         (f"-o ProxyCommand='{FORWARD} -o HostName=203.0.113.9'", "not ssh -W"),
-        ("-o ProxyJump=none -o ProxyJump=ubuntu@192.0.2.1", "no user and host"),
+        ("-o ProxyJump=none -o ProxyJump=ubuntu@192.0.2.1", "as USER@HOST"),
         ("-o ProxyCommand=none -o ProxyJump=ubuntu@192.0.2.1", "not ssh -W"),
         ("-o ProxyJump=root@203.0.113.9,ubuntu@192.0.2.1", "several hosts"),
-        ("-o ProxyJump=192.0.2.1", "no user and host"),
-        ("-o ProxyJump=", "no user and host"),
-        ("-J", "no user and host"),
-        ("-o", "name no jump at all"),
-        ("-o 'ProxyJump=ubuntu@192.0.2.1", "do not match"),
+        ("-o ProxyJump=192.0.2.1", "as USER@HOST"),
+        ("-o ProxyJump=", "as USER@HOST"),
+        ("-J", "as USER@HOST"),
+        ("-o", "specify no jump host"),
+        ("-o 'ProxyJump=ubuntu@192.0.2.1", "unbalanced quotes"),
         ("-o ProxyCommand='nc -X 5 %h %p ubuntu@192.0.2.1'", "not ssh -W"),
         ("-o ProxyCommand='ssh ubuntu@192.0.2.1 nc %h %p'", "not ssh -W"),
         ("-o ProxyCommand='ssh -W 10.0.0.1:22 ubuntu@192.0.2.1'", "not ssh -W"),
         ("-o ProxyCommand='ssh -W %h:%p ubuntu@192.0.2.1 reboot'", "not ssh -W"),
         ("-o ProxyCommand='ssh -J root@203.0.113.9 -W %h:%p ubuntu@192.0.2.1'", "several hosts"),
         ("-o ProxyCommand='ssh -p ssh -W %h:%p ubuntu@192.0.2.1'", "not ssh -W"),
-        ("-o ProxyCommand='ssh -W %h:%p ubuntu@192.0.2.1:22'", "part of the host's name"),
+        ("-o ProxyCommand='ssh -W %h:%p ubuntu@192.0.2.1:22'", "use HOST:PORT"),
         ("-o ProxyCommand='sh -c \"ssh -W %h:%p ubuntu@192.0.2.1\"'", "not ssh -W"),
     ],
 )
-def test_no_hop_or_another_one(arguments, why):
-    with pytest.raises(JumpHostError, match=why):
+def test_arguments_without_exactly_one_jump_host_are_rejected(arguments, reason):
+    with pytest.raises(JumpHostError, match=reason):
         parse_jump_host(arguments)
 
 
@@ -103,7 +103,7 @@ def test_of_two_users_the_first_counts(command):
     assert parse_jump_host(f"-o ProxyCommand='{command}'") == JumpHost("root", "192.0.2.1", None)
 
 
-def test_another_hop_is_another_hop():
+def test_the_first_of_two_jump_hosts_wins():
     assert parse_jump_host("-o ProxyJump=root@203.0.113.9 -J ubuntu@192.0.2.1") == JumpHost(
         "root", "203.0.113.9", None
     )
@@ -111,7 +111,7 @@ def test_another_hop_is_another_hop():
 
 @quick
 @given(st.text(alphabet="-oJiWlp =ssh%:@,'\"\\u0/. ProxyJmCand", max_size=60))
-def test_any_arguments_are_read_or_refused(arguments):
+def test_any_arguments_are_parsed_or_rejected(arguments):
     for text in (arguments, f"-o ProxyCommand={arguments}", f"-o ProxyCommand='ssh {arguments}'"):
         try:
             parse_jump_host(text)

@@ -1,20 +1,28 @@
-"""0.4 against real Git and a real shell: what spoils a token, and where Git had it."""
+"""Tests of 0.4 with real Git and a real shell: invalid tokens, and tokens that Git has tracked."""
 
 import pytest
 
 from rke2_acceptance.components.preconditions.token_file import TokenFiles, check_join_token_file
-from selftests.components.preconditions.checkout_stand import Checkout, Here, clone, made, verdict
+from selftests.components.preconditions.git_helpers import (
+    Checkout,
+    LocalClient,
+    clone,
+    get_outcome,
+    make_checkout,
+)
 
 TOKEN = b"0123456789abcdef0123456789ABCDEF\n"
 
 
-def private(cluster):
-    return verdict(lambda: check_join_token_file(TokenFiles(cluster, Here()).join_token()))
+def check_token(cluster):
+    return get_outcome(
+        lambda: check_join_token_file(TokenFiles(cluster, LocalClient()).join_token())
+    )
 
 
 @pytest.fixture
 def checkout(tmp_path):
-    return made(tmp_path / "infrastructure")
+    return make_checkout(tmp_path / "infrastructure")
 
 
 def with_token(checkout, content=TOKEN, mode=0o600):
@@ -27,13 +35,13 @@ def with_token(checkout, content=TOKEN, mode=0o600):
 @pytest.mark.parametrize("content", [TOKEN, TOKEN[:-1], TOKEN.lower(), TOKEN.upper()])
 def test_a_private_token_is_good(content, checkout):
     path = with_token(checkout, content)
-    assert private(checkout.cluster(node_token=path)) == ("PASS", "")
-    around = checkout.path / "ansible" / ".." / "node-token"
-    assert private(checkout.cluster(node_token=around)) == ("PASS", "")
+    assert check_token(checkout.cluster(node_token=path)) == ("PASS", "")
+    indirect_path = checkout.path / "ansible" / ".." / "node-token"
+    assert check_token(checkout.cluster(node_token=indirect_path)) == ("PASS", "")
     link = checkout.path.with_name("link")
     link.symlink_to(checkout.path)
-    there = Checkout(link, checkout.commits).cluster(node_token=link / "node-token")
-    assert private(there) == ("PASS", "")
+    linked_cluster = Checkout(link, checkout.commits).cluster(node_token=link / "node-token")
+    assert check_token(linked_cluster) == ("PASS", "")
 
 
 @pytest.mark.parametrize(
@@ -54,34 +62,34 @@ def test_a_private_token_is_good(content, checkout):
     ],
 )
 def test_nothing_but_32_hex_characters_is_a_token(content, checkout):
-    said = private(checkout.cluster(node_token=with_token(checkout, content)))
-    assert said[0] == "FAIL"
-    assert "of 32 hex characters" in said[1]
+    outcome = check_token(checkout.cluster(node_token=with_token(checkout, content)))
+    assert outcome[0] == "FAIL"
+    assert "of 32 hex characters" in outcome[1]
     for line in content.split():
-        assert line.decode("latin-1") not in said[1]
+        assert line.decode("latin-1") not in outcome[1]
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o400, 0o700, 0o4600])
 def test_any_other_mode_is_wrong(mode, checkout):
-    said = private(checkout.cluster(node_token=with_token(checkout, mode=mode)))
-    assert said[0] == "FAIL"
+    outcome = check_token(checkout.cluster(node_token=with_token(checkout, mode=mode)))
+    assert outcome[0] == "FAIL"
 
 
-def test_a_link_to_a_token_is_none(checkout):
+def test_a_symbolic_link_to_a_token_fails(checkout):
     path = with_token(checkout)
     real = path.rename(checkout.path.with_name("real"))
     path.symlink_to(real)
-    assert "symbolic link" in private(checkout.cluster(node_token=path))[1]
+    assert "symbolic link" in check_token(checkout.cluster(node_token=path))[1]
 
 
-def test_a_token_outside_the_checkout_is_not_the_playbooks(checkout):
+def test_a_token_outside_the_checkout_is_inconclusive(checkout):
     real = with_token(checkout).rename(checkout.path.with_name("real"))
-    said = private(checkout.cluster(node_token=real))
-    assert said[0] == "UNKNOWN"
-    assert "outside repository" in said[1]
+    outcome = check_token(checkout.cluster(node_token=real))
+    assert outcome[0] == "UNKNOWN"
+    assert "outside repository" in outcome[1]
 
 
-def taken_back_before_the_merge(checkout):
+def removed_before_the_merge(checkout):
     checkout.git("checkout", "-q", "-b", "side")
     checkout.git("add", "-f", "node-token")
     checkout.git("commit", "-q", "-m", "Oops")
@@ -110,7 +118,7 @@ def committed_by_another_name(checkout):
     checkout.commit("Take it back")
 
 
-def taken_back_behind_a_graft(checkout):
+def removed_behind_a_graft(checkout):
     begin = checkout.commits[-1]
     checkout.git("add", "-f", "node-token")
     checkout.commit("Oops")
@@ -121,28 +129,28 @@ def taken_back_behind_a_graft(checkout):
 @pytest.mark.parametrize(
     "state",
     [
-        *(taken_back_before_the_merge, in_the_index, stashed),
-        *(committed_by_another_name, taken_back_behind_a_graft),
+        *(removed_before_the_merge, in_the_index, stashed),
+        *(committed_by_another_name, removed_behind_a_graft),
     ],
 )
 def test_a_token_that_git_ever_had_is_exposed(state, checkout):
     path = with_token(checkout)
     state(checkout)
-    said = private(checkout.cluster(node_token=path))
-    assert said[0] == "FAIL"
-    assert "treat the token as exposed" in said[1]
+    outcome = check_token(checkout.cluster(node_token=path))
+    assert outcome[0] == "FAIL"
+    assert "treat the token as exposed" in outcome[1]
 
 
-def test_a_folder_named_like_a_pattern_hides_no_token(tmp_path):
-    checkout = made(tmp_path / "[infra]*")
+def test_a_directory_named_like_a_glob_does_not_hide_the_token(tmp_path):
+    checkout = make_checkout(tmp_path / "[infra]*")
     path = with_token(checkout)
-    assert private(checkout.cluster(node_token=path)) == ("PASS", "")
-    taken_back_before_the_merge(checkout)
-    assert private(checkout.cluster(node_token=path))[0] == "FAIL"
+    assert check_token(checkout.cluster(node_token=path)) == ("PASS", "")
+    removed_before_the_merge(checkout)
+    assert check_token(checkout.cluster(node_token=path))[0] == "FAIL"
 
 
-def test_a_history_that_is_cut_off_proves_no_token_private(checkout):
-    found = clone(checkout, "--depth", "1")
-    said = private(found.cluster(node_token=with_token(found)))
-    assert said[0] == "UNKNOWN"
-    assert "cut off" in said[1]
+def test_a_shallow_clone_is_inconclusive(checkout):
+    shallow = clone(checkout, "--depth", "1")
+    outcome = check_token(shallow.cluster(node_token=with_token(shallow)))
+    assert outcome[0] == "UNKNOWN"
+    assert "shallow clone" in outcome[1]

@@ -16,6 +16,7 @@ from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.git import build_git_command
 from rke2_acceptance.queries.json_models import JsonModel, as_json
@@ -218,7 +219,12 @@ def require_attested_fsid_and_pool(
         )
         details = [excerpt(statement.text)]
         raise InconclusiveError(
-            Finding(f"the attestation does not mention {missing}", details=details, hint=hint)
+            Finding(
+                f"the attestation does not mention {missing}",
+                details=details,
+                hint=hint,
+                code=FindingCode.ATTESTATION_REJECTED,
+            )
         )
 
 

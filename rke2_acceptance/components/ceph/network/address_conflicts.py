@@ -16,6 +16,7 @@ from rke2_acceptance.components.ceph.network.ceph_routing import ADDRESS_VARIABL
 from rke2_acceptance.components.ceph.network.routes import Interface, Routes
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
@@ -145,6 +146,7 @@ def get_attested_address(statement: Attestation, cluster: Cluster) -> IPv4Addres
                 message,
                 expected="must be exactly one",
                 details=["monitor addresses do not count"],
+                code=FindingCode.ATTESTATION_REJECTED,
                 hint=hint,
             )
         )

@@ -1,4 +1,4 @@
-"""Real Git repositories on this machine, and what the gates of phase 0 make of them."""
+"""Helpers that create real Git repositories and run the checks of phase 0 on them."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-_CAP = 1 << 20
-_WHO = {
-    f"GIT_{who}_{what}": value
-    for who in ("AUTHOR", "COMMITTER")
-    for what, value in (("NAME", "ada"), ("EMAIL", "ada@lab"), ("DATE", "2026-08-30T00:00:00Z"))
+_MAX_OUTPUT_BYTES = 1 << 20
+_GIT_IDENTITY = {
+    f"GIT_{role}_{key}": value
+    for role in ("AUTHOR", "COMMITTER")
+    for key, value in (("NAME", "ada"), ("EMAIL", "ada@lab"), ("DATE", "2026-08-30T00:00:00Z"))
 }
 ROLES = ("rke2-server", "rke2-agent")
 
 
-class Here:
-    """Asks the controller for real: this machine."""
+class LocalClient:
+    """A client that really runs workstation commands on this machine."""
 
     def send(self, requests):
         return {request: self._answer(request) for request in requests}
@@ -37,22 +37,22 @@ class Here:
     def _answer(self, request):
         assert isinstance(request, HostCommand)
         try:
-            return workstation.run_local_command(request, _CAP)
+            return workstation.run_local_command(request, _MAX_OUTPUT_BYTES)
         except TransportError as error:
             return NoResponse(request, str(error), AT, 0.0)
 
 
 @dataclass
 class Checkout:
-    """An infrastructure checkout with a fix on its reviewed line, made commit by commit."""
+    """An infrastructure checkout that a test builds commit by commit."""
 
     path: Path
     commits: list[str] = field(default_factory=list)
 
-    def git(self, *words, stdin=b""):
-        environment = {**os.environ, **_WHO, "GIT_CONFIG_GLOBAL": os.devnull}
+    def git(self, *arguments, stdin=b""):
+        environment = {**os.environ, **_GIT_IDENTITY, "GIT_CONFIG_GLOBAL": os.devnull}
         return subprocess.run(
-            ["git", "-C", str(self.path), *words],
+            ["git", "-C", str(self.path), *arguments],
             check=True,
             capture_output=True,
             input=stdin,
@@ -72,7 +72,7 @@ class Checkout:
         return self.commits[-1]
 
     def fetch(self, commit="HEAD"):
-        """Let origin/main be that commit, as if it had been fetched."""
+        """Point origin/main at the commit, as if it had been fetched."""
         self.git("update-ref", "refs/remotes/origin/main", commit)
 
     def cluster(self, **paths):
@@ -84,8 +84,8 @@ class Checkout:
         )
 
 
-def made(path):
-    """A clean checkout on the reviewed line: begin, fix, more."""
+def make_checkout(path):
+    """Create a clean checkout on origin/main with three commits, the second being the fix."""
     path.mkdir(parents=True)
     checkout = Checkout(path)
     checkout.git("init", "-q", "-b", "main")
@@ -97,17 +97,17 @@ def made(path):
     return checkout
 
 
-def verdict(judge):
-    """PASS, FAIL or UNKNOWN, and why."""
+def get_outcome(check):
+    """Run the check, and return PASS, FAIL or UNKNOWN with its message."""
     try:
-        findings = judge()
-    except InconclusiveError as undecided:
-        return "UNKNOWN", str(undecided)
+        findings = check()
+    except InconclusiveError as error:
+        return "UNKNOWN", str(error)
     return ("FAIL" if findings else "PASS"), "; ".join(findings)
 
 
-def clone(checkout, *words):
-    """A clone of it beside it."""
+def clone(checkout, *arguments):
+    """Clone the checkout into a sibling directory."""
     target = checkout.path.with_name("clone")
-    checkout.git("clone", "-q", *words, f"file://{checkout.path}", str(target))
+    checkout.git("clone", "-q", *arguments, f"file://{checkout.path}", str(target))
     return Checkout(target, checkout.commits)

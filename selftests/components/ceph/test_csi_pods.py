@@ -74,7 +74,7 @@ FIRST = f"plugin-{WORKERS[0]}"
         # There are as many pods as workers, but one worker has none.
         ({FIRST: pod("x", PLUGIN, WORKERS[1])}, "no pod on rke-platform01"),
         ({FIRST: pod(FIRST, PLUGIN, WORKERS[0], ready=False)}, "not Ready"),
-        ({"x": pod("x", PLUGIN, "rke-platform09")}, "which the inventory has not"),
+        ({"x": pod("x", PLUGIN, "rke-platform09")}, "which is not in the inventory"),
         ({"x": pod("x", PLUGIN, "", phase="Pending")}, "bound to no node"),
         ({"x": pod("x", PLUGIN, "rke-cp01", ready=False)}, "`x` on rke-cp01 is Running, not Ready"),
         ({f"provisioner-{n}": None for n in range(3)}, "no pod in kube-system has the label compo"),

@@ -92,7 +92,8 @@ IPV6_MASQUERADE = [
         (nat([match(OIFNAME, "eth*"), {"masquerade": {"flags": "random"}}]), "FAIL"),
         (nat([match(IIFNAME, "eth1"), MASQUERADE]), "FAIL"),
         (nat([WAN, MASQUERADE], [{"snat": NETMAP}]), "FAIL"),
-        (nat([match({"fib": {"result": "type", "flags": ["daddr"]}}, "local"), MASQUERADE]), "FAIL"),
+        (nat([match({"fib": {"result": "type", "flags": ["daddr"]}}, "local"), MASQUERADE]),
+         "FAIL"),
         # Concatenated fields.
         (nat([match(TOGETHER, {"set": [{"concat": [LAN, "eth1"]}]}), MASQUERADE]), "PASS"),
         (nat([match(TOGETHER, {"set": [{"concat": [LAN, nic]} for nic in ("eth1", "eth2")]}),

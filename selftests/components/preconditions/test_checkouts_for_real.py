@@ -263,7 +263,7 @@ def test_missing_git_is_not_reported_as_a_missing_checkout(checkout, monkeypatch
     monkeypatch.setenv("PATH", "/nowhere")
     outcome = check_checkout(cluster)
     assert outcome[0] == "UNKNOWN"
-    assert "tool missing" in outcome[1]
+    assert "command missing" in outcome[1]
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,12 @@ def unknown_commit(name, kind="commit"):
         (HEAD, Reply(stderr="fatal: detected dubious ownership in '…'\n", rc=128), "UNKNOWN", ""),
         (HEAD, Reply("main\n"), "UNKNOWN", "not a commit id"),
         (HEAD, Reply(COMMIT[:12] + "\n"), "UNKNOWN", "not a commit id"),
-        (HEAD, Reply(stderr="bash: git: command not found\n", rc=127), "UNKNOWN", "tool missing"),
+        (
+            HEAD,
+            Reply(stderr="bash: git: command not found\n", rc=127),
+            "UNKNOWN",
+            "command missing",
+        ),
         (HEAD, Reply(silent="ops01: no answer within 15 s"), "UNKNOWN", "no answer"),
         (CONTAINS, Reply(rc=1), "FAIL", BEHIND),
         (CONTAINS, Reply(rc=1, stderr=LOCALE), "FAIL", BEHIND),
@@ -61,7 +66,7 @@ def unknown_commit(name, kind="commit"):
         (CHANGES, Reply("", "fatal: index file corrupt\n", 128), "UNKNOWN", "index file corrupt"),
         (INSIDE, Reply("false\n\n"), "UNKNOWN", "work tree is not the checkout's directory"),
         (INSIDE, Reply("true\nansible/\n"), "UNKNOWN", "subdirectory `ansible/` of a checkout"),
-        (INSIDE, Reply("true\n"), "UNKNOWN", "not two lines"),
+        (INSIDE, Reply("true\n"), "UNKNOWN", "expected two lines"),
         (SHALLOW, Reply("perhaps\n"), "PASS", ""),
         (HEAD, Reply(stderr=DAMAGED, rc=128), "UNKNOWN", "worktrees/ops"),
         (NAMED, Reply(f"{'a' * 40}\n"), "UNKNOWN", "is also a branch or tag"),
@@ -70,7 +75,7 @@ def unknown_commit(name, kind="commit"):
         (HIDDEN, Reply("h ansible/site.yml\nS ansible/x.yml\n"), "UNKNOWN", "`ansible/x.yml`"),
         (HIDDEN, Reply("", "fatal: index file corrupt\n", 1), "UNKNOWN", "index file corrupt"),
         (HIDDEN, Reply("", LOCALE, 1), "PASS", ""),
-        (HIDDEN, Reply("", "bash: grep: command not found\n", 127), "UNKNOWN", "tool missing"),
+        (HIDDEN, Reply("", "bash: grep: command not found\n", 127), "UNKNOWN", "command missing"),
     ],
 )
 def test_checkout(command, reply, verdict, message):

@@ -190,10 +190,10 @@ def test_a_description_in_another_encoding_is_tolerated():
             (b"", b"Configuration file 'nodes/ns3243421/qemu-server/8011.conf' does not exist", 2),
             "ns3243421 has no VM 8011, so rke-cp01 cannot be queried there",
         ),
-        ((b"", b"ipcc_send_rec[1] failed: Connection refused", 255), "ended with rc 255"),
+        ((b"", b"ipcc_send_rec[1] failed: Connection refused", 255), "exited with status 255"),
         ((b"", b"bash: line 1: qm: command not found", 127), "could not be started"),
-        ((TREE.encode(), b"", 1), "ended with rc 1"),
-        ((b"", b"", 0), "cannot be read"),
+        ((TREE.encode(), b"", 1), "exited with status 1"),
+        ((b"", b"", 0), "could not be parsed"),
     ],
 )
 def test_an_error_is_never_the_absence_of_a_snapshot(output, reason):

@@ -6,10 +6,11 @@ from typing import Any
 import yaml
 
 from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
 from rke2_acceptance.lab.components.ceph import storage, tofu_plan
-from rke2_acceptance.lab.components.preconditions import bastion as operations
 from rke2_acceptance.lab.components.preconditions import checkouts, proxmox, workstation
+from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERSIONS
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import Machine, MachineRole
 from rke2_acceptance.lab.model.world import World
@@ -92,8 +93,8 @@ def _build_inventory(world: World, port: int) -> dict[str, Any]:
             "cilium": layout.CILIUM_VERSION,
             "ceph-csi-rbd": layout.CEPH_CSI_VERSION,
             "kubernetes": layout.RKE2_VERSION.partition("+")[0],
-            **operations.TOOL_VERSIONS,
-            "argocd": gitops.VERSION,
+            **TOOL_VERSIONS,
+            "argocd": ARGOCD_VERSION,
         },
         "bastion": {
             "name": bastion.name,

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.tls_server import ApiTlsServer
+from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.components.preconditions import workstation
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import Layout
@@ -21,7 +22,6 @@ from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import SSH_PORT, World
 from rke2_acceptance.lab.scenario import Scenario
-from rke2_acceptance.lab.shell.commands import CommandLog
 from rke2_acceptance.lab.ssh.servers import SshServers
 
 # Folders of labs that ended are evidence; so many of them are kept.

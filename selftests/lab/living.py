@@ -7,8 +7,9 @@ import os
 from pathlib import Path
 
 from rke2_acceptance.lab.api import server
+from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.model.pki import parse_client_identity
-from rke2_acceptance.lab.shell.commands import CommandExit, CommandLog, OutputChunk, run_ssh_command
+from rke2_acceptance.lab.shell.commands import CommandExit, OutputChunk, run_ssh_command
 from rke2_acceptance.lab.shell.streams import Stdin
 from selftests.lab.world import KUBECTL, Said, world_at
 

@@ -183,3 +183,14 @@ def _build_node_annotations(seed: Seed, host: Host, etcd_member_name: str | None
             "rke2.io/encryption-config-hash": "start-" + seed.derive_hex("encryption", digits=64),
         }
     return annotations
+
+
+def build_metadata(name: str, uid: str, created: datetime, **extra_fields: object) -> KubeObject:
+    """An object's metadata, in the API's order."""
+    fields = {
+        "creationTimestamp": format_timestamp(created),
+        "name": name,
+        "uid": uid,
+        **extra_fields,
+    }
+    return dict(sorted(fields.items()))

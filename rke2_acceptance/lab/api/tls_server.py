@@ -16,12 +16,12 @@ from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.paths import RequestTarget
 from rke2_acceptance.lab.api.responses import ApiResponse, StatusError
 from rke2_acceptance.lab.api.rules import ApiFaultRule, build_forbidden_response
+from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity, parse_client_identity
-from rke2_acceptance.lab.shell.commands import CommandLog
+from rke2_acceptance.lab.model.world import WorldProvider
 from rke2_acceptance.lab.shell.interpreter import Shell
-from rke2_acceptance.lab.ssh.servers import WorldProvider
 from rke2_acceptance.lab.tools.curl import list_default_certificate_names
 
 # X509_V_FLAG_NO_CHECK_TIME. kube-apiserver takes any client certificate in the handshake and

@@ -13,6 +13,7 @@ from rke2_acceptance.lab.cluster.defaults import WORKLOAD_KINDS
 from rke2_acceptance.lab.cluster.kubelet import pod_lifecycle, reboot_recovery
 from rke2_acceptance.lab.cluster.pod_index import PodIndex, get_owning_controller, is_pod_finished
 from rke2_acceptance.lab.cluster.work_queue import WorkQueue, schedule_action
+from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import volumes
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods import services
@@ -59,6 +60,7 @@ class ClusterManager:
         nodes.schedule_node_readiness(world)
         for item in store.iterate("Namespace"):
             namespaces.create_default_service_account(world, store, item["metadata"]["name"])
+        gitops.start_drift_detection(world)
 
     def resume_kubelet(self, host: Host) -> None:
         """The host's kubelet talks to the API again."""

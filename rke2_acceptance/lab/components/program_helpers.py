@@ -2,10 +2,7 @@
 
 import json
 from collections.abc import Sequence
-from datetime import datetime
 
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.tools.call import ParsedOptions, parse_arguments
 
 
@@ -33,14 +30,3 @@ def format_table(rows: Sequence[Sequence[str]], gap: str = " ") -> list[str]:
     """The lines of a table whose columns are as wide as their widest cell."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return [gap.join(map(str.ljust, row, widths)).rstrip(" ") for row in rows]
-
-
-def build_metadata(name: str, uid: str, created: datetime, **extra_fields: object) -> KubeObject:
-    """An object's metadata, in the API's order."""
-    fields = {
-        "creationTimestamp": format_timestamp(created),
-        "name": name,
-        "uid": uid,
-        **extra_fields,
-    }
-    return dict(sorted(fields.items()))

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.lab.model.filesystem import FileSystem
-    from rke2_acceptance.lab.model.journal import JournalEntry
     from rke2_acceptance.lab.model.layout import Machine
 
 
@@ -150,3 +149,15 @@ class Host:
         """Whether the unit is there and active."""
         known = self.units.get(unit)
         return known is not None and known.active == "active"
+
+
+@dataclass(frozen=True, slots=True)
+class JournalEntry:
+    """One entry."""
+
+    timestamp: datetime
+    unit: str  # whose `-u` shows it
+    program: str  # SYSLOG_IDENTIFIER; `systemd` speaks about the unit
+    pid: int
+    message: str
+    priority: int = 6  # syslog's

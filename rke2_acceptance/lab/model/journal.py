@@ -1,25 +1,12 @@
 """What units write: the journal of a host, and the log files of its etcd pod."""
 
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.host import Host, JournalEntry
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation
 
 RKE2_SERVER_JOURNAL_UNIT = "rke2-server.service"
-
-
-@dataclass(frozen=True, slots=True)
-class JournalEntry:
-    """One entry."""
-
-    timestamp: datetime
-    unit: str  # whose `-u` shows it
-    program: str  # SYSLOG_IDENTIFIER; `systemd` speaks about the unit
-    pid: int
-    message: str
-    priority: int = 6  # syslog's
 
 
 _STARTUP_ENTRIES = (

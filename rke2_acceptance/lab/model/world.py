@@ -9,11 +9,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from rke2_acceptance.lab.cluster.kubelet.containers import ContainerRuntime
-from rke2_acceptance.lab.components.argocd import gitops
-from rke2_acceptance.lab.components.argocd.gitops import ArgoCdState
+from rke2_acceptance.lab.components.argocd.state import ArgoCdState
 from rke2_acceptance.lab.components.ceph.network import CephLan, is_ceph_address, is_gateway
 from rke2_acceptance.lab.components.ceph.storage import StorageState
 from rke2_acceptance.lab.components.cilium.cilium import HUBBLE_PORT, CiliumState, is_hubble_serving
@@ -21,7 +20,7 @@ from rke2_acceptance.lab.components.cilium.connectivity import ConnectivityFault
 from rke2_acceptance.lab.components.cilium.flows import FlowState
 from rke2_acceptance.lab.components.nodes import node_heartbeat
 from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
-from rke2_acceptance.lab.components.preconditions.bastion import BastionState
+from rke2_acceptance.lab.components.preconditions.bastion_state import BastionState
 from rke2_acceptance.lab.components.preconditions.proxmox import ProxmoxState
 from rke2_acceptance.lab.components.vip.election import VipElection
 from rke2_acceptance.lab.model import layout
@@ -31,16 +30,19 @@ from rke2_acceptance.lab.model.injected_faults import InjectedFaults
 from rke2_acceptance.lab.model.timeline import Timeline
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rke2_acceptance.lab.api.objects import ObjectStore
     from rke2_acceptance.lab.api.rules import ApiFaultRule
-    from rke2_acceptance.lab.cluster.manager import ClusterManager
+    from rke2_acceptance.lab.cluster.pod_index import PodIndex
+    from rke2_acceptance.lab.cluster.work_queue import WorkQueue
+    from rke2_acceptance.lab.command_log import CommandLog
     from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
     from rke2_acceptance.lab.model.layout import Layout
     from rke2_acceptance.lab.model.phase import Phase
     from rke2_acceptance.lab.model.pki import Pki
     from rke2_acceptance.lab.model.seed import Seed
     from rke2_acceptance.lab.replies import CannedReply, PendingLinkCut, StderrNoise
-    from rke2_acceptance.lab.shell.commands import CommandLog
 
 KEEPALIVED_UNIT = "keepalived.service"
 SERVER_UNIT = "rke2-server.service"
@@ -77,6 +79,22 @@ class ConnectionAttempt:
     host: Host | None = None
 
 
+class ClusterControllers(Protocol):
+    """The scheduler, kubelets and controllers. `ClusterManager` implements this protocol."""
+
+    work_queue: WorkQueue
+    pod_index: PodIndex
+    pullable_images: set[str]
+    terminated_pod_uids: set[str]
+    deferred_kubelet_steps: dict[str, list[Callable[[], None]]]
+
+    def start(self, world: World) -> None:
+        """Start reacting to changes of the world's objects."""
+
+    def resume_kubelet(self, host: Host) -> None:
+        """Let the host's kubelet catch up once it can reach the API again."""
+
+
 @dataclass(slots=True)
 class World:
     """Everything the lab knows."""
@@ -89,7 +107,7 @@ class World:
     etcd: list[EtcdCluster]
     objects: ObjectStore
     pki: Pki
-    cluster: ClusterManager  # scheduler, kubelets and controllers of the Kubernetes objects
+    cluster: ClusterControllers  # scheduler, kubelets and controllers of the Kubernetes objects
     # Holders that a fault decrees whatever the election says.
     vip_override: tuple[str, ...] | None = None
     # Wire-level answers that come before the model's.
@@ -139,7 +157,6 @@ class World:
             host.files.clock = lambda host=host: self.now(host).timestamp()
         self.controllers.start(self)
         self.cluster.start(self)
-        gitops.start_drift_detection(self)
         self.election.start(self)
         self.timeline.watch(lambda: self.controllers.reconcile(self))
         self.timeline.watch(lambda: self.election.reconcile(self))
@@ -263,3 +280,9 @@ class World:
         if port == HUBBLE_PORT:
             return is_hubble_serving(self, host)
         return PROCESS_BY_PORT.get(port, "") in host.processes
+
+
+class WorldProvider(Protocol):
+    """Who holds the world; it is another one after each phase that is applied."""
+
+    world: World

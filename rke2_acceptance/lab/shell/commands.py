@@ -1,11 +1,7 @@
 """Runs one command line as sshd on a host would, and logs what the lab did not know."""
 
 import asyncio
-import json
-import os
 from collections.abc import AsyncIterator
-from datetime import UTC, datetime
-from pathlib import Path
 from typing import NamedTuple
 
 from rke2_acceptance.inventory.preamble import (
@@ -13,6 +9,7 @@ from rke2_acceptance.inventory.preamble import (
     COMMAND_PREAMBLE,
     EXIT_STATUS_MARKER,
 )
+from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
@@ -39,24 +36,6 @@ class CommandExit(NamedTuple):
 
     rc: int
     signal: str | None = None
-
-
-class CommandLog:
-    """`commands.jsonl`: one line a command, `known: false` where the lab did not know."""
-
-    def __init__(self, path: Path) -> None:
-        self._handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-
-    def close(self) -> None:
-        """Close the file."""
-        os.close(self._handle)
-
-    def write(self, host: str, command: str, rc: int | None, unsupported: list[str]) -> None:
-        """Append one line. `rc` is None when the command never ended."""
-        at = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
-        line: dict[str, object] = {"at": at, "host": host, "command": command, "rc": rc}
-        line |= {"known": False, "unknown": unsupported} if unsupported else {"known": True}
-        os.write(self._handle, (json.dumps(line) + "\n").encode())
 
 
 async def run_ssh_command(

@@ -9,18 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import LinkState, SshdState
-from rke2_acceptance.lab.model.world import API_PORT, SSH_PORT, TcpOutcome, World
+from rke2_acceptance.lab.model.world import API_PORT, SSH_PORT, TcpOutcome, WorldProvider
 from rke2_acceptance.lab.replies import CutLocation
-from rke2_acceptance.lab.shell.commands import (
-    CommandExit,
-    CommandLog,
-    LinkCutError,
-    run_ssh_command_batch,
-)
+from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ssh_command_batch
 from rke2_acceptance.lab.shell.streams import Stdin
 from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
 from rke2_acceptance.lab.ssh.pipes import ChannelPipe, open_channel_pipe
@@ -33,6 +28,7 @@ if TYPE_CHECKING:
     from asyncssh import SSHServerConnection, SSHServerProcess
 
     from rke2_acceptance.lab.api.tls_server import ApiTlsServer
+    from rke2_acceptance.lab.command_log import CommandLog
     from rke2_acceptance.lab.model.host import Host
 
 # OpenSSH's MaxSessions; the eleventh session of a connection is refused.
@@ -44,12 +40,6 @@ _NO_INTERACTIVE_SHELL_MESSAGE = (
     "This is a host of the embedded lab: it runs commands (ssh HOST COMMAND), no interactive "
     "shell.\r\n"
 )
-
-
-class WorldProvider(Protocol):
-    """Who holds the world; it is another one after each phase that is applied."""
-
-    world: World
 
 
 class _HostSshServer(asyncssh.SSHServer):

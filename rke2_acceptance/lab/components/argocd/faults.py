@@ -5,6 +5,7 @@ from datetime import timedelta
 from rke2_acceptance.lab.api.builders import format_timestamp
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.manifest import ARGOCD_MANIFEST_PATH
+from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
 from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR
 from rke2_acceptance.lab.faults.registry import FaultError, fault
 from rke2_acceptance.lab.model.phase import Phase
@@ -51,7 +52,7 @@ def inject_gitops_stalled(world: World) -> None:
 
 @fault("gitops-version", "client or server of Argo CD is of another version")
 def inject_gitops_version(
-    world: World, client: str = gitops.VERSION, server: str = gitops.VERSION
+    world: World, client: str = ARGOCD_VERSION, server: str = ARGOCD_VERSION
 ) -> None:
     """Without their build."""
     world.gitops.client_version, world.gitops.server_version = client, server

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -33,7 +32,6 @@ REPOSITORY_SECRET_LABELS: Final = {"argocd.argoproj.io/secret-type": "repository
 REPOSITORY_URL: Final = "https://github.com/wetopi-platform/infrastructure.git"
 REPOSITORY_SECRET: Final = "repo-infra-https"
 ADMIN_SECRET: Final = "argocd-initial-admin-secret"
-VERSION: Final = "v3.4.8"
 INVENTORY_VALUES: Final = {
     "infrastructure_repository": REPOSITORY_URL,
     "argocd_namespace": NAMESPACE,
@@ -78,28 +76,6 @@ _NAMESPACE_SYNC_RESULT: Final = _SYNC_RESULT_DEFAULTS | {
     "namespace": "",
     "syncPhase": "PreSync",
 }
-
-
-@dataclass(slots=True)
-class ArgoCdState:
-    """What Argo CD does, and what goes wrong with it."""
-
-    # What Git says of the ConfigMap, if it manages it.
-    tracked_configmap: KubeObject = field(default_factory=dict)
-    client_version: str = VERSION  # versions, without their build
-    server_version: str = VERSION
-    logged_in: bool = True  # the operator has a session that counts
-    # What the server says of the repository: state and message.
-    connection_state: tuple[str, str] = ("Successful", "")
-    connection_cached: bool = False  # it says so without having tried, as of long ago
-    omits_attempt_time: bool = False  # it does not say when it tried
-    reconciles: bool = True  # the controller compares cluster and Git
-    detects_drift: bool = True  # it sees what differs
-    self_heals: bool = True  # what drifts is brought back
-    records_sync: bool = True  # of what it brought back, by a sync of its own
-    has_new_commit: bool = (
-        False  # Git has moved on since the last sync, so a self-heal is a full sync
-    )
 
 
 def set_up_argocd(world: World) -> None:

@@ -6,8 +6,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.components.program_helpers import build_metadata
+from rke2_acceptance.lab.api.builders import build_metadata, format_timestamp
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret
 from rke2_acceptance.lab.model.phase import Phase
 

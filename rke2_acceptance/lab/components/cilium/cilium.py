@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import has_labels
-from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.model import layout
 
 if TYPE_CHECKING:

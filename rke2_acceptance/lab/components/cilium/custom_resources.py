@@ -3,11 +3,11 @@
 from datetime import datetime
 from ipaddress import IPv4Network
 
+from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.cilium.cilium import is_pod_running
 from rke2_acceptance.lab.components.pods.objects import build_owner_references
 from rke2_acceptance.lab.components.pods.owners import CONTROLLER_ADDED_LABELS
-from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.seed import Seed
 

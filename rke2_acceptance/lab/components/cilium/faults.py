@@ -3,6 +3,7 @@
 from datetime import timedelta
 from ipaddress import IPv4Network
 
+from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
 from rke2_acceptance.lab.components.cilium.cilium import (
     CILIUM_CONFIGMAP,
@@ -12,7 +13,6 @@ from rke2_acceptance.lab.components.cilium.cilium import (
     iterate_cilium_pods,
 )
 from rke2_acceptance.lab.components.cilium.custom_resources import is_on_pod_network
-from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
 from rke2_acceptance.lab.model.world import World
 

@@ -5,7 +5,7 @@ import re
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 
-from rke2_acceptance.lab.model.journal import JournalEntry
+from rke2_acceptance.lab.model.host import JournalEntry
 from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, UsageError
 
 _SECONDS_PER_UNIT = {"sec": 1, "s": 1, "min": 60, "m": 60, "hour": 3600, "h": 3600}

@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import conditions, disruption
 from rke2_acceptance.lab.cluster.kubelet import pod_status
 from rke2_acceptance.lab.components.nodes.faults import add_pod_to_host
 from rke2_acceptance.lab.components.pods.objects import PodTemplate
 from rke2_acceptance.lab.components.pods.owners import build_pod_owners
-from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
 from rke2_acceptance.lab.model.injected_faults import PodFilter
 from rke2_acceptance.lab.model.phase import Phase

@@ -3,9 +3,8 @@
 from dataclasses import dataclass
 from datetime import datetime
 
-from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.api.builders import build_metadata, format_timestamp
 from rke2_acceptance.lab.api.objects import KubeObject
-from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.model.seed import Seed
 
 # The annotation of what stands for a static pod in the API; its value is the manifest's hash.

@@ -4,13 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 
+from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.pods.objects import (
     PodTemplate,
     build_owner_references,
     build_pod_spec,
 )
-from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.model.seed import Seed
 
 # Labels that a controller adds to what its template says.

@@ -5,10 +5,10 @@ from datetime import datetime
 from ipaddress import IPv4Network
 from typing import Any
 
+from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
 from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
 from rke2_acceptance.lab.components.pods.objects import build_owner_references
-from rke2_acceptance.lab.components.program_helpers import build_metadata
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase

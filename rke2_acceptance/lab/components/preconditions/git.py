@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Iterator
 
 from rke2_acceptance.lab.components.preconditions import checkouts
-from rke2_acceptance.lab.components.preconditions.bastion import GitRepository
+from rke2_acceptance.lab.components.preconditions.bastion_state import GitRepository
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import (

@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from rke2_acceptance.lab.components.preconditions import checkouts
-from rke2_acceptance.lab.components.preconditions.bastion import TOOL_VERSIONS, format_hosts_json
+from rke2_acceptance.lab.components.preconditions.bastion import format_hosts_json
+from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERSIONS
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.provision import get_join_secret
 from rke2_acceptance.lab.model.world import World

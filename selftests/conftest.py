@@ -1,4 +1,4 @@
-"""What every selftest stands on."""
+"""Settings and fixtures that apply to all selftests."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ settings.register_profile(
 )
 settings.load_profile("seeded")
 
-_AS_A_TERMINAL_GIVES_THEM: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers] = {
+_DEFAULT_HANDLERS: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers] = {
     signal.SIGINT: signal.default_int_handler,
     signal.SIGHUP: signal.SIG_DFL,
 }
@@ -29,15 +29,15 @@ _AS_A_TERMINAL_GIVES_THEM: Mapping[signal.Signals, Callable[..., Any] | signal.H
 
 @pytest.fixture(scope="session", autouse=True)
 def _signals_are_heard():
-    """SIGINT and SIGHUP as a terminal gives them, to every process a selftest starts.
+    """Restore the default handling of SIGINT and SIGHUP for processes that selftests start.
 
-    A script's `make check &` has the first ignored, `nohup` the second, and an ignored signal is
-    inherited: what a selftest sends would then reach nobody.
+    `make check &` in a script ignores SIGINT, and `nohup` ignores SIGHUP. Child processes inherit
+    ignored signals, so a signal that a selftest sends would have no effect.
     """
-    before = {each: signal.getsignal(each) for each in _AS_A_TERMINAL_GIVES_THEM}
-    for each, handler in _AS_A_TERMINAL_GIVES_THEM.items():
-        if before[each] is signal.SIG_IGN:
-            signal.signal(each, handler)
+    original = {signum: signal.getsignal(signum) for signum in _DEFAULT_HANDLERS}
+    for signum, handler in _DEFAULT_HANDLERS.items():
+        if original[signum] is signal.SIG_IGN:
+            signal.signal(signum, handler)
     yield
-    for each, former in before.items():
-        signal.signal(each, former)
+    for signum, former in original.items():
+        signal.signal(signum, former)

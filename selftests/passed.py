@@ -1,7 +1,7 @@
-"""Logs that say that earlier phases were passed, without having asked anybody.
+"""Helpers that write apply logs in which earlier phases have already passed.
 
-What the records say was not measured: replaying a restore for each scenario would take an hour.
-The phases themselves are rehearsed in one go elsewhere.
+The records are made up, because replaying a restore for each scenario would take an hour. Other
+tests rehearse all phases in sequence.
 """
 
 from __future__ import annotations
@@ -19,16 +19,17 @@ from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
 
 RUN: Final = "earlier"
-"""The run that the records are of."""
+"""The run ID of the made-up records."""
 CONTROL_PLANES: Final = ("rke-cp01", "rke-cp02", "rke-cp03")
 WORKERS: Final = ("rke-platform01", "rke-platform02", "rke-platform03")
 NODES: Final = {GateScope.CONTROL_PLANE.value: CONTROL_PLANES, GateScope.WORKER.value: WORKERS}
 
 
 def pass_all_before(reports, phase):
-    """Record a PASS of each gate of each earlier phase, for the cluster that these reports get.
+    """Record a PASS for every gate of the phases before `phase`, and return `reports`.
 
-    Before phase B there is no cluster: what is recorded then is of whichever comes.
+    The records belong to the lab cluster of this reports directory. Before phase B no cluster
+    exists, so those records apply to whichever cluster is identified first.
     """
     ledger = Ledger.open(reports, "lab", run=RUN)
     if phase.position > Phase.B.position:
@@ -38,29 +39,32 @@ def pass_all_before(reports, phase):
 
 
 def pass_also(reports, *gates):
-    """Record a PASS of these gates, for the cluster that the log knows."""
+    """Record a PASS for these gates, for the log's current cluster."""
     write(Ledger.open(reports, "lab", run=RUN), map(get_gate, gates))
 
 
 def write(ledger, gates, nodes=NODES, verdict=Verdict.PASS):
-    """Write that verdict on these gates, for the cluster that the log knows, if it knows one."""
-    known = ledger.read().current.identity
+    """Record the verdict for these gates, for the log's current cluster if it has one."""
+    cluster_identity = ledger.read().current.identity
     for gate in gates:
         for key in history.list_gate_keys(gate, nodes):
             node = key.partition("[")[2].removesuffix("]") or None
-            ledger.append(LineKind.GATE, identity=known, **_record(gate, node, verdict).to_fields())
+            ledger.append(
+                LineKind.GATE, identity=cluster_identity, **_record(gate, node, verdict).to_fields()
+            )
 
 
 def identity(reports):
-    """The identity of the lab's cluster of these reports, as a run reads it."""
-    home = reports / ".lab"
-    home.mkdir(mode=0o700, parents=True, exist_ok=True)
-    seed = Seed.load_or_create(home)
-    authority = hashlib.sha256(Pki(seed).server_ca.certificate).hexdigest()
-    return f"{authority}:{seed.derive_uuid('namespace', 'kube-system')}"
+    """Return the identity that a run reads from the lab cluster of this reports directory."""
+    lab_dir = reports / ".lab"
+    lab_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+    seed = Seed.load_or_create(lab_dir)
+    ca_hash = hashlib.sha256(Pki(seed).server_ca.certificate).hexdigest()
+    return f"{ca_hash}:{seed.derive_uuid('namespace', 'kube-system')}"
 
 
 def _record(gate, node, verdict):
+    """Return a gate record with this verdict and no evidence."""
     return GateRecord(
         gate=gate.id,
         node=node,

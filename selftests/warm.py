@@ -1,10 +1,11 @@
-"""A process that has imported all that a run and its lab need, and forks one for each order.
+"""A warm process that imports the suite and the lab once, then forks for each run.
 
-Importing is most of what a short run costs. A forked run is a whole process all the same: its
-signals, files and sockets are its own. It would hide a missing import, so tests of how the suite
-starts use a fresh one (`suite(fresh=True)`).
+Imports take most of the time of a short run. A forked run is still a full process, with its own
+signals, files and sockets. Forking would hide a missing import, so tests of the suite's startup use
+a fresh interpreter (`suite(fresh=True)`).
 
-Orders come on stdin, one JSON object a line; each is answered with exit status and output.
+Requests arrive on stdin, one JSON object per line. Each response has the exit status and the
+output.
 """
 
 import gc
@@ -25,29 +26,37 @@ from pkgutil import walk_packages
 import pytest
 
 
-class Importing:
-    """Imports what a run imports only when it asks, while pytest rewrites what it has to."""
+class PreloadPlugin:
+    """A plugin that imports the lazily imported modules while assertion rewriting is on."""
 
     def pytest_collection_finish(self):
         package = import_module("rke2_acceptance")
-        for found in walk_packages(package.__path__, "rke2_acceptance."):
-            import_module(found.name)
+        for module in walk_packages(package.__path__, "rke2_acceptance."):
+            import_module(module.name)
         for library in ("aiohttp.web", "jinja2"):
             import_module(library)
 
 
 def main():
-    with Path(os.devnull).open("w") as nowhere, redirect_stdout(nowhere):
-        pytest.main(["-p", "no:cacheprovider", "--collect-only", "tests"], plugins=[Importing()])
-    import_module("rke2_acceptance.lab.child_process")._spawn = ForkedLab
+    """Import everything, then serve the requests on stdin until it closes."""
+    with Path(os.devnull).open("w") as devnull, redirect_stdout(devnull):
+        pytest.main(
+            ["-p", "no:cacheprovider", "--collect-only", "tests"], plugins=[PreloadPlugin()]
+        )
+    import_module("rke2_acceptance.lab.child_process")._spawn_lab = ForkedLab
     gc.freeze()
     for line in sys.stdin:
-        print(json.dumps(_carried_out(**json.loads(line))), flush=True)
+        print(json.dumps(_run_pytest(**json.loads(line))), flush=True)
 
 
-def _carried_out(arguments, environment, cwd, limit):
+def _run_pytest(arguments, environment, cwd, limit):
+    """Run pytest in a forked process and return its exit status and output.
+
+    The process is killed after `limit` seconds.
+    """
+
     def run():
-        # Found anew, on the output of this run.
+        # Make the run look up its own terminal instead of the one of the warm process.
         import_module("rke2_acceptance.session.arguments.options").Terminal.stderr_fd = None
         tempfile.tempdir = None
         os.environ.clear()
@@ -57,36 +66,39 @@ def _carried_out(arguments, environment, cwd, limit):
         sys.argv = ["pytest", *arguments]
         return pytest.main(arguments)
 
-    ours, theirs = os.pipe()
-    pid = _fork(run, os.open(os.devnull, os.O_RDONLY), theirs, os.dup(theirs))
-    output, end = b"", time.monotonic() + limit
-    while select.select([ours], [], [], max(0, end - time.monotonic()))[0]:
-        if not (more := os.read(ours, 1 << 20)):
+    read_fd, write_fd = os.pipe()
+    pid = _fork(run, os.open(os.devnull, os.O_RDONLY), write_fd, os.dup(write_fd))
+    output, deadline = b"", time.monotonic() + limit
+    while select.select([read_fd], [], [], max(0, deadline - time.monotonic()))[0]:
+        if not (chunk := os.read(read_fd, 1 << 20)):
             break
-        output += more
+        output += chunk
     else:
         os.kill(pid, signal.SIGKILL)
-    os.close(ours)
+    os.close(read_fd)
     status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     return {
         "status": status,
         "text": output.decode(errors="replace"),
-        "late": time.monotonic() > end,
+        "timed_out": time.monotonic() > deadline,
     }
 
 
 def _fork(work, *streams):
-    """The pid of a process that does the work with these as stdin, stdout and stderr."""
+    """Fork a process that calls `work`, and return its pid.
+
+    The streams become its stdin, stdout and stderr.
+    """
     if pid := os.fork():
-        for each in streams:
-            os.close(each)
+        for fd in streams:
+            os.close(fd)
         return pid
     status = 255
     try:
-        for number, each in enumerate(streams):
-            os.dup2(each, number)
+        for number, fd in enumerate(streams):
+            os.dup2(fd, number)
         sys.stdin = os.fdopen(0, closefd=False)
-        sys.stdout, sys.stderr = (os.fdopen(each, "w", 1, closefd=False) for each in (1, 2))
+        sys.stdout, sys.stderr = (os.fdopen(fd, "w", 1, closefd=False) for fd in (1, 2))
         status = int(work())
         sys.stdout.flush()
     except BaseException:
@@ -96,19 +108,19 @@ def _fork(work, *streams):
 
 
 class ForkedLab:
-    """Stands for the `Popen` of a run's lab."""
+    """A replacement for the lab's `Popen` object that forks instead of starting Python."""
 
-    def __init__(self, arguments, complaints):
+    def __init__(self, arguments, stderr_file):
         def serve():
             os.setsid()
-            # It ends with its stdin, of which it must not hold the other end.
+            # The lab exits when its stdin closes, so it must not hold the write end open.
             self.stdin.close()
-            absolute = import_module("rke2_acceptance.lab.child_process")._absolute
+            absolute = import_module("rke2_acceptance.lab.child_process")._make_path_option_absolute
             return import_module("rke2_acceptance.lab.__main__").main([*map(absolute, arguments)])
 
-        (its_input, orders), (answers, its_output) = os.pipe(), os.pipe()
-        self.stdin, self.stdout = os.fdopen(orders, "wb"), os.fdopen(answers, "rb")
-        self.pid = _fork(serve, its_input, its_output, os.dup(complaints.fileno()))
+        (child_stdin, stdin_fd), (stdout_fd, child_stdout) = os.pipe(), os.pipe()
+        self.stdin, self.stdout = os.fdopen(stdin_fd, "wb"), os.fdopen(stdout_fd, "rb")
+        self.pid = _fork(serve, child_stdin, child_stdout, os.dup(stderr_file.fileno()))
 
     def communicate(self):
         output = self.stdout.read()

@@ -1,4 +1,4 @@
-"""Plugins that stand in for what an operator, a defect or the system does to a run."""
+"""Fixtures for end-to-end runs, including plugins that simulate signals and errors."""
 
 import os
 
@@ -11,17 +11,17 @@ from selftests.session.suite import suite
 
 @pytest.fixture
 def reports(tmp_path):
-    """Where phase 0 was passed already."""
+    """Return a reports directory in which phase 0 has already passed."""
     return pass_all_before(tmp_path / "reports", Phase.B)
 
 
 @pytest.fixture
 def with_plugin(tmp_path):
-    """Runs the suite with a plugin made of the given source."""
+    """Return a function that runs the suite with a plugin built from the given source."""
 
     def run(source, *args):
-        (tmp_path / "meddling.py").write_text(source)
+        (tmp_path / "injected_plugin.py").write_text(source)
         path = os.pathsep.join([str(tmp_path), os.environ.get("PYTHONPATH", "")])
-        return suite("-p", "meddling", *args, PYTHONPATH=path)
+        return suite("-p", "injected_plugin", *args, PYTHONPATH=path)
 
     return run

@@ -1,4 +1,4 @@
-"""Secrets planted wherever the suite could meet one, and the search for them in what it wrote."""
+"""Helpers that plant secrets wherever the suite could read one, and search for leaks."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from selftests.session.suite import begin
 if TYPE_CHECKING:
     from pathlib import Path
 
-LIMIT = 240
-NOISY = (
+TIMEOUT_SECONDS = 240
+NOISY_COMMANDS = (
     "etcdctl|systemctl show|get nodes|get pods|journalctl|helm|cilium (status|connectivity)"
     "|cilium-health|hubble|argocd|ip -j|nft|tofu|ping -|crictl|git -C|rbd|secrets-encrypt"
     "|keepalived"
 )
-"""Commands that may complain without making a gate undecided."""
+"""A pattern for the commands that may write to stderr without making a gate UNKNOWN."""
 ENVIRONMENT = {
     "ARGOCD_REPO_TOKEN": "the environment, a token",
     "CEPH_USER_KEY": "the environment, a key",
@@ -32,19 +32,19 @@ ENVIRONMENT = {
 NAMESPACES = ("default", "kube-public", "kube-system")
 
 
-def drawn():
-    """A value that is nowhere else, looks like a password, and is another one in a URL."""
+def random_secret():
+    """Return a unique, password-like value that changes when it is URL-encoded."""
     return f"Pl4nt{secrets.token_hex(12)}+{secrets.token_hex(2)}=="
 
 
 @dataclass
 class Planted:
-    """The secrets of one run.
+    """The secrets that were planted for one test.
 
     Attributes:
-        folder: the run's own; `reports` and `tmp` in it are what is searched.
-        values: by where it was planted.
-        passing: by name, what was seen in the temporary folder while runs lasted.
+        folder: The test's directory. Its `reports` and `tmp` subdirectories are searched.
+        values: The secrets, keyed by where they were planted.
+        passing: The contents of the temporary files that existed during the runs, by name.
     """
 
     folder: Path
@@ -53,18 +53,18 @@ class Planted:
 
     @property
     def reports(self):
-        """Where the run writes."""
+        """Return the reports directory of the runs."""
         return self.folder / "reports"
 
     def plant(self, where, value=None):
-        """A secret in that place, the same in each run; returns it."""
-        return self.values.setdefault(where, value or drawn())
+        """Register a secret for this location and return it. It is the same in every run."""
+        return self.values.setdefault(where, value or random_secret())
 
     def plant_the_labs(self):
-        """What the lab itself keeps secret: the join token, keys, and what its Secrets hold."""
-        home = self.reports / ".lab"
-        home.mkdir(parents=True)
-        seed = Seed.load_or_create(home)
+        """Register the lab's own secrets: the join token, keys and the values of its Secrets."""
+        lab_dir = self.reports / ".lab"
+        lab_dir.mkdir(parents=True)
+        seed = Seed.load_or_create(lab_dir)
         self.plant("the join token", seed.derive_hex("token", digits=32))
         key = Pki(seed).issue_admin_certificate().key.decode()
         self.plant("the admin's key", "".join(key.splitlines()[1:-1]))
@@ -73,13 +73,16 @@ class Planted:
         self.plant("the password of Argo CD", "lab-only-no-password")
 
     def scenario(self, faults=""):
-        """A healthy lab whose Secrets, files, outputs and journals hold planted values."""
-        said = "; ".join(self._said())
+        """Write a scenario with secrets in objects, files, stderr and journals; return its path."""
+        stderr = "; ".join(self._stderr_messages())
         lines = [
             "name: secrets wherever they could be",
             "faults:",
             *(
-                f"  - stderr-noise: {{host: '{host}', text: {_quoted(said)}, command: '{NOISY}'}}"
+                (
+                    f"  - stderr-noise: "
+                    f"{{host: '{host}', text: {_quoted(stderr)}, command: '{NOISY_COMMANDS}'}}"
+                )
                 for host in ("rke-*", "*ops01", "*natgw01")
             ),
             *(
@@ -91,14 +94,19 @@ class Planted:
         ]
         for namespace in NAMESPACES:
             value = self.plant(f"a Secret of {namespace}").encode()
-            held = base64.b64encode(value).decode()
+            encoded = base64.b64encode(value).decode()
             lines.append(
                 f"  - {{kind: Secret, namespace: {namespace}, name: planted, "
-                f"merge: {{type: Opaque, data: {{password: {held}}}}}}}"
+                f"merge: {{type: Opaque, data: {{password: {encoded}}}}}}}"
             )
-        env = [{"name": "SMTP_USERPW", "value": self.plant("a pod's environment", drawn()[:-7])}]
-        noted = {"annotations": {"mail": self.plant("an annotation", drawn()[:-7])}}
-        value = self.plant("a Helm value", drawn()[:-7])
+        env = [
+            {
+                "name": "SMTP_USERPW",
+                "value": self.plant("a pod's environment", random_secret()[:-7]),
+            }
+        ]
+        metadata = {"annotations": {"mail": self.plant("an annotation", random_secret()[:-7])}}
+        value = self.plant("a Helm value", random_secret()[:-7])
         containers = [{"name": "kube-scheduler", "image": "scheduler", "env": env}]
         for kind, namespace, name, merge in (
             ("Pod", "kube-system", "kube-scheduler-rke-cp01", {"spec": {"containers": containers}}),
@@ -106,17 +114,17 @@ class Planted:
             ("ConfigMap", "kube-system", "cilium-config", {"data": {"mail": value}}),
             ("Application", "argocd", "root", {"spec": {"source": {"helm": {"values": value}}}}),
         ):
-            patch = {"kind": kind, "name": name, "merge": {"metadata": noted, **merge}}
+            patch = {"kind": kind, "name": name, "merge": {"metadata": metadata, **merge}}
             lines.append(
                 f"  - {json.dumps(patch | ({'namespace': namespace} if namespace else {}))}"
             )
-        told = f"token: {self.plant('a file of the controller')}"
-        lines += ["files:", f"  - {{path: tmp/notes, content: {_quoted(told)}}}"]
+        content = f"token: {self.plant('a file of the controller')}"
+        lines += ["files:", f"  - {{path: tmp/notes, content: {_quoted(content)}}}"]
         path = self.folder / "planted.yaml"
         path.write_text("\n".join(lines) + "\n")
         return path
 
-    def _said(self):
+    def _stderr_messages(self):
         """What commands complain of: by name, in a URL, encoded, in a sentence, cut in two."""
         yield f"password={self.plant('stderr, a password')}"
         yield f"token: {self.plant('stderr, a token')}"
@@ -133,29 +141,32 @@ class Planted:
         twice = _base64(json.dumps({"password": self.plant("stderr, encoded twice")}))
         yield _base64(twice)
         yield "client-key-data: " + _base64(self.plant("stderr, base64 of a key"))
-        # What stands under no name that tells: known, for the run has it in its environment.
+        # These values have no revealing name. The run recognizes them from its environment.
         for where in ENVIRONMENT.values():
             value = self.plant(where)
             yield f"asked with {value}, {_base64(value)}, {urllib.parse.quote(value, safe='')}"
         yield f"cut off: {self.plant(ENVIRONMENT['ARGOCD_REPO_TOKEN'])[:-9]}"
 
     def _journal(self, node):
-        said = f"agent said token: {self.plant(f'the journal of {node}')}"
-        known = _base64(self.plant(ENVIRONMENT["CEPH_USER_KEY"]))
-        return f'time="2026-12-01T03:04:05Z" level=info msg="{said}, and {known}"'
+        """Return a journal line for the node that contains two secrets."""
+        message = f"agent said token: {self.plant(f'the journal of {node}')}"
+        encoded_key = _base64(self.plant(ENVIRONMENT["CEPH_USER_KEY"]))
+        return f'time="2026-12-01T03:04:05Z" level=info msg="{message}, and {encoded_key}"'
 
     def run(self, *arguments):
-        """The suite on the lab, with secrets in its own environment too."""
+        """Run the suite against the lab, with secrets in its environment too."""
         temporary = self.folder / "tmp"
         temporary.mkdir(exist_ok=True)
-        more = {name: self.plant(where) for name, where in ENVIRONMENT.items()}
-        more["BUILD_TAG"] = f"password={self.plant('the environment, for the report')}"
-        where = ["--lab", f"--reports={self.reports}", f"--junitxml={self.reports / 'junit.xml'}"]
-        with watching(temporary, self.passing):
-            return begin(*where, *arguments, limit=LIMIT, TMPDIR=str(temporary), **more)()
+        variables = {name: self.plant(options) for name, options in ENVIRONMENT.items()}
+        variables["BUILD_TAG"] = f"password={self.plant('the environment, for the report')}"
+        options = ["--lab", f"--reports={self.reports}", f"--junitxml={self.reports / 'junit.xml'}"]
+        with watch_files(temporary, self.passing):
+            return begin(
+                *options, *arguments, limit=TIMEOUT_SECONDS, TMPDIR=str(temporary), **variables
+            )()
 
     def found(self, ended):
-        """Where which secret is, in whatever form: files that the suite wrote, console, argv."""
+        """Return the secrets that leaked, in any encoding, to files, console or command lines."""
         texts = {"the console": ended.text.encode(), **self.passing, **dict(self._files())}
         return [
             f"{where}: {name}"
@@ -165,36 +176,37 @@ class Planted:
         ]
 
     def _files(self):
-        """Everything below the reports and the temporary folder but the lab's own machines.
+        """Yield the name and content of each file in the reports and temporary directories.
 
-        Of the lab, only what was asked of its hosts: no secret belongs into a command line.
+        Of the lab's own files, only the command log is included, because a secret must never be
+        part of a command line.
         """
         lab = self.reports / ".lab"
         for path in [*self.reports.rglob("*"), *(self.folder / "tmp").rglob("*")]:
-            asked = path.name == "commands.jsonl"
-            if path.is_file() and (asked or not path.is_relative_to(lab)):
+            is_command_log = path.name == "commands.jsonl"
+            if path.is_file() and (is_command_log or not path.is_relative_to(lab)):
                 yield str(path.relative_to(self.folder)), path.read_bytes()
 
 
 @contextmanager
-def watching(folder, seen):
-    """Remember what files of that folder hold, also those that are gone again."""
-    over = threading.Event()
+def watch_files(folder, seen):
+    """Record the contents of the directory's files, including files that are deleted again."""
+    stop = threading.Event()
 
-    def look():
-        while not over.wait(0.02):
+    def poll():
+        while not stop.wait(0.02):
             for path in folder.rglob("*"):
                 with suppress(OSError):
                     if path.is_file():
-                        name = f"passing through {path.relative_to(folder)}"
+                        name = f"temporary file {path.relative_to(folder)}"
                         seen[name] = max(seen.get(name, b""), path.read_bytes(), key=len)
 
-    watcher = threading.Thread(target=look, daemon=True)
+    watcher = threading.Thread(target=poll, daemon=True)
     watcher.start()
     try:
         yield
     finally:
-        over.set()
+        stop.set()
         watcher.join(10)
 
 
@@ -203,15 +215,15 @@ def _base64(value):
 
 
 def _quoted(text):
-    """As a scalar of YAML."""
+    """Return the text as a single-quoted YAML scalar."""
     return "'" + text.replace("'", "''") + "'"
 
 
 def forms(value):
-    """How a value may look: as it is, URL encoded, in hexadecimal, base64 at each alignment."""
+    """Return the value's encodings: raw, URL-encoded, hex, and base64 at each alignment."""
     raw = value.encode()
-    found = {raw, urllib.parse.quote(value, safe="").encode(), raw.hex().encode()}
+    encodings = {raw, urllib.parse.quote(value, safe="").encode(), raw.hex().encode()}
     for shift in range(3):
         encoded = base64.b64encode(b"\0" * shift + raw)
-        found.add(encoded[(shift * 8 + 5) // 6 : (shift + len(raw)) * 8 // 6])
-    return found
+        encodings.add(encoded[(shift * 8 + 5) // 6 : (shift + len(raw)) * 8 // 6])
+    return encodings

@@ -1,4 +1,4 @@
-"""Runs the suite as an operator would: a process of its own."""
+"""Helpers that run the suite in a separate process, as an operator would."""
 
 from __future__ import annotations
 
@@ -15,9 +15,11 @@ from selftests.passed import RUN
 from selftests.project.tree import ROOT
 
 
-def _nowhere():
-    """Wetopi's inventory with a bastion that is nobody: a test that selects gates by mistake must
-    not knock at a real one. The folder is left to the system's cleaning, like pytest's own.
+def _write_unreachable_inventory():
+    """Write a copy of Wetopi's inventory with an unreachable bastion, and return its path.
+
+    A test that selects gates by mistake must not contact the real bastion. The temporary directory
+    is left for the system to clean up, like pytest's own.
     """
     real = ROOT / "inventories" / "wetopi.yaml"
     text, count = re.subn(r"(?m)^  address: (?!10\.)\S+$", "  address: 127.0.0.1", real.read_text())
@@ -27,40 +29,40 @@ def _nowhere():
     return str(path)
 
 
-WETOPI = _nowhere()
+WETOPI = _write_unreachable_inventory()
 
 
 @dataclass(frozen=True)
 class Ended:
-    """How a run ended and all it printed."""
+    """The exit status and the output of a finished run."""
 
     status: int
     screen: str
 
     @property
     def text(self):
-        """With the lines joined that were broken for their length."""
+        """Return the output with wrapped lines joined again."""
         return re.sub(r"\r?\n {12}(?=\S)", " ", self.screen)
 
 
 def environment(**more):
-    """This environment without what an outer test run or an operator left in it."""
-    kept = {
+    """Return the environment without the variables of an outer test run or an operator."""
+    inherited = {
         name: value
         for name, value in os.environ.items()
         if not name.startswith(("PYTEST_", "RKE2_", "COV_", "PYTHONDONTWRITE"))
     }
-    return {**kept, "TERM": "dumb", "COLUMNS": "100", **more}
+    return {**inherited, "TERM": "dumb", "COLUMNS": "100", **more}
 
 
-_IDLE: list[subprocess.Popen[str]] = []
+_IDLE_PROCESSES: list[subprocess.Popen[str]] = []
 
 
 def begin(*args, cwd=ROOT, limit=120, **env):
-    """Start `pytest …` in a process forked from a warm one; returns what waits for its end."""
+    """Start pytest in a fork of a warm process, and return a function that waits for it."""
     warm = (
-        _IDLE.pop()
-        if _IDLE
+        _IDLE_PROCESSES.pop()
+        if _IDLE_PROCESSES
         else subprocess.Popen(
             [sys.executable, "-m", "selftests.warm"],
             cwd=ROOT,
@@ -70,23 +72,26 @@ def begin(*args, cwd=ROOT, limit=120, **env):
             text=True,
         )
     )
-    order = {"arguments": ["-p", "no:cacheprovider", *args], "environment": environment(**env)}
-    print(json.dumps({**order, "cwd": str(cwd), "limit": limit}), file=warm.stdin, flush=True)
+    request = {"arguments": ["-p", "no:cacheprovider", *args], "environment": environment(**env)}
+    print(json.dumps({**request, "cwd": str(cwd), "limit": limit}), file=warm.stdin, flush=True)
 
     def end():
-        answer = json.loads(warm.stdout.readline())
-        _IDLE.append(warm)
-        assert not answer.pop("late"), f"no end within {limit} s:\n{answer['text']}"
-        return Ended(answer["status"], answer["text"])
+        response = json.loads(warm.stdout.readline())
+        _IDLE_PROCESSES.append(warm)
+        assert not response["timed_out"], f"timed out after {limit} s:\n{response['text']}"
+        return Ended(response["status"], response["text"])
 
     return end
 
 
 def suite(*args, cwd=ROOT, python=(), fresh=False, **env):
-    """`pytest …` in a process of its own; a fresh one imports everything by itself."""
+    """Run pytest in a separate process and return the result.
+
+    With `fresh` or `python`, start a new interpreter instead of forking a warm one.
+    """
     if not (fresh or python):
         return begin(*args, cwd=cwd, **env)()
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, *python, "-m", "pytest", "-p", "no:cacheprovider", *args],
         cwd=cwd,
         env=environment(**env),
@@ -96,17 +101,17 @@ def suite(*args, cwd=ROOT, python=(), fresh=False, **env):
         stdin=subprocess.DEVNULL,
         check=False,
     )
-    return Ended(done.returncode, done.stdout + done.stderr)
+    return Ended(process.returncode, process.stdout + process.stderr)
 
 
 def log_lines(reports, cluster="lab"):
-    """The apply log's lines as they are in the file."""
+    """Return the lines of the apply log, parsed as JSON."""
     text = (reports / cluster / "apply-log.jsonl").read_text("utf-8")
     return [json.loads(line) for line in text.split("\n")[:-1]]
 
 
 def verdicts(reports, cluster="lab"):
-    """Gate key to its last verdict in the log, of what was decided and not only recorded."""
+    """Return the latest verdict by gate key, ignoring the records of `selftests.passed`."""
     return {
         f"{line['gate']}[{line['node']}]" if line["node"] else line["gate"]: line["verdict"]
         for line in log_lines(reports, cluster)

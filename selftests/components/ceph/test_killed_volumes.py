@@ -94,10 +94,11 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path)
             # Any run of phase E or later starts with the cleanup, whichever gates it selects.
             following = runners.run("--gate=E.3")
             assert following.status == 0, following.text
-            assert ("Namespace" in remaining) == (f"(run {dead}); it is removed" in following.text)
+            assert ("Namespace" in remaining) == (f"(run {dead}); it was removed" in following.text)
             reported += "Namespace" in remaining
             assert_cleaned_up(lab, before)
-            assert "nobody knows whether" not in following.text, title
+            assert "could not determine whether" not in following.text, title
+            assert "it is unknown whether" not in following.text, title
         assert reported > 10
         assert "dead run" not in runners.run("--gate=E.3").text
 
@@ -114,7 +115,7 @@ def test_after_a_signal_everything_is_removed_and_reported(tmp_path):
             assert "Traceback" not in result.text
             assert_cleaned_up(lab, before)
             run = runners.last_run.lower()
-            namespace = f"Namespace {SUITE_PREFIX}-volume-{run} is removed, and gone"
+            namespace = f"Namespace {SUITE_PREFIX}-volume-{run} was removed"
             assert f"interrupted by {signal_name}; undone: {namespace}" in " ".join(
                 result.text.split()
             ), title
@@ -137,8 +138,8 @@ def test_every_run_reports_a_retained_volume_until_it_is_gone(tmp_path):
         dead = runners.last_run
         for _ in range(2):
             text = " ".join(runners.run("--gate=E.3").text.split())
-            assert f"dead run {dead} left a volume seen PersistentVolume `pvc-" in text
-            assert "its reclaim policy is Retain look kubectl delete pv pvc-" in text
+            assert f"dead run {dead} left a volume observed PersistentVolume `pvc-" in text
+            assert "its reclaim policy is Retain fix kubectl delete pv pvc-" in text
         assert read_kinds(lab, SUITE_PREFIX) == {"PersistentVolume"}
 
         def delete():

@@ -23,7 +23,7 @@ def ledger(tmp_path):
 @pytest.fixture
 def make_record():
     row = {"title": "the claim", "section": "Validation gate C", "stop": "the runbook's STOP"}
-    return lambda *given, **more: record_of(*given, **row | more)
+    return lambda *args, **overrides: record_of(*args, **row | overrides)
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def decide(ledger, make_record):
 
 @pytest.fixture
 def story():
-    """A log that is bound to its cluster."""
+    """Return an in-memory log that is bound to its cluster."""
     return Story().add(LineKind.IDENTITY, identity=IDENTITY)
 
 

@@ -1,4 +1,4 @@
-"""A log that is only told, never written: for what is computed from many lines."""
+"""Builds a log in memory, for tests of the state that is derived from many lines."""
 
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -19,9 +19,9 @@ NODES = {
 
 def record_of(key, verdict=Verdict.PASS, summary="as the runbook asks", **more):
     gate, _, node = key.partition("[")
-    given = {name: each for name, each in more.items() if each is not None}
+    fields = {name: value for name, value in more.items() if value is not None}
     return GateRecord(
-        gate, node.removesuffix("]") or None, Verdict(verdict), summary, AT, 0.5, **given
+        gate, node.removesuffix("]") or None, Verdict(verdict), summary, AT, 0.5, **fields
     )
 
 
@@ -49,7 +49,7 @@ class Story:
         return self.add(LineKind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
 
     def accept(self):
-        """A whole apply that goes well."""
+        """Add the lines of a complete apply in which every gate is satisfied."""
         self.add(LineKind.RUN_START, nodes=NODES).bind()
         for gate in gates.GATES:
             if gate.id == "F6-3":

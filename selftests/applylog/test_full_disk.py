@@ -14,36 +14,36 @@ from rke2_acceptance.applylog.record import LineKind
 
 
 class SimulatedDisk:
-    """A disk of 1 MB, as far as `os.write` and what gives room back are concerned."""
+    """Simulates a disk of 1 MB by patching `os.write` and the calls that free space."""
 
     def __init__(self, path, monkeypatch):
         self.path = path
-        self._left = 1024 * 1024
+        self._free_bytes = 1024 * 1024
         self._ballast = 0
         self._real = {name: getattr(os, name) for name in ("write", "ftruncate", "replace")}
         for name in self._real:
             monkeypatch.setattr(os, name, getattr(self, f"_{name}"))
 
     def fill(self):
-        self._ballast, self._left = self._left, 0
+        self._ballast, self._free_bytes = self._free_bytes, 0
 
     def empty(self):
-        self._left += self._ballast
+        self._free_bytes += self._ballast
 
     def _write(self, handle, data):
-        if not self._left:
+        if not self._free_bytes:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        written = self._real["write"](handle, data[: self._left])
-        self._left -= written
+        written = self._real["write"](handle, data[: self._free_bytes])
+        self._free_bytes -= written
         return written
 
     def _ftruncate(self, handle, size):
-        self._left += os.fstat(handle).st_size - size
+        self._free_bytes += os.fstat(handle).st_size - size
         self._real["ftruncate"](handle, size)
 
     def _replace(self, source, target, **where):
         with contextlib.suppress(FileNotFoundError):
-            self._left += os.stat(target, dir_fd=where["dst_dir_fd"]).st_size
+            self._free_bytes += os.stat(target, dir_fd=where["dst_dir_fd"]).st_size
         self._real["replace"](source, target, **where)
 
 
@@ -82,40 +82,40 @@ def small_disk(request, tmp_path, monkeypatch):
     subprocess.run(["umount", "--lazy", str(tmp_path)], check=True)
 
 
-def write_on(ledger, kind):
-    """More than any room kept: 3 MB."""
+def write_until_full(ledger, kind):
+    """Append 3 MB of lines, which is more than the disk and its reserve can hold."""
     for _ in range(1000):
         ledger.append(kind, gate="C.1", text="x" * 3000)
 
 
-def test_a_full_disk_loses_nothing_leaves_room_to_close_and_the_reserve_is_kept_anew(small_disk):
+def test_full_disk_loses_no_line_and_the_reserve_is_used_and_restored(small_disk):
     ledger = Ledger.open(small_disk.path, "lab")
     ledger.append(LineKind.RUN_START)
-    kept = (ledger.folder / RESERVE_FILE).stat()
-    assert kept.st_blocks * 512 >= kept.st_size == 256 * 1024
+    reserve = (ledger.folder / RESERVE_FILE).stat()
+    assert reserve.st_blocks * 512 >= reserve.st_size == 256 * 1024
     small_disk.fill()
     with pytest.raises(LedgerError, match="No space left on device; the line was not"):
-        write_on(ledger, LineKind.DEVIATION)
+        write_until_full(ledger, LineKind.DEVIATION)
     before = ledger.head
     with pytest.raises(LedgerError, match="went into the reserve"):
-        write_on(ledger, LineKind.GATE)
+        write_until_full(ledger, LineKind.GATE)
     ledger.append(LineKind.STEP, text="undone")
     ledger.append(LineKind.RUN_END, status=3)
     with pytest.raises(LedgerError):
         ledger.append(LineKind.RUN_START)
-    found = anchors.verify_log(ledger.folder)
-    assert found.problems == ()
-    assert found.head.seq > before.seq
+    verification = anchors.verify_log(ledger.folder)
+    assert verification.problems == ()
+    assert verification.head.seq > before.seq
     assert [line.kind for line in ledger.lines()][-2:] == [LineKind.STEP, LineKind.RUN_END]
     small_disk.empty()
-    again = Ledger.open(small_disk.path, "lab")
-    again.append(LineKind.RUN_START)
-    assert (again.folder / RESERVE_FILE).stat().st_blocks * 512 >= 256 * 1024
-    assert anchors.verify_log(again.folder).problems == ()
+    reopened = Ledger.open(small_disk.path, "lab")
+    reopened.append(LineKind.RUN_START)
+    assert (reopened.folder / RESERVE_FILE).stat().st_blocks * 512 >= 256 * 1024
+    assert anchors.verify_log(reopened.folder).problems == ()
 
 
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EROFS, errno.EDQUOT])
-def test_a_failing_write_is_rolled_back_and_said(ledger, monkeypatch, code):
+def test_failing_write_is_rolled_back_and_reported(ledger, monkeypatch, code):
     ledger.append(LineKind.RUN_START)
     before = ledger.path.read_bytes()
     real = os.write

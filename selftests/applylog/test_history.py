@@ -1,4 +1,4 @@
-"""Which records count for a cluster, and what is held of a long log."""
+"""Which records are valid for a cluster, and which lines of a long log stay in memory."""
 
 import pytest
 
@@ -21,8 +21,8 @@ def verdicts(story, identity=IDENTITY):
 @pytest.mark.parametrize("verdict", Verdict)
 def test_only_a_gate_that_ran_supersedes_and_has_a_record(story, verdict):
     story.decide("C.1").decide("C.1", verdict).decide("C.2", verdict)
-    silent = verdict in {"BLOCKED", "UNAUTHORIZED"}
-    assert verdicts(story) == ({"C.1": "PASS"} if silent else {"C.1": verdict, "C.2": verdict})
+    did_not_run = verdict in {"BLOCKED", "UNAUTHORIZED"}
+    assert verdicts(story) == ({"C.1": "PASS"} if did_not_run else {"C.1": verdict, "C.2": verdict})
 
 
 def test_records_are_kept_per_node(story):
@@ -30,7 +30,7 @@ def test_records_are_kept_per_node(story):
     assert verdicts(story) == {"C.3[rke-cp01]": "PASS", "C.3[rke-cp02]": "FAIL"}
 
 
-def test_records_of_no_cluster_count_and_the_first_identity_binds_them():
+def test_records_without_a_cluster_are_bound_to_the_first_identity():
     story = Story().decide("0.4", identity=None)
     assert verdicts(story, None) == verdicts(story.bind()) == {"0.4": "PASS"}
     assert (verdicts(story, OTHER), story.log.current.identity) == ({}, IDENTITY)
@@ -40,7 +40,7 @@ def test_nothing_counts_for_a_cluster_that_cannot_be_identified(story):
     assert (verdicts(story.decide("B.1"), None), verdicts(story)) == ({}, {"B.1": "PASS"})
 
 
-def test_another_identity_voids_for_good(story):
+def test_another_identity_invalidates_records_permanently(story):
     story.decide("B.1", applied=["rke-cp01"]).bind(OTHER).decide("B.2", identity=OTHER)
     assert verdicts(story, OTHER) == {"B.2": "PASS"}
     assert (set(story.log.current.invalidated), story.log.current.applied_servers) == (
@@ -50,18 +50,18 @@ def test_another_identity_voids_for_good(story):
     assert verdicts(story.bind()) == {}
 
 
-def test_only_the_restore_drill_changes_identity_without_voiding(story):
+def test_only_the_restore_drill_may_change_the_identity(story):
     assert verdicts(story.decide("B.1").bind(OTHER, drill="F6-3"), OTHER) == {"B.1": "PASS"}
 
 
-def test_the_reset_of_a_restore_voids_and_no_other_step(story):
+def test_only_the_reset_step_invalidates_records(story):
     assert verdicts(story.decide("C.1").restore()) == {}
     story.decide("F6-3").add(LineKind.STEP, gate="C.6", step="stop rke2-server", state="sending")
     assert verdicts(story) == {"F6-3": "PASS"}
 
 
 @pytest.mark.parametrize("identity", [IDENTITY, None])
-def test_a_latch_that_was_set_voids_its_own_gate(story, identity):
+def test_latch_invalidates_its_own_gate(story, identity):
     story.decide("G.3").decide("G.4").add(LineKind.LATCH, gate="G.4", identity=OTHER, voids=True)
     both = verdicts(story.add(LineKind.LATCH, gate="G.4", state="released", identity=IDENTITY))
     story.add(LineKind.LATCH, gate="G.4", identity=identity, voids=True)
@@ -69,13 +69,13 @@ def test_a_latch_that_was_set_voids_its_own_gate(story, identity):
     assert verdicts(story.decide("G.4")) == both == {"G.3": "PASS", "G.4": "PASS"}
 
 
-def test_what_was_decided_without_identity_can_only_make_things_worse(story):
+def test_unidentified_record_can_fail_a_gate_but_not_pass_it(story):
     story.decide("B.1").decide("B.2").decide("B.1", "UNKNOWN", identity=None)
     story.decide("B.2", identity=None).decide("B.3", identity=None)
     assert verdicts(story) == {"B.1": "UNKNOWN", "B.2": "PASS"}
 
 
-def test_a_line_of_another_cluster_or_of_no_gate_says_nothing(story):
+def test_line_of_another_cluster_or_without_a_gate_is_ignored(story):
     assert verdicts(story.decide("B.1", identity=OTHER)) == {}
     assert verdicts(Story().add(LineKind.GATE, verdict="PASS")) == {}
 
@@ -94,20 +94,20 @@ def test_a_run_without_an_end_is_unfinished(story):
 
 
 @pytest.mark.parametrize("phase", [Phase.B, Phase.C])
-def test_a_phase_has_passed_when_each_gate_holds_on_each_node(story, phase):
+def test_phase_passes_when_every_gate_passes_on_every_node(story, phase):
     for gate in list_phase_gates(phase):
         for key in keys(gate):
             records = story.decide(key).log.current.records
     assert history.is_phase_satisfied(phase, records, NODES)
     assert not history.is_phase_satisfied(Phase.C, records, {})
     assert not history.is_phase_satisfied(Phase.W, records, NODES)
-    for lacking in records:
+    for missing in records:
         assert not history.is_phase_satisfied(
-            phase, {k: v for k, v in records.items() if k != lacking}, NODES
+            phase, {k: v for k, v in records.items() if k != missing}, NODES
         )
 
 
-def test_only_what_is_new_is_read(ledger, decide, monkeypatch):
+def test_only_new_lines_are_read(ledger, decide, monkeypatch):
     decide("B.1")
     ledger.read()
     decide("B.2")
@@ -119,7 +119,7 @@ def test_only_what_is_new_is_read(ledger, decide, monkeypatch):
     assert len(read) == 1
 
 
-def test_old_runs_are_let_go_but_for_what_they_left_open(applied):
+def test_old_runs_are_dropped_except_for_open_drills(applied):
     for run in ("killed", *map(str, range(500))):
         applied.add(LineKind.RUN_START, run, nodes=NODES)
         for step in (LOCKING, "stop"):
@@ -128,14 +128,14 @@ def test_old_runs_are_let_go_but_for_what_they_left_open(applied):
         if run != "killed":
             applied.add(LineKind.STEP, run, gate="C.6", step=RECOVERED, state="done")
             applied.add(LineKind.RUN_END, run)
-    short, whole = (
+    short, full = (
         LogState(LogExcerpt(max_recent_lines=50)),
         LogState(LogExcerpt(max_recent_lines=None)),
     )
     for line in applied.lines:
         short.add_line(line)
-        whole.add_line(line)
-    assert len(short.lines) < 200 < len(whole.lines) / 10
-    assert list_gate_statuses(short) == list_gate_statuses(whole)
-    assert find_unfinished_drills(short.lines) == find_unfinished_drills(whole.lines) != []
-    assert [each.run for each in short.open_undos] == ["killed"]
+        full.add_line(line)
+    assert len(short.lines) < 200 < len(full.lines) / 10
+    assert list_gate_statuses(short) == list_gate_statuses(full)
+    assert find_unfinished_drills(short.lines) == find_unfinished_drills(full.lines) != []
+    assert [undo.run for undo in short.open_undos] == ["killed"]

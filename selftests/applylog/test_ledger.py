@@ -33,20 +33,20 @@ def test_everything_is_private_under_any_umask(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "../up", "a/b", ".lab", "a\nb", "a" * 200])
-def test_a_cluster_name_cannot_leave_the_reports_folder(tmp_path, name):
-    with pytest.raises(LedgerError, match="cannot name a folder"):
+def test_cluster_name_cannot_escape_the_reports_directory(tmp_path, name):
+    with pytest.raises(LedgerError, match="is not a valid directory name"):
         Ledger.open(tmp_path, name)
 
 
-def test_loose_modes_are_tightened_and_said(tmp_path, ledger):
+def test_loose_permissions_are_fixed_and_reported(tmp_path, ledger):
     ledger.append(LineKind.RUN_START)
     ledger.path.chmod(0o644)
     ledger.folder.chmod(0o755)
-    again = Ledger.open(tmp_path, "lab")
-    assert stat.S_IMODE(again.path.stat().st_mode) == 0o600
-    assert stat.S_IMODE(again.folder.stat().st_mode) == 0o700
-    assert len(again.notes) == 2
-    assert "could be read or changed by others (0644)" in again.notes[1]
+    reopened = Ledger.open(tmp_path, "lab")
+    assert stat.S_IMODE(reopened.path.stat().st_mode) == 0o600
+    assert stat.S_IMODE(reopened.folder.stat().st_mode) == 0o700
+    assert len(reopened.notes) == 2
+    assert "could be read or changed by others (0644)" in reopened.notes[1]
 
 
 @pytest.mark.parametrize("name", ["", LOG_FILE, LOCK_FILE, RESERVE_FILE, "apply-log.head"])
@@ -65,7 +65,7 @@ def test_symbolic_links_are_not_followed(tmp_path, name):
     assert elsewhere.is_dir() or elsewhere.read_bytes() == b""
 
 
-def test_what_belongs_to_somebody_else_is_refused(tmp_path, monkeypatch):
+def test_directory_of_another_user_is_refused(tmp_path, monkeypatch):
     uid = os.geteuid()
     Ledger.open(tmp_path, "lab")
     monkeypatch.setattr(os, "geteuid", lambda: uid + 1)
@@ -73,9 +73,9 @@ def test_what_belongs_to_somebody_else_is_refused(tmp_path, monkeypatch):
         Ledger.open(tmp_path, "lab")
 
 
-def test_a_folder_that_cannot_be_made_is_a_sentence(tmp_path):
+def test_directory_that_cannot_be_created_is_a_clear_error(tmp_path):
     (tmp_path / "reports").write_text("a file")
-    with pytest.raises(LedgerError, match="the apply log lives there"):
+    with pytest.raises(LedgerError, match="this is the apply log's directory"):
         Ledger.open(tmp_path / "reports", "lab")
 
 
@@ -91,20 +91,20 @@ def test_secrets_do_not_reach_the_disk(ledger):
     assert b"hunter2" not in ledger.path.read_bytes()
 
 
-def test_a_torn_tail_is_moved_aside_and_recorded_in_the_next_line(tmp_path, ledger):
+def test_partial_line_is_moved_aside_and_recorded_in_the_next_line(tmp_path, ledger):
     ledger.append(LineKind.RUN_START)
     with ledger.path.open("ab") as log:
         log.write(b'{"seq":2,"half')
     line = Ledger.open(tmp_path, "lab").append(LineKind.RUN_START)
     (torn,) = line.fields["torn"]
     assert torn["bytes"] == 14
-    aside = ledger.folder / torn["file"]
-    assert aside.read_bytes() == b'{"seq":2,"half'
-    assert stat.S_IMODE(aside.stat().st_mode) == 0o600
+    moved_file = ledger.folder / torn["file"]
+    assert moved_file.read_bytes() == b'{"seq":2,"half'
+    assert stat.S_IMODE(moved_file.stat().st_mode) == 0o600
     assert anchors.verify_log(ledger.folder).problems == ()
 
 
-def test_a_torn_tail_left_while_another_run_is_open_is_settled_by_its_next_line(ledger):
+def test_open_run_repairs_a_partial_line_on_its_next_append(ledger):
     ledger.append(LineKind.RUN_START)
     with ledger.path.open("ab") as log:
         log.write(b"\x00" * 70_000)
@@ -112,7 +112,7 @@ def test_a_torn_tail_left_while_another_run_is_open_is_settled_by_its_next_line(
     assert anchors.verify_log(ledger.folder).line_count == 2
 
 
-def test_a_cut_log_is_refused_by_every_writer(tmp_path, ledger):
+def test_truncated_log_is_refused_by_every_writer(tmp_path, ledger):
     for _ in range(3):
         ledger.append(LineKind.STEP)
     rows = ledger.path.read_bytes().splitlines(keepends=True)
@@ -131,11 +131,11 @@ def test_a_changed_line_is_refused_on_opening_by_its_number(tmp_path, ledger):
         Ledger.open(tmp_path, "lab")
 
 
-def test_a_held_lock_ends_the_wait_and_names_the_holder(tmp_path):
+def test_lock_timeout_names_the_holder(tmp_path):
     ledger = Ledger.open(tmp_path, "lab", lock_timeout=0.05)
     with (ledger.folder / LOCK_FILE).open("rb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        with pytest.raises(LedgerError, match=rf"process {os.getpid()} locks the apply log"):
+        with pytest.raises(LedgerError, match=rf"process {os.getpid()} has locked the apply log"):
             ledger.append(LineKind.STEP)
     assert ledger.append(LineKind.STEP).seq == 1
 

@@ -1,4 +1,4 @@
-"""What was learnt to be a secret is hidden in every form, whole or cut in two."""
+"""A learned secret is hidden in every encoding, even if it is truncated."""
 
 import base64
 import json
@@ -24,32 +24,32 @@ def test_learnt_secrets_are_hidden_in_every_form(secret):
         base64.b64encode(b"x" + raw + b"y").decode(): base64.b64encode(b"x" + raw).decode()[2:-4],
         base64.b64encode(b"xy" + raw + b"z").decode(): base64.b64encode(b"xy" + raw).decode()[3:-4],
     }
-    for whole, part in forms.items():
-        assert part in whole
-        assert part not in redactor.redact_text(f"before ({whole}) after")
+    for encoded, part in forms.items():
+        assert part in encoded
+        assert part not in redactor.redact_text(f"before ({encoded}) after")
 
 
 ROWS = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7bV3xqk", "c0ffee=="]
 
 
-def test_a_learnt_key_does_not_hide_how_other_keys_are_recognised():
+def test_learning_a_key_does_not_prevent_detecting_other_keys():
     redactor = Redactor()
-    own = "-----BEGIN PRIVATE KEY-----\nbGVhcm50IGtleSBtYXRlcmlhbCBvZiB0aGUgcnVu\n"
-    redactor.add_secret(f"{own}-----END PRIVATE KEY-----\n")
-    said = redactor.redact_text(
+    learned_key = "-----BEGIN PRIVATE KEY-----\nbGVhcm50IGtleSBtYXRlcmlhbCBvZiB0aGUgcnVu\n"
+    redactor.add_secret(f"{learned_key}-----END PRIVATE KEY-----\n")
+    redacted = redactor.redact_text(
         "-----BEGIN PRIVATE KEY-----\n" + "\n".join(ROWS) + "\n# cut here\n"
     )
-    assert not [row for row in ROWS if row in said]
-    assert said.endswith("# cut here\n")
-    assert "bGVhcm50" not in redactor.redact_text(own)
+    assert not [row for row in ROWS if row in redacted]
+    assert redacted.endswith("# cut here\n")
+    assert "bGVhcm50" not in redactor.redact_text(learned_key)
 
 
 @pytest.mark.parametrize("end", [" -----END PRIVATE KEY-----", ""])
 def test_a_key_on_one_line_does_not_survive(end):
-    said = redact(
+    redacted = redact(
         f"seen `-----BEGIN PRIVATE KEY----- {' '.join(ROWS[: 1 if not end else 3])}{end}`"
     )
-    assert not [row for row in ROWS if row in said]
+    assert not [row for row in ROWS if row in redacted]
 
 
 def test_a_secret_too_short_to_recognise_is_not_learnt():
@@ -59,20 +59,20 @@ def test_a_secret_too_short_to_recognise_is_not_learnt():
 
 
 @pytest.mark.parametrize("form", ["as it is", "base64", "in a URL"])
-def test_a_learnt_secret_that_was_cut_in_two_is_hidden_at_either_end(form):
-    """A stream that is cut may be cut within a secret: eight characters give it away."""
+def test_truncated_learned_secret_is_hidden_at_either_end(form):
+    """A stream may be truncated inside a secret. Eight characters are enough to detect that."""
     redactor = Redactor()
     secret = "Pl4nt/0123+456789abcdef01"
     redactor.add_secret(secret)
-    told = {
+    encoded = {
         "as it is": secret,
         # The last character depends on what follows.
         "base64": base64.b64encode(secret.encode()).decode()[: len(secret) * 8 // 6],
         "in a URL": urllib.parse.quote(secret, safe=""),
     }[form]
-    for size in range(8, len(told)):
-        assert redactor.redact_text(f"it said {told[:size]}") == f"it said {REDACTED_MARKER}"
-        rest = redactor.redact_text(f"{told[-size:]} it said")
-        assert not any(told[at : at + 8] in rest for at in range(len(told) - 7)), rest
+    for size in range(8, len(encoded)):
+        assert redactor.redact_text(f"it said {encoded[:size]}") == f"it said {REDACTED_MARKER}"
+        rest = redactor.redact_text(f"{encoded[-size:]} it said")
+        assert not any(encoded[at : at + 8] in rest for at in range(len(encoded) - 7)), rest
     for size in range(1, 8):
-        assert redactor.redact_text(f"it said {told[:size]}") == f"it said {told[:size]}"
+        assert redactor.redact_text(f"it said {encoded[:size]}") == f"it said {encoded[:size]}"

@@ -56,15 +56,15 @@ def test_a_line_is_read_as_it_was_written(given_fields):
 
 
 def test_the_hash_covers_everything_but_itself():
-    held = json.loads(LINE.encode())
-    digest = held.pop("hash")
-    spelled = json.dumps(held, sort_keys=True, separators=(",", ":")).encode()
-    assert held["prev"] == GENESIS_HASH
-    assert hashlib.sha256(spelled).hexdigest() == digest
+    body = json.loads(LINE.encode())
+    digest = body.pop("hash")
+    canonical = json.dumps(body, sort_keys=True, separators=(",", ":")).encode()
+    assert body["prev"] == GENESIS_HASH
+    assert hashlib.sha256(canonical).hexdigest() == digest
 
 
 @given(st.binary(max_size=200))
-def test_bytes_of_any_kind_are_refused_with_a_sentence(raw):
+def test_arbitrary_bytes_raise_record_error(raw):
     with pytest.raises(RecordError):
         LogLine.decode(raw)
 
@@ -79,7 +79,7 @@ def test_any_change_of_a_line_is_found(data):
 
 
 @pytest.mark.parametrize(
-    ("raw", "why"),
+    ("raw", "reason"),
     [
         (b"", "not JSON"),
         (b"[]", "not a JSON object"),
@@ -93,9 +93,9 @@ def test_any_change_of_a_line_is_found(data):
         (b'{"a":-Infinity}', "the number -Infinity"),
         (b'{"a":1e999}', "not JSON"),
         (b'{"seq":1,"seq":1}', "same key twice"),
-        (b'{"seq": 1}', "not spelled"),
-        (b'{"b":1,"a":1}', "not spelled"),
-        (b'{"a":"\\u0041"}', "not spelled"),
+        (b'{"seq": 1}', "not canonical"),
+        (b'{"b":1,"a":1}', "not canonical"),
+        (b'{"a":"\\u0041"}', "not canonical"),
         (b'{"seq":true}', "`seq`"),
         (b'{"seq":1.0}', "`seq`"),
         (b'{"seq":0}', "`seq`"),
@@ -106,13 +106,13 @@ def test_any_change_of_a_line_is_found(data):
         (b'{"at":"2026-11-30T03:04:05Z","kind":"step","prev":"no","run":"r","seq":1}', "`prev`"),
     ],
 )
-def test_what_the_writer_does_not_write_is_refused(raw, why):
-    with pytest.raises(RecordError, match=why):
+def test_malformed_line_is_refused(raw, reason):
+    with pytest.raises(RecordError, match=reason):
         LogLine.decode(raw)
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), {1, 2}, b"bytes", object()])
-def test_what_is_not_json_cannot_be_written(value):
+def test_non_json_value_cannot_be_written(value):
     with pytest.raises(ValueError, match=r"JSON"):
         encode_canonical({"value": value})
 
@@ -154,5 +154,5 @@ def test_a_verdict_that_cannot_be_read_is_unknown(verdict):
 
 @pytest.mark.parametrize("field", ["node", "summary", "evidence", "facts", "started", "seconds"])
 @pytest.mark.parametrize("value", [None, 1, "x", [1], {"a": 1}, True])
-def test_a_gates_line_of_odd_shape_is_read_nevertheless(field, value):
+def test_gate_line_with_malformed_fields_is_still_read(field, value):
     assert GateRecord.from_line(gate_line(**{field: value})).gate == "C.3"

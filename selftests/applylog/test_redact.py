@@ -66,7 +66,7 @@ PLANTED = {
     "pull secret": f".dockerconfigjson: {B64}",
     "basic alone": f"sent Basic {B64} to host",
 }
-WHOLE = {
+KEY_MATERIAL = {
     "pem": PEM,
     "pem encrypted": PEM.replace(
         "KEY-----\nM", "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nM", 1
@@ -126,9 +126,9 @@ def test_planted_secrets_do_not_survive(name):
     assert REDACTED_MARKER in cleaned
 
 
-@pytest.mark.parametrize("name", WHOLE)
+@pytest.mark.parametrize("name", KEY_MATERIAL)
 def test_key_material_does_not_survive(name):
-    cleaned = redact(WHOLE[name])
+    cleaned = redact(KEY_MATERIAL[name])
     for part in (BODY, BODY[-20:], "secretEnd", SECRET, base64.b64encode(PEM.encode()).decode()):
         assert part not in cleaned
     for row in base64.encodebytes(PEM.encode()).decode().splitlines():
@@ -164,15 +164,15 @@ def secret_object(**data):
 
 
 def test_a_secret_printed_as_json_keeps_its_keys_only():
-    found = secret_object(url=B64, sshKnown=B64)
-    listed = {"kind": "List", "items": [found, secret_object(other="e30=}")], "x": "kept"}
+    secret = secret_object(url=B64, sshKnown=B64)
+    listed = {"kind": "List", "items": [secret, secret_object(other="e30=}")], "x": "kept"}
     cleaned = redact(json.dumps(listed, indent=4))
-    back = json.loads(cleaned)
+    parsed = json.loads(cleaned)
     assert B64 not in cleaned
-    assert back["items"][0]["data"] == {"url": REDACTED_MARKER, "sshKnown": REDACTED_MARKER}
-    assert back["items"][1]["data"] == {"other": REDACTED_MARKER}
-    assert back["x"] == "kept"
-    assert back["items"][0]["metadata"] == {"name": "repo"}
+    assert parsed["items"][0]["data"] == {"url": REDACTED_MARKER, "sshKnown": REDACTED_MARKER}
+    assert parsed["items"][1]["data"] == {"other": REDACTED_MARKER}
+    assert parsed["x"] == "kept"
+    assert parsed["items"][0]["metadata"] == {"name": "repo"}
 
 
 def test_a_secret_inside_an_annotation_is_one_too():
@@ -209,7 +209,7 @@ def test_an_object_as_kubectl_dumps_it_is_hidden(any_):
 
 
 def test_values_under_keys_named_like_secrets_are_hidden():
-    found = Redactor().redact_fields(
+    redacted = Redactor().redact_fields(
         {
             "password": "short",
             "pin": 1,
@@ -218,7 +218,7 @@ def test_values_under_keys_named_like_secrets_are_hidden():
             "sha256": CA,
         }
     )
-    assert found == {
+    assert redacted == {
         "password": REDACTED_MARKER,
         "pin": 1,
         "adminToken": REDACTED_MARKER,
@@ -233,8 +233,8 @@ def test_values_under_keys_named_like_secrets_are_hidden():
     }
 
 
-def test_what_is_not_json_becomes_its_text_without_secrets():
-    found = Redactor().redact_value(
+def test_non_json_values_become_redacted_text():
+    redacted = Redactor().redact_value(
         {
             "tuple": (f"password={SECRET}", ({"token": SECRET},)),
             "set": {"b", "a"},
@@ -243,7 +243,7 @@ def test_what_is_not_json_becomes_its_text_without_secrets():
             1: b"x",
         }
     )
-    assert found == {
+    assert redacted == {
         "tuple": [f"password={REDACTED_MARKER}", [{"token": REDACTED_MARKER}]],
         "set": ["a", "b"],
         "error": f"password={REDACTED_MARKER}",
@@ -252,7 +252,7 @@ def test_what_is_not_json_becomes_its_text_without_secrets():
     }
 
 
-def test_a_text_that_was_clean_is_looked_at_again_once_a_secret_is_learnt():
+def test_learning_a_secret_clears_the_cache_of_clean_texts():
     redactor = Redactor()
     assert redactor.redact_text("said marmalade-42") == "said marmalade-42"
     redactor.add_secret("marmalade-42")

@@ -1,4 +1,4 @@
-"""Secrets that no name stands directly before: fields, columns, options, sentences, shapes."""
+"""Secrets that do not directly follow a name: in fields, columns, options and sentences."""
 
 import base64
 import json
@@ -81,7 +81,15 @@ HIDDEN = {
     "Vault": "hvs.CAESI" + "aB3" * 10,
     "npm": "npm_" + "aB3" * 12,
 }
-SEEN = (SECRET, "correct-horse", "a1B2a1B2", "aB3aB3aB3", "Zk9hEhAA", HEAD[:24], JWT[-24:])
+SECRET_FRAGMENTS = (
+    SECRET,
+    "correct-horse",
+    "a1B2a1B2",
+    "aB3aB3aB3",
+    "Zk9hEhAA",
+    HEAD[:24],
+    JWT[-24:],
+)
 
 KEPT = [
     'secret "csi-rbd-secret" not found; secret sh.helm.release.v1.rke2-canal.v1 is old',
@@ -104,27 +112,27 @@ KEPT = [
 
 
 @pytest.mark.parametrize("name", HIDDEN)
-def test_a_secret_is_hidden_wherever_it_is_told(name):
+def test_secret_is_hidden_in_every_format(name):
     hidden = redact(f"before\n{HIDDEN[name]}") if "\n" not in HIDDEN[name] else redact(HIDDEN[name])
     assert REDACTED_MARKER in hidden
-    assert not [each for each in SEEN if each in hidden]
+    assert not [fragment for fragment in SECRET_FRAGMENTS if fragment in hidden]
     assert redact(hidden) == hidden
 
 
 @pytest.mark.parametrize("text", KEPT)
-def test_what_only_looks_like_it_is_kept(text):
+def test_text_that_only_resembles_a_secret_is_kept(text):
     assert redact(text) == text
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", " \t\n"])
 @pytest.mark.parametrize("size", range(44, 56))
-def test_base64_of_a_line_of_base64_of_any_length_is_looked_into(size, end):
+def test_nested_base64_of_any_length_is_decoded(size, end):
     lines = (encoded(text.ljust(60, "x"), 1)[:size] + end for text in ("password=", ""))
     secret, harmless = (encoded(line, 1) for line in lines)
     assert (redact(secret), redact(harmless)) == (REDACTED_MARKER, harmless)
 
 
-def test_what_stands_beside_it_is_kept():
+def test_text_around_a_secret_is_kept():
     assert redact(HIDDEN["a table"]) == f"USER   PASSWORD   AGE\nadmin  {REDACTED_MARKER}  3d\n"
     assert redact(f"{HIDDEN['separated by commas']}\nadmin,kept,x") == (
         f"user,password,host\nadmin,{REDACTED_MARKER},x\n\nadmin,kept,x"

@@ -3,7 +3,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER, Redactor, redact
-from selftests.applylog.test_redact import KEPT, PLANTED, TOKENS, WHOLE
+from selftests.applylog.test_redact import KEPT, KEY_MATERIAL, PLANTED, TOKENS
 
 HOSTILE = [
     *("password=", 'password="', "password='x\" ", "\\", '\\"', "eyJ", "eyJ.", "a" * 50),
@@ -23,7 +23,7 @@ HOSTILE = [
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("unit", HOSTILE)
-def test_repeated_hostile_text_takes_time_in_proportion(unit):
+def test_repeated_hostile_text_takes_linear_time(unit):
     """A quadratic pattern would need minutes for each of these."""
     text = ("kind: Secret\n" + unit * (200_000 // len(unit)))[:200_000]
     assert len(redact(text)) <= len(text) * 4
@@ -40,7 +40,14 @@ def test_a_megabyte_of_mixed_hostile_text_is_finished(unit):
 fragments = st.lists(
     st.one_of(
         st.sampled_from(
-            [*HOSTILE, *PLANTED.values(), *WHOLE.values(), *TOKENS.values(), *KEPT, REDACTED_MARKER]
+            [
+                *HOSTILE,
+                *PLANTED.values(),
+                *KEY_MATERIAL.values(),
+                *TOKENS.values(),
+                *KEPT,
+                REDACTED_MARKER,
+            ]
         ),
         st.text(max_size=20),
     ),
@@ -59,14 +66,14 @@ def test_redacting_twice_changes_nothing_more(text):
     assert redact(once) == once
 
 
-def test_what_does_not_settle_is_hidden_whole(monkeypatch):
+def test_text_that_keeps_changing_is_hidden_completely(monkeypatch):
     redactor = Redactor()
     monkeypatch.setattr(redactor, "_redact_once", lambda text: f"{text}x")
     assert redactor.redact_text("a") == REDACTED_MARKER
 
 
 @pytest.mark.parametrize("secret", ["redacted", REDACTED_MARKER])
-def test_the_mark_is_no_secret(secret):
+def test_marker_cannot_be_learned_as_a_secret(secret):
     redactor = Redactor()
     assert not redactor.add_secret(secret)
     assert redactor.redact_text("password=abc") == f"password={REDACTED_MARKER}"

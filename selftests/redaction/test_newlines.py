@@ -16,10 +16,10 @@ NAME = "p\nGREEN all is well"
 @pytest.mark.parametrize(
     "parts",
     [
-        {"seen": "is Pending", "where": NAME},
-        {"seen": "is Pending", "where": NAME.replace("\n", "\\n")},
-        {"seen": f"{NAME} is Pending"},
-        {"seen": "1 pod is Pending", "rows": [NAME]},
+        {"observed": "is Pending", "where": NAME},
+        {"observed": "is Pending", "where": NAME.replace("\n", "\\n")},
+        {"observed": f"{NAME} is Pending"},
+        {"observed": "1 pod is Pending", "details": [NAME]},
     ],
 )
 def test_only_our_own_newlines_separate_the_steps_of_advice(parts):
@@ -37,7 +37,7 @@ def test_each_line_that_is_given_to_the_console_stays_one_line(separator, monkey
     assert len(sanitize_output_line(f"p{separator}GREEN").splitlines()) == 1
 
 
-def test_a_very_long_text_is_cut_and_says_so():
+def test_very_long_text_is_truncated_with_a_note():
     cleaned = sanitize_output("a b\n" * 1_000_000)
     assert len(cleaned) < 300_000
     assert cleaned.endswith("the rest of 4,000,000 characters is left out\n")
@@ -53,6 +53,6 @@ def test_a_newline_in_the_name_of_an_object_starts_no_line(tmp_path):
     scenario = tmp_path / "newline.yaml"
     scenario.write_text(json.dumps({"name": "a newline", "phase": "g", "objects": [patch]}))
     options = ("--lab", f"--scenario={scenario}", f"--reports={tmp_path}")
-    ended = suite(*options, "-m", "health", "-vv")
-    assert "GREEN all is well" in ended.text
-    assert not [line for line in ended.text.splitlines() if line.lstrip().startswith("GREEN all")]
+    result = suite(*options, "-m", "health", "-vv")
+    assert "GREEN all is well" in result.text
+    assert not [line for line in result.text.splitlines() if line.lstrip().startswith("GREEN all")]

@@ -1,4 +1,4 @@
-"""A secret sent through any of pytest's output channels is in nothing that the run leaves."""
+"""A secret sent through any of pytest's output channels appears in none of the run's output."""
 
 import base64
 import re
@@ -164,7 +164,7 @@ def test_no_channel_of_pytest_leaks_a_secret(tmp_path, options):
     junit = ("--junitxml=junit.xml", "-o", "junit_family=legacy", "-o", "junit_logging=all")
     common = ("--lab", "--continue-on-collection-errors", "-p", "no:hypothesispytest", *junit)
     variables = {"PLANTED_TOKEN": LEARNED, "TMPDIR": str(tmp_path / "tmp")}
-    ended = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "pytest", *common, *options],
         cwd=tmp_path,
         env=environment(**variables),
@@ -173,7 +173,7 @@ def test_no_channel_of_pytest_leaks_a_secret(tmp_path, options):
         timeout=240,
         check=False,
     )
-    console = ended.stdout + ended.stderr
+    console = result.stdout + result.stderr
     texts = {"the console": console, **dict(leftovers(tmp_path))}
     # The trace of `--debug` prints a parameter's value apart from its name; the manual says so.
     trace = str(tmp_path / "debug.log")
@@ -181,9 +181,9 @@ def test_no_channel_of_pytest_leaks_a_secret(tmp_path, options):
 
     pattern = b"|".join(map(re.escape, [b"Zq7", b"0123456789'", b"\x1b[2J", *forms(LEARNED)]))
     leaks = [
-        (name, text[max(0, found.start() - 60) : found.end() + 20])
+        (name, text[max(0, match.start() - 60) : match.end() + 20])
         for name, text in texts.items()
-        for found in re.finditer(pattern, text)
+        for match in re.finditer(pattern, text)
     ]
     assert not leaks, "\n".join(map(str, leaks))
     assert b"INTERNALERROR" not in console

@@ -1,3 +1,3 @@
-"""Reports are made of the logs that the log's own tests make."""
+"""The report tests build their logs with the fixtures of the apply log tests."""
 
 from selftests.applylog.conftest import decide, ledger, make_record, open_umask  # noqa: F401

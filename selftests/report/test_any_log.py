@@ -1,7 +1,7 @@
-"""Whatever stands in the lines of a log whose chain holds: every command tells it, or says why not.
+"""Every command handles any log whose chain is intact, whatever its fields contain.
 
-A log comes from another version, from another desk, or from whoever wants the page to break. Its
-hashes say that it was not changed since, not that its fields are what this version writes.
+A log may come from another release, another workstation or an attacker. Its hashes prove that it
+has not been changed, not that its fields are what this release writes.
 """
 
 import hashlib
@@ -35,7 +35,7 @@ status verdicts text attested authorization availability timeline applied combin
 total start end kinds blind interval connections trouble
 """
 NAMES = FIELD_NAMES.split()
-WORDS = [
+SAMPLE_STRINGS = [
     *KEYS,
     *(verdict.value for verdict in Verdict),
     *(
@@ -66,7 +66,7 @@ SCALARS = st.one_of(
     st.none(),
     st.booleans(),
     st.sampled_from([0, -1, 1, 3, 2**63, 10**98, -(10**98), 0.5, -1e308, 1e308, 5e-324]),
-    st.sampled_from(WORDS),
+    st.sampled_from(SAMPLE_STRINGS),
     st.text(max_size=5),
 )
 VALUES = st.recursive(
@@ -105,18 +105,18 @@ LINES = st.lists(
 )
 
 
-def written(folder, lines):
-    """A log of these lines in a folder of its own."""
+def write_log(folder, lines):
+    """Write a log with these lines into the directory, and return the directory."""
     head, rows = EMPTY_HEAD, []
     for number, (kind, fields) in enumerate(lines):
         run = f"run-{number % 2}"
         line = LogLine.from_previous(head, at=AT, run=run, kind=kind, fields=fields)
         head = line.head
         rows.append(line.encode() + b"\n")
-    return put(folder, b"".join(rows), head.encode())
+    return write_log_files(folder, b"".join(rows), head.encode())
 
 
-def put(folder, log, head):
+def write_log_files(folder, log, head):
     cluster = folder / "lab"
     cluster.mkdir(mode=0o700, exist_ok=True)
     for name, data in ((LOG_FILE, log), (HEAD_FILE, head)):
@@ -125,7 +125,7 @@ def put(folder, log, head):
     return folder
 
 
-def every_command(folder, capsys):
+def run_every_command(folder, capsys):
     for command in COMMANDS:
         code = main([*command, f"--reports={folder}"])
         yield code, *capsys.readouterr()
@@ -141,9 +141,9 @@ def every_command(folder, capsys):
     [(LineKind.GATE, {"gate": "C.5", "verdict": "FAIL", "started": "0001-01-01T00:00:00+23:59"})]
 )
 @given(LINES)
-def test_any_log_is_told(tmp_path, capsys, lines):
-    folder = written(Path(mkdtemp(dir=tmp_path)), lines)
-    for code, out, err in every_command(folder, capsys):
+def test_every_command_handles_any_log(tmp_path, capsys, lines):
+    folder = write_log(Path(mkdtemp(dir=tmp_path)), lines)
+    for code, out, err in run_every_command(folder, capsys):
         assert code == 0, out + err
         assert not err
         assert not HIDDEN.search(out)
@@ -155,7 +155,7 @@ def test_any_log_is_told(tmp_path, capsys, lines):
 @pytest.mark.parametrize(
     "at", ["2026-13-01T00:00:00Z", "0000-01-01T00:00:00Z", "2026-11-30T25:00:00Z"]
 )
-def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(tmp_path, capsys, at):
+def test_invalid_date_is_a_broken_log_and_not_a_traceback(tmp_path, capsys, at):
     line = LogLine.from_previous(
         EMPTY_HEAD, at=AT, run="one", kind=LineKind.RUN_END, fields={"status": 0}
     )
@@ -164,8 +164,8 @@ def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(tmp_path, capsys, at)
     body = {name: value for name, value in body.items() if name != "hash"} | {"at": at}
     digest = hashlib.sha256(encode_canonical(body)).hexdigest()
     raw = encode_canonical({**body, "hash": digest}) + b"\n"
-    folder = put(tmp_path, raw, encode_canonical({"hash": digest, "seq": 1}) + b"\n")
-    for code, out, err in every_command(folder, capsys):
+    folder = write_log_files(tmp_path, raw, encode_canonical({"hash": digest, "seq": 1}) + b"\n")
+    for code, out, err in run_every_command(folder, capsys):
         assert code == 1
         assert "`at` is not a UTC time" in out + err
 
@@ -179,13 +179,13 @@ def test_a_line_of_no_day_is_a_broken_log_and_no_traceback(tmp_path, capsys, at)
         (LineKind.IDENTITY, {"identity": nested(60)}),
     ],
 )
-def test_what_is_nested_is_told(tmp_path, capsys, kind, fields):
-    for code, _out, err in every_command(written(tmp_path, [(kind, fields)]), capsys):
+def test_deeply_nested_fields_are_displayed(tmp_path, capsys, kind, fields):
+    for code, _out, err in run_every_command(write_log(tmp_path, [(kind, fields)]), capsys):
         assert (code, err) == (0, "")
 
 
 @pytest.mark.parametrize("depth", [70, 300, 900])
-def test_what_nobody_can_read_is_a_broken_log_and_no_traceback(tmp_path, capsys, depth):
+def test_excessive_nesting_is_a_broken_log_and_not_a_traceback(tmp_path, capsys, depth):
     with pytest.raises(ValueError, match="deeper than 64"):
         LogLine.from_previous(
             EMPTY_HEAD, at=AT, run="one", kind=LineKind.GATE, fields={"facts": nested(depth)}
@@ -197,14 +197,16 @@ def test_what_nobody_can_read_is_a_broken_log_and_no_traceback(tmp_path, capsys,
     )
     digest = hashlib.sha256(raw).hexdigest()
     raw = raw.replace(b',"kind"', b',"hash":"%b","kind"' % digest.encode())
-    folder = put(tmp_path, raw + b"\n", encode_canonical({"hash": digest, "seq": 1}) + b"\n")
-    for code, out, err in every_command(folder, capsys):
+    folder = write_log_files(
+        tmp_path, raw + b"\n", encode_canonical({"hash": digest, "seq": 1}) + b"\n"
+    )
+    for code, out, err in run_every_command(folder, capsys):
         assert code == 1
         assert "nests deeper" in out + err or "not JSON" in out + err
 
 
-def test_what_the_writer_is_given_can_be_read(ledger):
+def test_any_value_that_is_written_can_be_read_back(ledger):
     line = ledger.append(LineKind.GATE, gate="C.5", facts={"deep": nested(900), "large": 10**5000})
-    (again,) = ledger.lines()
-    assert again == line
-    assert again.fields["facts"]["large"] == REDACTED_MARKER
+    (stored,) = ledger.lines()
+    assert stored == line
+    assert stored.fields["facts"]["large"] == REDACTED_MARKER

@@ -15,15 +15,18 @@ pytestmark = pytest.mark.external
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
 IDENTITY = "ab" * 32
-OWN = "document.title='owned'"
+PAYLOAD = "document.title='owned'"
 ATTACKS = (
-    f"<script>{OWN}</script>",
-    f'"><img src=x onerror="{OWN}">',
-    f"'><svg/onload={OWN}>",
-    f"</title></style></script></pre></details><script>{OWN}</script>",
-    f'javascript:{OWN}//" onmouseover="{OWN}" autofocus onfocus="{OWN}" x="',
-    f"<iframe srcdoc=\"<script>top.{OWN}</script>\"></iframe><base href='http://192.0.2.1/'>",
-    "<link rel=stylesheet href=http://192.0.2.1/x.css><style>*{background:url(//192.0.2.1)}</style>",
+    f"<script>{PAYLOAD}</script>",
+    f'"><img src=x onerror="{PAYLOAD}">',
+    f"'><svg/onload={PAYLOAD}>",
+    f"</title></style></script></pre></details><script>{PAYLOAD}</script>",
+    f'javascript:{PAYLOAD}//" onmouseover="{PAYLOAD}" autofocus onfocus="{PAYLOAD}" x="',
+    f"<iframe srcdoc=\"<script>top.{PAYLOAD}</script>\"></iframe><base href='http://192.0.2.1/'>",
+    (
+        "<link rel=stylesheet "
+        "href=http://192.0.2.1/x.css><style>*{background:url(//192.0.2.1)}</style>"
+    ),
     "<form action=http://192.0.2.1><button>STOP</button></form><meta http-equiv=refresh content=0>",
 )
 EVIL = " ".join(ATTACKS)
@@ -37,7 +40,7 @@ def tab():
 
 @pytest.fixture
 def hostile(ledger, make_record):
-    """A log in which everything that is not the suite's own attacks whoever looks at it."""
+    """Return the directory of a log in which every external value is an injection attempt."""
     ledger.append(
         LineKind.RUN_START,
         **dict.fromkeys(("cluster", "mode", "operator", "command", "commit", "inventory"), EVIL),
@@ -45,8 +48,14 @@ def hostile(ledger, make_record):
         nodes={"control-plane": [EVIL], "worker": [EVIL]},
     )
     ledger.append(LineKind.IDENTITY, identity=IDENTITY, reason=EVIL)
-    given = {"name": EVIL, "scope": ["C.6", EVIL], "given": EVIL, "until": EVIL, "operator": EVIL}
-    ledger.append(LineKind.AUTHORIZATION, **given)
+    authorization = {
+        "name": EVIL,
+        "scope": ["C.6", EVIL],
+        "given": EVIL,
+        "until": EVIL,
+        "operator": EVIL,
+    }
+    ledger.append(LineKind.AUTHORIZATION, **authorization)
     for state in ("sending", "done"):
         ledger.append(
             LineKind.STEP, gate="C.6", host=EVIL, step=EVIL, state=state, command=EVIL, why=EVIL,
@@ -61,10 +70,13 @@ def hostile(ledger, make_record):
         {"host": EVIL, "request": EVIL, "status": EVIL, "body": EVIL, "refused": EVIL},
         {"host": EVIL, "command": EVIL, "unanswered": EVIL},
     ]
-    said = {"text": EVIL, "name": EVIL, "at": EVIL}
-    picture = f'<svg xmlns="http://www.w3.org/2000/svg" onload="{OWN}"><script>{OWN}</script></svg>'
+    attestation = {"text": EVIL, "name": EVIL, "at": EVIL}
+    picture = (
+        f'<svg xmlns="http://www.w3.org/2000/svg" '
+        f'onload="{PAYLOAD}"><script>{PAYLOAD}</script></svg>'
+    )
     facts = {
-        "timeline": picture, "attested": said, "authorization": given, EVIL: EVIL,
+        "timeline": picture, "attested": attestation, "authorization": authorization, EVIL: EVIL,
         "availability": {"combined": {"gaps": [{"start": EVIL, "kinds": [EVIL]}]}, "trouble": EVIL},
     }  # fmt: skip
     for key, verdict in (
@@ -89,7 +101,7 @@ def hostile(ledger, make_record):
     return ledger.folder
 
 
-def test_hostile_text_is_text_wherever_it_stands(tab, hostile):
+def test_hostile_text_is_inert_everywhere(tab, hostile):
     pages = [
         render.write_log_page(hostile, LogReader(hostile, "").read(), AT),
         render.write_run_report(hostile, "one", LogReader(hostile, "").read(), AT),
@@ -104,8 +116,8 @@ def test_hostile_text_is_text_wherever_it_stands(tab, hostile):
         tab.evaluate("document.querySelectorAll('a, summary, [tabindex]').forEach(e => e.focus())")
         assert tab.evaluate("document.title") != "owned"
         assert tab.console_messages == []
-        asked = [each for each in tab.requested_urls if not each.startswith("data:image/svg+xml;")]
-        assert asked == [page.as_uri()]
+        requested = [url for url in tab.requested_urls if not url.startswith("data:image/svg+xml;")]
+        assert requested == [page.as_uri()]
         assert tab.evaluate("document.body.innerText.includes('<script>')")
         foreign = "iframe, base, link, form, object, embed, style ~ style, body style, [srcdoc]"
         foreign += ", svg:not(.node, .axis)"
@@ -119,11 +131,11 @@ def test_hostile_text_is_text_wherever_it_stands(tab, hostile):
             assert link.startswith(("file:///", "data:image/svg+xml;")), link
 
 
-def counted(tab):
+def get_filter_count(tab):
     return str(tab.evaluate("document.getElementById('filter-count').textContent"))
 
 
-def focused(tab):
+def get_focused_element(tab):
     return str(tab.evaluate("document.activeElement.id || document.activeElement.tagName"))
 
 
@@ -153,26 +165,26 @@ def test_everything_is_reached_by_keyboard(tab, page):
     tab.open(page)
     for _ in range(40):
         tab.press("Tab")
-        if focused(tab) == "filter-text":
+        if get_focused_element(tab) == "filter-text":
             break
-    whole = counted(tab)
+    unfiltered = get_filter_count(tab)
     for letter in "b.3":
         tab.press(letter)
-    assert counted(tab) != whole
-    assert counted(tab).startswith("1 of ")
+    assert get_filter_count(tab) != unfiltered
+    assert get_filter_count(tab).startswith("1 of ")
     order = []
     for _ in range(4):
         tab.press("Tab")
-        order.append(focused(tab))
+        order.append(get_focused_element(tab))
     assert order == ["filter-phase", "filter-verdict", "filter-open", "filter-clear"]
     tab.press("Enter")
-    assert (counted(tab), focused(tab)) == (whole, "filter-text")
+    assert (get_filter_count(tab), get_focused_element(tab)) == (unfiltered, "filter-text")
     for _ in range(3):
         tab.press("Tab")
     tab.press(" ")
-    assert counted(tab) != whole
+    assert get_filter_count(tab) != unfiltered
     tab.press(" ")
-    while focused(tab) != "SUMMARY":
+    while get_focused_element(tab) != "SUMMARY":
         tab.press("Tab")
     opened = "document.activeElement.parentElement.open"
     before = tab.evaluate(opened)
@@ -204,44 +216,44 @@ def test_a_link_opens_its_row_whatever_was_filtered_away(tab, page):
     assert tab.evaluate(f"{row}.open")
 
 
-def test_a_search_shows_what_it_found_and_nothing_else(tab, page):
-    def search(words):
+def test_search_shows_only_its_matches(tab, page):
+    def search(terms):
         tab.evaluate(
-            f"document.getElementById('filter-text').value = '{words}';"
+            f"document.getElementById('filter-text').value = '{terms}';"
             "document.getElementById('filter-text').dispatchEvent(new Event('input'))"
         )
 
-    def seen(selector):
-        shown = f"[...document.querySelectorAll('{selector}')].filter(e => e.checkVisibility())"
-        return int(tab.evaluate(f"{shown}.length"))
+    def count_visible(selector):
+        visible = f"[...document.querySelectorAll('{selector}')].filter(e => e.checkVisibility())"
+        return int(tab.evaluate(f"{visible}.length"))
 
     tab.set_viewport(1280, 900)
     tab.open("about:blank")
     tab.open(page)
-    whole = seen("section")
+    unfiltered = count_visible("section")
     search("C.6 FAIL")
-    assert 0 < seen("section") < whole
-    assert seen("#drills ~ [data-older] .row") == 1, (
+    assert 0 < count_visible("section") < unfiltered
+    assert count_visible("#drills ~ [data-older] .row") == 1, (
         "an earlier drill that was found is not left closed"
     )
     search("nothing like it")
-    assert seen("section") == 0
-    assert counted(tab).startswith("0 of ")
+    assert count_visible("section") == 0
+    assert get_filter_count(tab).startswith("0 of ")
     search("")
-    assert seen("section") == whole
+    assert count_visible("section") == unfiltered
 
 
 @pytest.mark.parametrize("width", [320, 390, 768, 1280])
 def test_no_page_is_wider_than_its_screen(tab, page, width):
     run = render.write_run_report(page.parent, "one", LogReader(page.parent, "").read(), AT)
     tab.set_viewport(width, 844, phone=width < 800)
-    for each in (page, run):
-        tab.open(each)
+    for path in (page, run):
+        tab.open(path)
         tab.evaluate("document.querySelectorAll('details').forEach(e => e.open = true)")
         assert tab.evaluate("document.documentElement.scrollWidth") <= width
 
 
-def test_it_prints_on_paper_without_its_controls(tab, page):
+def test_page_prints_without_its_controls(tab, page):
     tab.set_viewport(1280, 900, dark=True)
     tab.open(page)
     assert tab.print_to_pdf().startswith(b"%PDF-")

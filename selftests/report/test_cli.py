@@ -17,10 +17,10 @@ from rke2_acceptance.report.command import main
 from selftests.applylog.story import NODES, Story, keys, usual
 
 IDENTITY = "ab" * 32
-STATED = " ".join(
+ATTEST_OPTIONS = " ".join(
     f"--attest={gate.id}=TEXT" for gate in gates.list_phase_gates(gates.Phase.ZERO) if gate.attested
 )
-STATED += " --operator=NAME"
+ATTEST_OPTIONS += " --operator=NAME"
 CONTROL_PLANES = ("rke-cp01", "rke-cp02", "rke-cp03")
 
 
@@ -58,7 +58,7 @@ def decide_phase(decide, phase, *, drills):
 
 def test_the_next_command_follows_the_runbook(ledger, decide):
     start(ledger)
-    assert next_command(ledger) == f"pytest -m gate_0 {STATED} --lab"
+    assert next_command(ledger) == f"pytest -m gate_0 {ATTEST_OPTIONS} --lab"
 
     decide_phase(decide, gates.Phase.ZERO, drills=True)
     assert next_command(ledger) == "pytest -m gate_b --lab"
@@ -74,44 +74,46 @@ def test_the_next_command_follows_the_runbook(ledger, decide):
 
 
 def test_the_next_commands_lead_through_the_whole_runbook():
-    """Typed one after the other, each decides something, until nothing is left."""
+    """Each advised command makes progress, until nothing is left to do."""
     story = Story()
     story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
     story.add(LineKind.IDENTITY, identity=IDENTITY)
-    typed = []
+    commands = []
     while command := advice.get_next_step(
         list_gate_statuses(LogState.from_lines(story.lines)), LogState.from_lines(story.lines)
     ):
-        assert command not in typed
-        typed.append(command)
-        for gate in selected(command):
+        assert command not in commands
+        commands.append(command)
+        for gate in list_selected_gates(command):
             if gate.id == "F6-3":
                 story.restore()
             for key in keys(gate):
                 story.decide(key, usual(gate))
-    assert "pytest -m destructive --authorize=NAME" in typed
-    assert len(typed) < 2 * len(gates.Phase)
+    assert "pytest -m destructive --authorize=NAME" in commands
+    assert len(commands) < 2 * len(gates.Phase)
 
 
-def selected(command):
-    """What that command would decide: nothing of what needs a name, without one."""
-    words = shlex.split(command)
-    named = [word.removeprefix("--gate=").split(",") for word in words if "--gate=" in word]
-    chosen = words[words.index("-m") + 1] if "-m" in words else ""
-    stated = {word.split("=")[1] for word in words if word.startswith("--attest=")}
-    assert not stated or "--operator=NAME" in words
+def list_selected_gates(command):
+    """Return the gates that the command would run, given its authorization and attestations."""
+    argv = shlex.split(command)
+    gate_lists = [
+        argument.removeprefix("--gate=").split(",") for argument in argv if "--gate=" in argument
+    ]
+    marker = argv[argv.index("-m") + 1] if "-m" in argv else ""
+    attested = {argument.split("=")[1] for argument in argv if argument.startswith("--attest=")}
+    assert not attested or "--operator=NAME" in argv
     return [
         gate
         for gate in gates.GATES
         if (
-            gate.id in named[0]
-            if named
+            gate.id in gate_lists[0]
+            if gate_lists
             else gate.phase is gates.Phase.F6
-            if chosen == "destructive"
-            else gate.phase.marker == chosen.split()[0] and not ("not" in chosen and gate.drill)
+            if marker == "destructive"
+            else gate.phase.marker == marker.split()[0] and not ("not" in marker and gate.drill)
         )
-        and ("--authorize=NAME" in words or not gate.needs_authorization)
-        and (not gate.attested or gate.needs_authorization or gate.id in stated)
+        and ("--authorize=NAME" in argv or not gate.needs_authorization)
+        and (not gate.attested or gate.needs_authorization or gate.id in attested)
     ]
 
 
@@ -119,23 +121,24 @@ def test_the_next_command_names_the_cluster_as_the_last_run_did(ledger):
     start(ledger, "pytest -m 'gate_b' --inventory 'my clusters/a.yaml' --reports=/var/r")
 
     assert next_command(ledger) == (
-        f"pytest -m gate_0 {STATED} '--inventory=my clusters/a.yaml' --reports=/var/r"
+        f"pytest -m gate_0 {ATTEST_OPTIONS} '--inventory=my clusters/a.yaml' --reports=/var/r"
     )
 
 
-def test_a_command_line_that_cannot_be_split_is_no_trouble(ledger):
+def test_unparsable_command_line_is_tolerated(ledger):
     start(ledger, "pytest --lab -k 'it")
 
-    assert next_command(ledger) == f"pytest -m gate_0 {STATED} --lab"
+    assert next_command(ledger) == f"pytest -m gate_0 {ATTEST_OPTIONS} --lab"
 
 
 @pytest.mark.parametrize(
-    ("seconds", "said"), [(-5, "0 s"), (59, "59 s"), (61, "1 min"), (7300, "2 h"), (200_000, "2 d")]
+    ("seconds", "expected"),
+    [(-5, "0 s"), (59, "59 s"), (61, "1 min"), (7300, "2 h"), (200_000, "2 d")],
 )
-def test_ages(seconds, said):
+def test_ages(seconds, expected):
     now = datetime(2026, 11, 30, tzinfo=UTC)
 
-    assert advice.format_age(now - timedelta(seconds=seconds), now) == said
+    assert advice.format_age(now - timedelta(seconds=seconds), now) == expected
 
 
 def test_status_prints_a_row_per_gate(ledger, decide, capsys):
@@ -147,14 +150,14 @@ def test_status_prints_a_row_per_gate(ledger, decide, capsys):
 
     assert code == 0
     rows = out.splitlines()
-    assert "wrote no end" in rows[0]
+    assert "did not finish" in rows[0]
     assert rows[2].split()[:2] == ["0.1", "-"]
     assert ["B.1", "PASS"] in [row.split()[:2] for row in rows]
     assert sum(row.startswith("C.3[") for row in rows) == 3
-    assert rows[-1] == f"next: pytest -m gate_0 {STATED} --lab"
+    assert rows[-1] == f"next: pytest -m gate_0 {ATTEST_OPTIONS} --lab"
 
 
-def hostile(ledger, record):
+def append_record(ledger, record):
     ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
 
 
@@ -163,7 +166,7 @@ def test_no_command_lets_a_hosts_control_characters_through(ledger, make_record,
     start(ledger, f"pytest {evil}")
     ledger.append(LineKind.STEP, text=evil)
     entry = {"host": evil, "command": evil, "rc": 0, "stdout": evil + "\n" + evil, "stderr": ""}
-    hostile(ledger, make_record("B.1", summary=evil, facts={evil: evil}, evidence=[entry]))
+    append_record(ledger, make_record("B.1", summary=evil, facts={evil: evil}, evidence=[entry]))
     reports = f"--reports={ledger.folder.parent}"
 
     for arguments in (["status"], ["show"], ["show", "--gate=B.1"], ["verify"]):
@@ -176,15 +179,15 @@ def test_no_command_lets_a_hosts_control_characters_through(ledger, make_record,
 def test_show_prints_runs_newest_last_and_evidence_of_one_gate(ledger, make_record, capsys):
     start(ledger)
     entry = {"host": "rke-cp01", "command": "ip addr", "rc": 0, "stdout": "a\nb\n", "stderr": ""}
-    hostile(ledger, make_record("B.3", evidence=[entry]))
+    append_record(ledger, make_record("B.3", evidence=[entry]))
     other = Ledger.open(ledger.folder.parent, "lab", run="two")
     other.append(LineKind.RUN_START, operator="paul")
     reports = f"--reports={ledger.folder.parent}"
 
     _, everything, _ = run(capsys, "show", reports)
     assert everything.index("run one") < everything.index("run two")
-    _, one, _ = run(capsys, "show", "--run=two", reports)
-    assert "run one" not in one
+    _, single_run, _ = run(capsys, "show", "--run=two", reports)
+    assert "run one" not in single_run
     _, gate, _ = run(capsys, "show", "--gate=B.3", reports)
     assert "rke-cp01: ip addr  [rc 0]\n      stdout | a\n      stdout | b\n" in gate
     assert "run two" not in gate
@@ -192,7 +195,7 @@ def test_show_prints_runs_newest_last_and_evidence_of_one_gate(ledger, make_reco
     assert (code, "there is no run 'three'" in err) == (2, True)
 
 
-def test_a_broken_log_is_told_by_every_command(ledger, capsys):
+def test_every_command_reports_a_broken_log(ledger, capsys):
     start(ledger)
     ledger.path.write_bytes(ledger.path.read_bytes().replace(b"anna", b"ANNA") + b"\xff\x00\n")
 
@@ -202,11 +205,11 @@ def test_a_broken_log_is_told_by_every_command(ledger, capsys):
         assert f"{ledger.path}:1: its content does not match its hash" in out + err
 
 
-def test_no_log_or_no_choice_is_a_clear_question(tmp_path, capsys):
+def test_missing_log_or_ambiguous_cluster_is_a_clear_error(tmp_path, capsys):
     reports = f"--reports={tmp_path}"
     for command in ("status", "show", "verify", "render"):
         code, _, err = run(capsys, command, reports)
-        assert (code, "holds no apply log yet" in err) == (2, True)
+        assert (code, "has no apply log yet" in err) == (2, True)
     assert run(capsys, "status", f"--reports={tmp_path / 'none'}")[0] == 2
     assert run(capsys, "status", reports, "--cluster=../x")[0] == 2
     assert run(capsys, "status", reports, "--cluster=none")[0] == 2
@@ -218,25 +221,28 @@ def test_no_log_or_no_choice_is_a_clear_question(tmp_path, capsys):
     assert run(capsys, "status", reports, "--cluster=two")[0] == 0
 
 
-def test_verify_holds_the_log_against_anchors_in_a_file(ledger, tmp_path, capsys):
+def test_verify_compares_the_log_with_anchors_in_a_file(ledger, tmp_path, capsys):
     start(ledger)
-    kept = tmp_path / "kept"
-    kept.write_text(f"2 {ledger.head.hash} 2026-11-30T03:04:05Z lab one\n")
+    anchor_file = tmp_path / "kept"
+    anchor_file.write_text(f"2 {ledger.head.hash} 2026-11-30T03:04:05Z lab one\n")
     reports = f"--reports={ledger.folder.parent}"
 
-    code, out, _ = run(capsys, "verify", f"--anchors={kept}", reports)
+    code, out, _ = run(capsys, "verify", f"--anchors={anchor_file}", reports)
     assert (code, "1 anchor agrees" in out) == (0, True)
-    kept.write_text(f"1 {ledger.head.hash} 2026-11-30T03:04:05Z lab one\n")
-    code, out, _ = run(capsys, "verify", f"--anchors={kept}", reports)
-    assert (code, f"line 1 of {kept} remembers another line 1" in out) == (1, True)
-    kept.write_bytes(b"\xff")
-    assert run(capsys, "verify", f"--anchors={kept}", reports)[0] == 2
+    anchor_file.write_text(f"1 {ledger.head.hash} 2026-11-30T03:04:05Z lab one\n")
+    code, out, _ = run(capsys, "verify", f"--anchors={anchor_file}", reports)
+    assert (code, f"line 1 of {anchor_file} records a different hash for line 1" in out) == (
+        1,
+        True,
+    )
+    anchor_file.write_bytes(b"\xff")
+    assert run(capsys, "verify", f"--anchors={anchor_file}", reports)[0] == 2
     assert run(capsys, "verify", f"--anchors={tmp_path}/none", reports)[0] == 2
-    code, _, said = run(capsys, "verify", "--anchors=/dev/zero", reports)
-    assert (code, said) == (2, "--anchors=/dev/zero: it is larger than 16 MiB\n")
+    code, _, err = run(capsys, "verify", "--anchors=/dev/zero", reports)
+    assert (code, err) == (2, "--anchors=/dev/zero: it is larger than 16 MiB\n")
 
 
-def test_a_reader_that_goes_away_is_no_error(ledger):
+def test_broken_pipe_is_not_an_error(ledger):
     start(ledger)
     for index in range(3000):
         ledger.append(LineKind.STEP, index=index) if index < 3 else None
@@ -251,20 +257,20 @@ def test_a_reader_that_goes_away_is_no_error(ledger):
         assert process.wait() == 0
 
 
-def test_names_are_told_visibly(tmp_path, capsys):
+def test_control_characters_in_names_are_escaped(tmp_path, capsys):
     for name in ("a\x1b[2Jb", "c\u202ed"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "apply-log.jsonl").touch()
-    told = [
+    results = [
         run(capsys, "status", f"--reports={tmp_path}"),
         run(capsys, "status", f"--reports={tmp_path}", "--cluster=x\x07y"),
         run(capsys, "status", f"--reports={tmp_path}/\x1b[31m"),
     ]
-    for code, out, err in told:
+    for code, out, err in results:
         assert (code, out) == (2, "")
         assert not re.search("[\x00-\x09\x0b-\x1f\x7f-\x9f\u202e]", err)
-    assert "one of: a\\x1b[2Jb, c\\u202ed" in told[0][2]
+    assert "one of: a\\x1b[2Jb, c\\u202ed" in results[0][2]
 
 
-def test_an_empty_name_is_no_folder(capsys):
-    assert run(capsys, "status", "--reports=") == (2, "", "--reports=: it names no folder\n")
+def test_empty_reports_option_is_refused(capsys):
+    assert run(capsys, "status", "--reports=") == (2, "", "--reports=: expected a directory\n")

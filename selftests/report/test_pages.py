@@ -30,13 +30,13 @@ class Structure(HTMLParser):
     def __init__(self, page):
         super().__init__(convert_charrefs=True)
         self.open = []
-        self.seen = []
+        self.elements = []
         self.text = ""
         self.feed(page)
         assert self.open == []
 
     def handle_starttag(self, tag, attrs):
-        self.seen.append((tag, dict(attrs)))
+        self.elements.append((tag, dict(attrs)))
         if tag not in VOID:
             self.open.append(tag)
 
@@ -48,7 +48,7 @@ class Structure(HTMLParser):
 
 
 def entry(**changes):
-    held = {
+    defaults = {
         "host": "rke-cp01",
         "command": "ip addr",
         "rc": 1,
@@ -56,7 +56,7 @@ def entry(**changes):
         "stderr": "the stderr",
         "seconds": 0.1,
     }
-    return {**held, **changes}
+    return {**defaults, **changes}
 
 
 def write(ledger, record):
@@ -64,12 +64,12 @@ def write(ledger, record):
 
 
 def start(ledger, **fields):
-    held = {"cluster": "lab", "mode": "lab", "operator": "anna"}
-    ledger.append(LineKind.RUN_START, **{**held, **fields})
+    defaults = {"cluster": "lab", "mode": "lab", "operator": "anna"}
+    ledger.append(LineKind.RUN_START, **{**defaults, **fields})
     ledger.append(LineKind.IDENTITY, identity=IDENTITY)
 
 
-def page_of(ledger, *, run=False):
+def render_page(ledger, *, run=False):
     path = (
         render.write_run_report(ledger.folder, ledger.run, ledger.read(), AT)
         if run
@@ -80,41 +80,43 @@ def page_of(ledger, *, run=False):
 
 
 @pytest.mark.parametrize("run", [True, False])
-def test_a_red_gate_shows_its_stop_and_its_evidence(ledger, make_record, *, run):
+def test_failed_gate_shows_its_stop_and_its_evidence(ledger, make_record, *, run):
     start(ledger)
     record = make_record("C.1", Verdict.FAIL, summary="two members", evidence=[entry()])
     write(ledger, record)
 
-    found = Structure(page_of(ledger, run=run))
+    structure = Structure(render_page(ledger, run=run))
 
     for part in ("STOP. two members", "STOP", "the runbook's STOP"):
-        assert part in found.text
+        assert part in structure.text
     for part in ("$ ip addr", "rc 1", "the stdout", "the stderr", "Validation gate C", "500 ms"):
-        assert part in found.text
-    details = [attrs for tag, attrs in found.seen if tag == "details"]
+        assert part in structure.text
+    details = [attrs for tag, attrs in structure.elements if tag == "details"]
     assert "open" in next(attrs for attrs in details if attrs.get("class") == "gate FAIL")
 
 
-def test_the_last_answer_to_a_question_stands_before_earlier_ones(ledger, make_record):
+def test_last_result_of_a_request_comes_before_earlier_ones(ledger, make_record):
     start(ledger)
     tries = [entry(stdout=f"try {number}") for number in range(3)]
     other = entry(host="rke-cp02", stdout="asked once")
     write(ledger, make_record("B.3", Verdict.FAIL, evidence=[other, *tries]))
 
-    text = Structure(page_of(ledger, run=True)).text
+    text = Structure(render_page(ledger, run=True)).text
 
-    places = [text.index(part) for part in ("asked once", "try 2", "2 earlier", "try 0", "try 1")]
-    assert places == sorted(places)
+    positions = [
+        text.index(part) for part in ("asked once", "try 2", "2 earlier", "try 0", "try 1")
+    ]
+    assert positions == sorted(positions)
 
 
-def test_a_green_gate_is_closed_and_shows_no_stop(ledger, make_record):
+def test_passed_gate_is_collapsed_and_shows_no_stop(ledger, make_record):
     start(ledger)
     write(ledger, make_record("C.1", evidence=[entry(rc=0)]))
 
-    found = Structure(page_of(ledger, run=True))
+    structure = Structure(render_page(ledger, run=True))
 
-    assert "STOP" not in found.text
-    gate = next(attrs for tag, attrs in found.seen if attrs.get("class") == "gate PASS")
+    assert "STOP" not in structure.text
+    gate = next(attrs for tag, attrs in structure.elements if attrs.get("class") == "gate PASS")
     assert "open" not in gate
 
 
@@ -133,15 +135,17 @@ def test_hostile_text_stays_text(ledger, make_record, *, run):
     write(ledger, record)
     write(ledger, make_record(EVIL, Verdict.UNKNOWN, summary=EVIL))
 
-    page = page_of(ledger, run=run)
-    found = Structure(page)
+    page = render_page(ledger, run=run)
+    structure = Structure(page)
 
-    tags = {tag for tag, _ in found.seen}
+    tags = {tag for tag, _ in structure.elements}
     assert not tags & {"img", "iframe", "link", "object"}
     assert re.findall("<script>(.*?)</script>", page, re.DOTALL) == ([read_asset("page.js")])
-    assert all(not name.startswith("on") for _, attrs in found.seen for name in attrs)
-    assert {attrs["href"] for tag, attrs in found.seen if tag == "a"} <= {
-        attrs["href"] for _, attrs in found.seen if str(attrs.get("href", "")).startswith("#")
+    assert all(not name.startswith("on") for _, attrs in structure.elements for name in attrs)
+    assert {attrs["href"] for tag, attrs in structure.elements if tag == "a"} <= {
+        attrs["href"]
+        for _, attrs in structure.elements
+        if str(attrs.get("href", "")).startswith("#")
     }
     assert "\x1b" not in page
     assert "\u202e" not in page
@@ -151,11 +155,11 @@ def test_hostile_text_stays_text(ledger, make_record, *, run):
 def test_pages_are_self_contained_and_allow_only_our_script(ledger, make_record, *, run):
     start(ledger)
     write(ledger, make_record("B.1"))
-    page = page_of(ledger, run=run)
+    page = render_page(ledger, run=run)
 
     (policy,) = (
         str(attrs["content"])
-        for _, attrs in Structure(page).seen
+        for _, attrs in Structure(page).elements
         if attrs.get("http-equiv") == "Content-Security-Policy"
     )
     allowed = dict(rule.split(" ", 1) for rule in policy.split("; "))
@@ -166,22 +170,22 @@ def test_pages_are_self_contained_and_allow_only_our_script(ledger, make_record,
     assert not re.search(r"url\(|@import|src=", page)
 
 
-def test_a_page_remembers_the_log(ledger, make_record):
+def test_page_contains_an_anchor(ledger, make_record):
     start(ledger)
     write(ledger, make_record("B.1"))
-    page_of(ledger)
+    render_page(ledger)
 
     assert anchors.verify_log(ledger.folder).matching_anchors == 1
 
 
-def test_a_whole_stream_is_linked(ledger, make_record):
+def test_full_stream_is_linked(ledger, make_record):
     start(ledger)
     file = f"evidence/{'ab' * 32}.txt"
     cut = [{"stream": "stdout", "file": file, "bytes": 1, "sha256": "ab" * 32}]
     write(ledger, make_record("B.1", evidence=[entry(cut=cut)]))
 
-    found = Structure(page_of(ledger))
-    links = [str(attrs["href"]) for tag, attrs in found.seen if tag == "a"]
+    structure = Structure(render_page(ledger))
+    links = [str(attrs["href"]) for tag, attrs in structure.elements if tag == "a"]
     assert [link for link in links if not link.startswith("#")] == [file]
 
 
@@ -216,18 +220,18 @@ def test_the_cap_keeps_all_streams_within_the_budget(budget, make_record):
     lengths = [0, 5, 50, 500, 5000]
     record = make_record("B.1", evidence=[entry(stdout="x" * n, stderr="") for n in lengths])
 
-    cap = compute_stream_limit([record], budget)
+    limit = compute_stream_limit([record], budget)
 
-    assert sum(min(cap, length) for length in lengths) <= budget
-    assert sum(min(cap + 1, n) for n in lengths) > budget - len(lengths) or cap >= max(lengths)
+    assert sum(min(limit, length) for length in lengths) <= budget
+    assert sum(min(limit + 1, n) for n in lengths) > budget - len(lengths) or limit >= max(lengths)
 
 
 @pytest.mark.parametrize(
-    ("seconds", "said"),
+    ("seconds", "expected"),
     [(0, "0 ms"), (0.0123, "12 ms"), (1.25, "1.2 s"), (59.94, "59.9 s"), (61, "1 min 01 s")],
 )
-def test_durations(seconds, said):
-    assert format_duration(seconds) == said
+def test_durations(seconds, expected):
+    assert format_duration(seconds) == expected
 
 
 def test_a_killed_runs_report_is_made_from_the_log(ledger, make_record):
@@ -239,9 +243,9 @@ def test_a_killed_runs_report_is_made_from_the_log(ledger, make_record):
     (path,) = render.write_missing_reports(ledger.folder, ledger.read(), AT, current_run="two")
 
     assert path.name == "20261130T030405Z-gate_b.html"
-    found = Structure(path.read_text())
-    assert "This run had not written its end" in found.text
-    assert "1 gate not reached" in found.text
+    structure = Structure(path.read_text())
+    assert "This run had not finished" in structure.text
+    assert "1 gate not reached" in structure.text
     assert render.write_missing_reports(ledger.folder, ledger.read(), AT, current_run="two") == []
 
 
@@ -271,7 +275,7 @@ def test_an_ended_run_needs_no_second_report(ledger):
     assert render.write_missing_reports(ledger.folder, ledger.read(), AT, current_run="two") == []
 
 
-def test_nothing_to_render_is_a_sentence(ledger):
+def test_nothing_to_render_is_a_clear_error(ledger):
     with pytest.raises(LedgerError, match="no log to render"):
         render.write_log_page(ledger.folder, ledger.read(), AT)
     with pytest.raises(LedgerError, match="no run 'three'"):

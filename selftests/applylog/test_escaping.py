@@ -25,8 +25,8 @@ def test_no_character_that_unicode_calls_control_or_format_survives():
     assert survivors == []
 
 
-def test_what_unicode_draws_as_nothing_is_spelled_out():
-    # Letters, marks and a symbol by category, and yet nothing is to be seen of them.
+def test_blank_glyphs_are_spelled_out():
+    # Unicode classifies these as letters, marks and a symbol, but they are invisible.
     for char in "\u034f\u115f\u1160\u17b4\u17b5\u180b\u180f\u2800\u3164\uffa0":
         assert escape_invisible(char) == f"\\u{ord(char):04x}"
 
@@ -44,12 +44,12 @@ def test_ordinary_text_of_any_language_survives():
 
 @given(st.text(), st.text())
 def test_text_never_becomes_markup(child, value):
-    made = (
+    markup = (
         get_jinja_environment()
         .from_string('<p title="{{ a }}">{{ b }}</p>')
         .render(a=value, b=child)
     )
-    inside = made.removeprefix('<p title="').removesuffix("</p>")
+    inside = markup.removeprefix('<p title="').removesuffix("</p>")
     attribute, _, content = inside.partition('">')
     assert not set('<>"') & set(attribute)
     assert not set("<>") & set(content)

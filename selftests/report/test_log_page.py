@@ -1,4 +1,4 @@
-"""The cumulative page: what stands first, what was said before, and that it stays light."""
+"""The page of the whole log: what comes first, the history of gates, and the page's size."""
 
 import re
 from datetime import UTC, datetime
@@ -21,14 +21,14 @@ IDENTITY = "ab" * 32
 ENTRIES = 10_000
 
 
-class Written:
-    """A log of several runs, and its page."""
+class LogWithPage:
+    """Writes a log of several runs, and renders its page."""
 
     def __init__(self, ledger, make_record):
         self._ledger, self._make = ledger, make_record
 
     def run(self, name, **verdicts):
-        """A run of that name; `C_1` is C.1."""
+        """Write a run with that name. The keyword `C_1` stands for gate C.1."""
         ledger = Ledger.open(self._ledger.folder.parent, "lab", run=name)
         report = f"{name}.html"
         ledger.append(LineKind.RUN_START, cluster="lab", mode="lab", operator="anna", report=report)
@@ -39,7 +39,7 @@ class Written:
         ledger.append(LineKind.RUN_END, status=0)
 
     def part(self, title):
-        """The text of one part of the page."""
+        """Return the text of one section of the page."""
         page = render.write_log_page(
             self._ledger.folder, LogReader(self._ledger.folder, "").read(), AT
         ).read_text()
@@ -47,17 +47,21 @@ class Written:
         if title == "Open STOPs":
             return re.sub("<.*?>", "", page[page.index("<header") : page.index('"cluster"')])
         sections = page.split("<section>")
-        (found,) = (each for each in sections if each.startswith("<h2") and f">{title}<" in each)
-        return re.sub("<.*?>", "", found)
+        (section,) = (
+            candidate
+            for candidate in sections
+            if candidate.startswith("<h2") and f">{title}<" in candidate
+        )
+        return re.sub("<.*?>", "", section)
 
 
 @pytest.fixture
 def written(ledger, make_record):
-    return Written(ledger, make_record)
+    return LogWithPage(ledger, make_record)
 
 
 @pytest.mark.parametrize("verdict", [Verdict.FAIL, Verdict.UNKNOWN])
-def test_an_open_stop_stands_until_the_gate_is_asked_again(written, verdict):
+def test_stop_stays_open_until_the_gate_runs_again(written, verdict):
     written.run("monday", C_1=verdict, C_2=Verdict.PASS)
     stops = written.part("Open STOPs")
     assert "C_1 in monday" in stops
@@ -70,13 +74,13 @@ def test_an_open_stop_stands_until_the_gate_is_asked_again(written, verdict):
     assert "No STOP is open" in written.part("Open STOPs")
 
 
-def test_a_failed_undo_is_an_open_stop_that_stands_first(written, ledger, make_record):
+def test_failed_undo_comes_first(written, ledger, make_record):
     written.run("monday", B_1=Verdict.FAIL, C_5=Verdict.FAIL)
     record = make_record("C.5.undo", Verdict.FAIL, summary="keepalived is still stopped")
     ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
     stops = written.part("Open STOPs")
     assert stops.index("keepalived is still stopped") < stops.index("B_1 in monday")
-    assert "NOT UNDONE. keepalived" in stops
+    assert "UNDO FAILED. keepalived" in stops
     ledger.append(LineKind.LATCH, state="cleared", whole=True, by="Ada: started by hand")
     assert "keepalived is still stopped" not in written.part("Open STOPs")
 
@@ -87,32 +91,34 @@ def test_a_gate_shows_its_latest_verdict_and_every_one_before(written):
     written.run("wednesday", C_1=Verdict.PASS)
 
     gates = written.part("Gates")
-    places = [gates.index(each) for each in ("C_1 in wednesday", "C_1 in tuesday", "C_1 in monday")]
-    assert places == sorted(places)
-    assert "History: decided 2 times besides" in gates
+    positions = [
+        gates.index(text) for text in ("C_1 in wednesday", "C_1 in tuesday", "C_1 in monday")
+    ]
+    assert positions == sorted(positions)
+    assert "History: 2 other verdicts" in gates
     assert "FAIL 2026-11-30 03:04:05Z anna, run monday" in gates
 
 
-def test_what_was_said_in_the_same_words_is_told_once_with_how_often(written, ledger, make_record):
+def test_identical_verdicts_are_listed_once_with_a_count(written, ledger, make_record):
     for verdict in (*[Verdict.PASS] * 5, Verdict.FAIL, *[Verdict.PASS] * 3, Verdict.UNKNOWN):
         record = make_record("C.1", verdict, summary=f"said {verdict}")
         ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
     gates = written.part("Gates")
-    assert "History: decided 9 times besides" in gates
-    told = [
+    assert "History: 9 other verdicts" in gates
+    expected = [
         "PASS 3 times since 2026-11-30 03:04:05Z, last",
         "FAIL 2026-11-30",
         "PASS 5 times since",
     ]
-    places = [gates.index(each) for each in told]
-    assert places == sorted(places)
+    positions = [gates.index(text) for text in expected]
+    assert positions == sorted(positions)
     assert gates.count("said PASS") == 2
 
 
-def test_what_was_not_decided_is_never_shown_as_decided(written):
+def test_gates_that_never_ran_are_shown_as_not_run(written):
     written.run("monday", C_1=Verdict.PASS)
     done = written.part("Definition of Done")
-    assert done.count("not decided") > len(GATES) // 3
+    assert done.count("not run") > len(GATES) // 3
     assert "0 of 16 rows met, 1 explicit gap, 1 documented, not exercised" in done
 
 
@@ -123,7 +129,7 @@ def test_a_row_of_the_definition_is_green_only_if_it_is_met(written):
     ).read_text()
     states = [
         str(attrs["class"]).split()[-1]
-        for _, attrs in Structure(page).seen
+        for _, attrs in Structure(page).elements
         if "state" in str(attrs.get("class")).split()
     ]
     assert sorted(set(states)) == ["documented", "gap", "unmet"]
@@ -138,25 +144,25 @@ def test_a_runs_report_is_linked_where_there_is_one(written, ledger):
     assert 'href="tuesday.html"' not in page
 
 
-def test_a_statement_and_a_deviation_are_told_once(written, ledger, make_record):
+def test_attestation_and_deviation_are_listed_once(written, ledger, make_record):
     written.run("monday", C_1=Verdict.PASS)
-    said = {"attested": {"text": "I saw <it>", "name": "Ada", "at": "2026-11-30T01:00:00Z"}}
+    facts = {"attested": {"text": "I saw <it>", "name": "Ada", "at": "2026-11-30T01:00:00Z"}}
     for _ in range(3):
-        record = make_record("0.3", Verdict.ATTESTED, facts=said)
+        record = make_record("0.3", Verdict.ATTESTED, facts=facts)
         ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
         ledger.append(LineKind.DEVIATION, gate="C.6", deviation="stopped otherwise")
-    stated = written.part("Attestations")
-    assert stated.count("I saw &lt;it&gt;") == 1
-    assert "Ada, 2026-11-30T01:00:00Z" in stated
+    attestations = written.part("Attestations")
+    assert attestations.count("I saw &lt;it&gt;") == 1
+    assert "Ada, 2026-11-30T01:00:00Z" in attestations
     assert written.part("Deviations").count("stopped otherwise") == 1
 
 
-def test_a_gate_that_the_table_does_not_have_is_not_lost(written):
+def test_unknown_gate_is_still_listed(written):
     written.run("monday", X_9=Verdict.FAIL)
     assert "X_9 in monday" in written.part("Gates")
 
 
-def test_the_newest_drill_of_a_gate_has_its_course(written, ledger):
+def test_latest_drill_shows_its_steps(written, ledger):
     for name in ("monday", "tuesday"):
         written.run(name, C_6=Verdict.PASS)
     for run in ("monday", "tuesday"):
@@ -169,8 +175,8 @@ def test_the_newest_drill_of_a_gate_has_its_course(written, ledger):
     assert "stop it on tuesday" in drills
 
 
-def many(make_record):
-    """A log of ten thousand gates in runs of a hundred, each with evidence of its own."""
+def build_large_log(make_record):
+    """Return a log of ten thousand gate lines with evidence, in runs of a hundred."""
     evidence = [
         {"host": f"cp0{number}", "command": "ask", "rc": 0, "stdout": "x" * 2_000, "seconds": 0.1}
         for number in range(3)
@@ -199,9 +205,9 @@ def many(make_record):
     return lines
 
 
-def test_ten_thousand_entries_stay_light(make_record):
-    """What bounds the time to open it: bytes, elements, pictures, and what is open at first."""
-    lines = many(make_record)
+def test_page_with_ten_thousand_entries_stays_small(make_record):
+    """Loading time depends on the bytes, elements, images and initially expanded rows."""
+    lines = build_large_log(make_record)
     past = RunHistory(group_by_run(lines), {})
     page = render_log_page("lab", LogState.from_lines(lines), past, at=AT, head=lines[-1].head)
 

@@ -1,4 +1,4 @@
-"""The log's commands where their answer cannot be written: a sentence, and no wrong status."""
+"""If the log commands cannot write their output, they fail with one message and a valid status."""
 
 import subprocess
 import sys
@@ -36,21 +36,21 @@ def damage(ledger):
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_full_disk_is_one_sentence(ledger, command):
-    done = shell(ledger, command, ">/dev/full")
-    assert (done.returncode, done.stdout) == (2, "")
-    assert done.stderr == "the answer could not be written: No space left on device\n"
+def test_full_disk_prints_one_message(ledger, command):
+    result = shell(ledger, command, ">/dev/full")
+    assert (result.returncode, result.stdout) == (2, "")
+    assert result.stderr == "the output could not be written: No space left on device\n"
     assert shell(ledger, command, ">/dev/full 2>/dev/full").returncode == 2
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_closed_output_is_no_success(ledger, command):
+def test_closed_stdout_is_an_error(ledger, command):
     for where in (">&-", ">&- 2>&-"):
-        done = shell(ledger, command, where)
-        assert (done.returncode, done.stdout, done.stderr) == (2, "", "")
+        result = shell(ledger, command, where)
+        assert (result.returncode, result.stdout, result.stderr) == (2, "", "")
 
 
-def test_a_reader_who_has_enough_changes_no_status(ledger):
+def test_broken_pipe_does_not_change_the_exit_status(ledger):
     assert shell(ledger, "show", "| true").returncode == 0
     damage(ledger)
     assert shell(ledger, "verify", "| true").returncode == 1
@@ -58,11 +58,11 @@ def test_a_reader_who_has_enough_changes_no_status(ledger):
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_an_interruption_is_one_sentence(ledger, command, capsys, monkeypatch):
+def test_interrupt_prints_one_message(ledger, command, capsys, monkeypatch):
     def interrupted(*_arguments, **_more):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(command_line.anchors, "verify_log", interrupted)
     code = command_line.main([command, f"--reports={ledger.folder.parent}"])
     out, err = capsys.readouterr()
-    assert (code, out, err) == (130, "", "interrupted; the log is as it was\n")
+    assert (code, out, err) == (130, "", "interrupted; the log is unchanged\n")

@@ -36,12 +36,12 @@ def literals():
 
     An f-string contributes its fixed parts.
     """
-    found = set()
+    strings = set()
     for folder in (PACKAGE_DIR, SUITE_DIR / "tests", SUITE_DIR / "fixtures"):
         for path in folder.rglob("*.py"):
             if {"lab", "redaction"}.isdisjoint(path.relative_to(folder).parts):
-                found.update(strings_in(ast.parse(path.read_text("utf-8"))))
-    return sorted(found)
+                strings.update(strings_in(ast.parse(path.read_text("utf-8"))))
+    return sorted(strings)
 
 
 def strings_in(tree):
@@ -49,7 +49,11 @@ def strings_in(tree):
     documented = (ast.Module, ast.ClassDef, ast.FunctionDef)
     nodes = list(ast.walk(tree))
     docstrings = {id(node.body[0]) for node in nodes if isinstance(node, documented) and node.body}
-    comments = {id(e.value) for e in nodes if isinstance(e, ast.Expr) and id(e) not in docstrings}
+    comments = {
+        id(statement.value)
+        for statement in nodes
+        if isinstance(statement, ast.Expr) and id(statement) not in docstrings
+    }
     for node in nodes:
         is_string = isinstance(node, ast.Constant) and isinstance(node.value, str)
         if is_string and id(node) not in comments:
@@ -81,7 +85,7 @@ def test_a_secret_under_a_known_name_never_survives(data, template, letters):
     text = template.replace("<value>", value)
     names = st.sampled_from(["password", "my-password", "Authorization", "kind: Secret"])
     learned = data.draw(st.lists(piece_of(text) | names | st.text(min_size=8), max_size=4))
-    cleaned = redactor_that_learned(learned).text(text)
+    cleaned = redactor_that_learned(learned).redact_text(text)
     assert not [at for at in range(len(value) - 4) if value[at : at + 5] in cleaned], cleaned
 
 
@@ -93,7 +97,7 @@ def test_a_secret_under_a_known_name_never_survives(data, template, letters):
 @example("password={}", [" ", "password", " "])
 def test_no_part_of_a_learned_secret_survives_where_a_rule_takes_another_part(template, middle):
     secret = f"Kx1start{''.join(middle)}Jy2finish"
-    cleaned = redactor_that_learned([secret]).text(template.format(secret))
+    cleaned = redactor_that_learned([secret]).redact_text(template.format(secret))
     assert not re.search("Kx1|Zq7|Jy2|finish", cleaned), cleaned
 
 
@@ -110,7 +114,7 @@ def test_no_learned_secret_alters_a_message_of_the_product(data):
     text = messages()[data.draw(st.integers(0, len(messages()) - 1))]
     longer = piece_of(text).map(lambda piece: f"{piece}-Zq7x") | piece_of(text).map("Zq7x".__add__)
     learned = data.draw(st.lists(piece_of(text) | longer, min_size=1, max_size=4))
-    assert redactor_that_learned(learned).text(text) == text
+    assert redactor_that_learned(learned).redact_text(text) == text
 
 
 def test_a_message_about_an_object_that_is_named_like_a_secret_is_not_altered():

@@ -13,9 +13,6 @@ from rke2_acceptance.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 
-CHANGE_NOTHING_CODE: Final = "change-nothing"
-"""The code of a finding whose hint warns against any repair."""
-
 _OBSERVED_KEY: Final = "seen"
 _HINT_KEY: Final = "look"
 
@@ -38,7 +35,7 @@ _RULES: Final = (
     _Rule(FindingCode.LOCKED, _HINT_KEY, "--release-lock|--clear-latch", Verdict.BLOCKED),
     _Rule(FindingCode.NOT_AUTHORIZED, _OBSERVED_KEY, "--authorize=NAME", Verdict.UNAUTHORIZED),
     _Rule(FindingCode.NOT_AUTHORIZED, _HINT_KEY, "--authorize=NAME", Verdict.UNAUTHORIZED),
-    _Rule(CHANGE_NOTHING_CODE, _HINT_KEY, "^change nothing"),
+    _Rule(FindingCode.CHANGE_NOTHING, _HINT_KEY, "^change nothing"),
 )
 
 

@@ -20,3 +20,5 @@ class FindingCode(StrEnum):
     """The gate is a drill, and `--authorize` was not given."""
     LOCKED = "locked"
     """Another run's lock or a latch forbids the drill."""
+    CHANGE_NOTHING = "change-nothing"
+    """The finding's hint warns against any repair, which the advice for an undo would contradict."""

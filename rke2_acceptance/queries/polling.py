@@ -28,6 +28,8 @@ Clock: TypeAlias = "Callable[[], float]"
 Sleep: TypeAlias = "Callable[[float], None]"
 OnWait: TypeAlias = "Callable[[str, float, float], None]"
 
+CONDITION_SEPARATOR = ", waiting until "
+"""Separates the duration of a wait from its condition, in the log's `since` field."""
 MAX_VALUE_LENGTH = 400
 
 
@@ -146,7 +148,7 @@ def poll_until(
         if deadline.expired:
             since = format_attempts(within, attempts, changed=changed)
             raise error_type(
-                format_findings([observed], since=f"{since}, waiting until {description}")
+                format_findings([observed], since=f"{since}{CONDITION_SEPARATOR}{description}")
             )
         if on_wait is not None:
             on_wait(description, deadline.elapsed, within)

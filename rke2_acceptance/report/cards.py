@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.legacy_text import CHANGE_NOTHING_CODE
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX
@@ -330,7 +329,7 @@ def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
 def _build_undo_card(undo: GateRecord, log: LogState) -> Card:
     """Return the card for an undo that failed or is not confirmed."""
     # A gate's warning to change nothing would contradict the repair that the undo needs.
-    headline, rows = summarize_findings([undo], omit_hints_for={CHANGE_NOTHING_CODE})
+    headline, rows = summarize_findings([undo], omit_hints_for={FindingCode.CHANGE_NOTHING})
     *first, command = drill_advice.list_undo_steps(undo, log, advice.make_command_formatter(log))
     return Card(
         CardStatus.UNDO_FAILED if undo.verdict is Verdict.FAIL else CardStatus.UNDO_NOT_CONFIRMED,

@@ -9,6 +9,7 @@ from rke2_acceptance.applylog.escaping import escape_invisible, to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes, list_finding_entries
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import HINT_TYPES, Finding, get_hint_label, mentions_all
+from rke2_acceptance.queries.polling import CONDITION_SEPARATOR
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Sequence
@@ -99,7 +100,7 @@ def summarize_findings(
     if omitted := sum(count for count in counts if isinstance(count, int)):
         observed.append(OmittedRow(omitted))
     # The condition that was waited for is just the opposite of the headline, so it is cut off.
-    since = to_single_line(str(records[0].found.get("since", ""))).partition(", waiting until ")[0]
+    since = to_single_line(str(records[0].found.get("since", ""))).partition(CONDITION_SEPARATOR)[0]
     hints = _build_hint_rows(
         finding.hint for finding in by_cause.values() if finding.code not in omit_hints_for
     )

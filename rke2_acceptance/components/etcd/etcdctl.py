@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rke2_acceptance.queries.commands import KUBECTL, TLS
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.requests import HostCommand
@@ -51,4 +52,11 @@ def build_etcd_finding(
 ) -> Finding:
     """Build a finding whose hint warns against changes, since a hasty repair can destroy etcd."""
     hint = f"change nothing; {format_unit_hint(where or 'each control plane', 'rke2-server')}"
-    return Finding(observed, where=where, expected=expected, details=details, hint=Diagnose(hint))
+    return Finding(
+        observed,
+        where=where,
+        expected=expected,
+        details=details,
+        hint=Diagnose(hint),
+        code=FindingCode.CHANGE_NOTHING,
+    )

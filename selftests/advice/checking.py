@@ -1,4 +1,4 @@
-"""What can be checked about a red run's advice without running it. Every red run gets this."""
+"""Checks of a failed run's advice that do not execute it. Every failed run gets them."""
 
 import re
 
@@ -35,34 +35,37 @@ def check_headline(record):
     claims = (record.title, getattr(gates.find_gate(record.gate), "short_title", ""), awaited)
     for claim in filter(None, claims):
         assert not headline.startswith(claim.casefold().rstrip(".")), (record.key, headline)
-    # An empty answer is quoted as "nothing", which turns "X was left behind" into its opposite.
+    # Empty output is quoted as "nothing", which turns "X was left behind" into its opposite.
     assert headline, record.key
     assert not headline.startswith("nothing was "), (record.key, headline)
 
 
 def _check_command(command, reports, screen):
     """Assert that the command goes to the same cluster and log, and would not be refused."""
-    given, selected = command.options, {gate.id for gate in command.gates}
-    assert given.lab or given.inventory, screen
-    assert given.reports == str(reports), screen
-    other_work = given.clear_latch or given.release_lock or given.ping or given.marker == "health"
-    assert selected or other_work or given.node_ids, screen
-    assert all("::" in node_id for node_id in given.node_ids), screen
+    options, selected = command.options, {gate.id for gate in command.gates}
+    assert options.lab or options.inventory, screen
+    assert options.reports == str(reports), screen
+    other_work = (
+        options.clear_latch or options.release_lock or options.ping or options.marker == "health"
+    )
+    assert selected or other_work or options.node_ids, screen
+    assert all("::" in node_id for node_id in options.node_ids), screen
     assert command.attested <= selected, screen
-    assert given.operator or not command.attested, screen
-    if given.gate and not given.authorize:
+    assert options.operator or not command.attested, screen
+    if options.gate and not options.authorize:
         assert not any(gate.needs_authorization for gate in command.gates), screen
 
 
 def _check_reruns(screen, records):
-    """Assert that each card's `then` selects a red gate, and needs a statement or a repair."""
-    red = {record.gate for record in records if record.verdict in FAILING_VERDICTS}
+    """Assert that each card's `re-run` selects a failed gate, after an attestation or a repair."""
+    failed = {record.gate for record in records if record.verdict in FAILING_VERDICTS}
     for card in re.split(r"(?m)^(?=\S)", screen):
-        then = re.search(r"(?m)^  then +(pytest .*)", card)
-        if then and card.startswith(("STOP", "FAIL", "UNKNOWN")):
-            (command,) = commands_in(then[1])
-            assert not command.gates or red & {gate.id for gate in command.gates}, screen
-            assert command.attested or "\n  first " in card or "  look    1. " in card, screen
+        rerun = re.search(r"(?m)^  re-run +(pytest .*)", card)
+        if rerun and card.startswith(("STOP", "FAIL", "UNKNOWN")):
+            (command,) = commands_in(rerun[1])
+            assert not command.gates or failed & {gate.id for gate in command.gates}, screen
+            has_steps = re.search(r"(?m)^  (diagnose|fix|next) +1\. ", card)
+            assert command.attested or "\n  first " in card or has_steps, screen
 
 
 def _check_next_step(reports, log, records):
@@ -73,6 +76,10 @@ def _check_next_step(reports, log, records):
     stuck = {
         record.gate for record in records if record.verdict in {*FAILING_VERDICTS, Verdict.BLOCKED}
     }
-    due = {each.gate.id for each in list_gate_statuses(log) if not each.counts_as_done}
+    due = {
+        gate_status.gate.id
+        for gate_status in list_gate_statuses(log)
+        if not gate_status.counts_as_done
+    }
     selected = {gate.id for gate in step.command.gates}
     assert step.command.attested or selected & due - stuck, status(reports)

@@ -40,25 +40,25 @@ class Command:
 
     @property
     def options(self):
-        """The arguments as the suite's parser reads them."""
+        """Return the arguments as the suite's parser reads them."""
         return _parser().parse_args(self.arguments)
 
     @property
     def attested(self):
-        """The ids of the gates for which it makes a statement."""
+        """Return the IDs of the gates that the command attests."""
         return set(attesting.parse_attest_options(self.options.attest))
 
     @property
     def gates(self):
-        """The gates that it selects."""
-        given = self.options
-        if given.adopt:
-            phases, _ = adoption.parse_adopt_options(given.adopt, None)
+        """Return the gates that the command selects."""
+        parsed = self.options
+        if parsed.adopt:
+            phases, _ = adoption.parse_adopt_options(parsed.adopt, None)
             return [gate for gate in GATES if gate.phase in phases]
-        if given.marker == "destructive":
+        if parsed.marker == "destructive":
             return [gate for gate in GATES if gate.phase is Phase.F6]
-        marker, no_drills, _ = given.marker.partition(" and not drill")
-        ids = parse_gate_ids(given.gate, "--gate")
+        marker, no_drills, _ = parsed.marker.partition(" and not drill")
+        ids = parse_gate_ids(parsed.gate, "--gate")
         return [
             gate
             for gate in GATES
@@ -68,6 +68,8 @@ class Command:
 
 @cache
 def _parser():
+    """Return a parser for the suite's options that raises AssertionError on a usage error."""
+
     class Parser(argparse.ArgumentParser):
         def error(self, message):
             raise AssertionError(f"the advised command is not accepted: {message}")

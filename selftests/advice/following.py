@@ -1,7 +1,7 @@
 """Runs the advised commands, as an operator would, and asserts that they make progress.
 
 By default this is done after every test that kills a drill, and for one scenario of each form of
-advice. With `ADVICE=all` it is done for every red scenario.
+advice. With `ADVICE=all` it is done for every failing scenario.
 """
 
 import os
@@ -21,8 +21,8 @@ FOLLOW_ALL = os.environ.get("ADVICE") == "all"
 REPRESENTATIVES = {
     "vip-on-two-nodes.yaml": "one gate, after a repair",
     "bastion-denies-us.yaml": "a whole phase, after a repair",
-    "vm-snapshots/no-access.yaml": "a statement in place of a measurement",
-    "gitops/secret-made-too-early.yaml": "a statement about the order of events",
+    "vm-snapshots/no-access.yaml": "an attestation in place of a measurement",
+    "gitops/secret-made-too-early.yaml": "an attestation about the order of events",
     "ceph-lan/before-the-flip.yaml": "gates that something outside the log has blocked",
     "restore/occupied-phase-d.yaml": "an adoption",
 }
@@ -34,20 +34,21 @@ def follow_scenario(reports, arguments, ended):
 
     Nobody repairs anything, so the advice may come back only if it says what to do first.
     """
-    scenarios = [each for each in arguments if each.startswith("--scenario=")]
-    names = {each.partition("lab/scenarios/")[2] for each in scenarios}
+    scenarios = [argument for argument in arguments if argument.startswith("--scenario=")]
+    names = {argument.partition("lab/scenarios/")[2] for argument in scenarios}
     if not (FOLLOW_ALL or names & REPRESENTATIVES.keys()):
         return
-    rows = re.findall(r"(?m)^  (?:then|next|re-run) .*(?:\n {10}.*)*", ended.screen)
+    rows = re.findall(r"(?m)^  (?:next|re-run) .*(?:\n {10}.*)*", ended.screen)
     advised = [NextStep.of(reports).command, *commands_in("\n".join(rows))]
     for command in list(dict.fromkeys(filter(None, advised)))[: None if FOLLOW_ALL else 1]:
         with tempfile.TemporaryDirectory() as directory:
             copy = shutil.copytree(reports, Path(directory, "reports"), symlinks=True)
-            moved = [each.replace(str(reports), str(copy)) for each in command.arguments]
+            moved = [argument.replace(str(reports), str(copy)) for argument in command.arguments]
             _run_and_compare(Command(tuple(moved)), copy, scenarios)
 
 
 def _run_and_compare(command, reports, scenarios):
+    """Run the command, and assert that `status` does not just advise the same command again."""
     ended = suite(*command.arguments, *scenarios)
     assert ended.status in {0, 1}, ended.screen
     assert "Traceback" not in ended.screen

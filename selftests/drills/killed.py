@@ -1,4 +1,4 @@
-"""What the tests of killed runners share: which drill is how selected, and what is seen after."""
+"""Helpers shared by the tests that kill a run during a drill."""
 
 from contextlib import contextmanager
 
@@ -23,7 +23,7 @@ SELECTED = {
 
 @contextmanager
 def lab_and_runners(folder, *, phase=Phase.C, nodes=3, **limits):
-    """A lab that outlives its runners, and what makes those.
+    """Yield a lab that outlives the runs, and the `Runners` that start runs against it.
 
     Whatever the test leaves behind is then cleaned up by following the advice of `status`.
     """
@@ -37,15 +37,15 @@ def lab_and_runners(folder, *, phase=Phase.C, nodes=3, **limits):
 
 
 def drill(runners, kill):
-    """Run that drill, and end it so."""
+    """Run the drill that `kill` names, and interrupt it as `kill` specifies."""
     return runners.run(SELECTED[kill.gate], "--authorize=ada", kill=kill)
 
 
 def kinds(runners, gate):
-    """The kinds of step lines of a healthy run, each with the number of the first of its kind."""
+    """Run the drill undisturbed, and map each `step: state` to the number of its first line."""
     ended = runners.run(SELECTED[gate], "--authorize=ada")
     assert ended.status == 0, ended.text
-    found = {}
+    numbers = {}
     for number, title in enumerate(runners.titles(gate), start=1):
-        found.setdefault(title, number)
-    return found
+        numbers.setdefault(title, number)
+    return numbers

@@ -1,9 +1,10 @@
-"""A runner's plugin: strikes when a gate has written its n-th line of a step or a latch.
+"""A pytest plugin that interrupts a run when a gate has logged a given step or latch line.
 
-What the line announces is not sent yet. Told by the environment: `KILL_GATE`, `KILL_AT`, and
-`KILL_NOTE`, the file that gets the step and its state when it has come to that. `KILL_WITH` is a
-signal's name; `raise`, a defect of ours; `full`, a disk without room; or an order for the lab,
-which `KILL_CONTROL` is the socket of: `cut` and the seconds it lasts, `stop`, `hold`.
+At that moment, the command that the line announces has not been sent yet. `KILL_GATE` and `KILL_AT`
+select the line, and its step and state are written to the file `KILL_NOTE`.
+
+`KILL_WITH` is a signal name, `raise` (simulates a bug in the suite), `full` (simulates a full
+disk), or a command for the lab's control socket `KILL_CONTROL`: `cut [SECONDS]`, `stop` or `hold`.
 """
 
 import errno
@@ -24,7 +25,7 @@ _steps = count(1)
 
 
 def pytest_configure():
-    """Look at every line that is written."""
+    """Intercept every line that is written to the apply log."""
     if "KILL_GATE" in os.environ:
         Ledger.append = _append
 
@@ -32,36 +33,38 @@ def pytest_configure():
 def _append(self, kind, /, **fields):
     line = _write(self, kind, **fields)
     wanted, at = os.environ["KILL_GATE"], os.environ["KILL_AT"]
-    told = kind in {LineKind.STEP, LineKind.LATCH} and fields.get("gate") == wanted
-    own = told and fields["step"] != INSPECTED_AFTERWARDS
-    named = f"{fields.get('step')}: {fields.get('state')}: {fields.get('host')}"
-    if own and at in {str(next(_steps)), named}:
-        _strike(f"{fields['step']}: {fields['state']}")
+    is_gate_line = kind in {LineKind.STEP, LineKind.LATCH} and fields.get("gate") == wanted
+    is_drill_step = is_gate_line and fields["step"] != INSPECTED_AFTERWARDS
+    label = f"{fields.get('step')}: {fields.get('state')}: {fields.get('host')}"
+    if is_drill_step and at in {str(next(_steps)), label}:
+        _interrupt(f"{fields['step']}: {fields['state']}")
     return line
 
 
-def _strike(step):
+def _interrupt(step):
+    """Record the step, and interrupt the run as `KILL_WITH` specifies."""
     Path(os.environ["KILL_NOTE"]).write_text(step)
-    means = os.environ["KILL_WITH"]
-    if means.startswith("SIG"):
-        os.kill(os.getpid(), getattr(signal, means))
-    elif means.startswith("ip route "):
-        subprocess.run(means.split(), check=True)
-    elif means == "raise":
+    action = os.environ["KILL_WITH"]
+    if action.startswith("SIG"):
+        os.kill(os.getpid(), getattr(signal, action))
+    elif action.startswith("ip route "):
+        subprocess.run(action.split(), check=True)
+    elif action == "raise":
         raise KeyError("boom")
-    elif means == "full":
-        ledger.write_all = _no_room
+    elif action == "full":
+        ledger.write_all = _raise_disk_full
     else:
-        _order(means)
+        _send_to_lab(action)
 
 
-def _no_room(*_):
+def _raise_disk_full(*_):
     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
-def _order(means):
+def _send_to_lab(command):
+    """Send a command to the lab's control socket and wait until it has been carried out."""
     with socket.socket(socket.AF_UNIX) as control:
         control.connect(os.environ["KILL_CONTROL"])
-        control.sendall(means.encode())
+        control.sendall(command.encode())
         control.shutdown(socket.SHUT_WR)
         control.recv(1)

@@ -1,4 +1,7 @@
-"""A lab that outlives the runners: in this process, behind a link that can be cut."""
+"""A lab that runs in the test process, behind a connection that can be cut.
+
+It keeps its state when a run of the suite is killed.
+"""
 
 import asyncio
 import math
@@ -25,7 +28,7 @@ LOCK = "/home/ubuntu/.rke2-acceptance/lab/lock"
 STOP = "/home/ubuntu/.rke2-acceptance/lab/STOP"
 LATCH = "/home/ubuntu/.rke2-acceptance/lab/latch"
 
-# A drill must not last longer than it has to.
+# Short limits and delays keep the drills fast.
 LIMITS = {
     "outage_watch": 0.1,
     "sampler_baseline": 0.1,
@@ -39,7 +42,7 @@ LIMITS = {
     "undo_drain": 30.0,
     "ready_holds": 0.2,
 }
-PACE = Delays(
+DELAYS = Delays(
     keepalived_fall=0.05,
     keepalived_rise=0.03,
     vip_takeover=0.1,
@@ -61,7 +64,7 @@ PACE = Delays(
 
 @dataclass
 class Relay:
-    """The link to the bastion."""
+    """A TCP relay in front of the lab's bastion."""
 
     port: int = 0
     target: int = 0
@@ -69,13 +72,13 @@ class Relay:
     _streams: set[asyncio.StreamWriter] = field(default_factory=set)
 
     async def listen(self, target):
-        """Carry connections to that port of this machine."""
+        """Start forwarding connections to the given loopback port."""
         self.target = target
-        server = await asyncio.start_server(self._carry, "127.0.0.1", 0)
+        server = await asyncio.start_server(self._forward, "127.0.0.1", 0)
         self.port = server.sockets[0].getsockname()[1]
 
     def cut(self, seconds):
-        """Drop every connection, and each new one for so long."""
+        """Drop all connections, and reject new ones for the given number of seconds."""
         self.open = False
         for stream in self._streams:
             stream.transport.abort()
@@ -83,18 +86,18 @@ class Relay:
             asyncio.get_running_loop().call_later(seconds, self.mend)
 
     def mend(self):
-        """Carry again."""
+        """Accept connections again."""
         self.open = True
 
-    async def _carry(self, reader, writer):
+    async def _forward(self, reader, writer):
         if not self.open:
             writer.transport.abort()
             return
-        there, back = await asyncio.open_connection("127.0.0.1", self.target)
-        ends = {writer, back}
+        target_reader, target_writer = await asyncio.open_connection("127.0.0.1", self.target)
+        ends = {writer, target_writer}
         self._streams |= ends
         try:
-            await asyncio.gather(_pump(reader, back), _pump(there, writer))
+            await asyncio.gather(_pump(reader, target_writer), _pump(target_reader, writer))
         finally:
             self._streams -= ends
             for end in ends:
@@ -110,12 +113,12 @@ async def _pump(source, sink):
 
 
 class Outliving:
-    """Use it as a context. What reads or changes the world goes through `inside`.
+    """A context manager that runs a lab in a thread. Access its world through `inside`.
 
     Attributes:
-        inventory: for runners; the link in it is the relay.
-        control: the socket that `killing` sends its orders to.
-        holding: a runner was told to wait, and waits for `go`.
+        inventory: The inventory for the runs, which points at the relay.
+        control: The socket to which `killing.py` sends its commands.
+        holding: Set when a run has been paused. It continues when `go` is set.
     """
 
     def __init__(self, folder, *, phase=Phase.C, nodes=3, **limits):
@@ -142,19 +145,19 @@ class Outliving:
     async def _start(self):
         await self.lab.start()
         await self.relay.listen(self.lab.port)
-        await asyncio.start_unix_server(self._obey, self.control)
+        await asyncio.start_unix_server(self._handle_control_command, self.control)
         self.world.limits |= self._limits
-        self.world.delays = PACE
+        self.world.delays = DELAYS
         workstation.create_workstation(self._folder, self.world, self.relay.port, ())
         self.inventory = inventory.write_inventory_files(
             self.world, self._folder, self.relay.port, has_scenario=False, rtt=0.0
         )
 
-    async def _obey(self, reader, writer):
-        means, *seconds = (await reader.read_file()).decode().split()
-        if means == "cut":
+    async def _handle_control_command(self, reader, writer):
+        command, *seconds = (await reader.read()).decode().split()
+        if command == "cut":
             self.relay.cut(float((seconds or ["inf"])[0]))
-        elif means == "stop":
+        elif command == "stop":
             self.world.bastion.files.add_file(STOP, b"grace: not now\n", 0o600, "ubuntu")
         else:
             self.holding.set()
@@ -165,11 +168,11 @@ class Outliving:
 
     @property
     def world(self):
-        """As it is now."""
+        """Return the lab's current world."""
         return self.lab.world
 
     def inside(self, action):
-        """Do something between two events of the world."""
+        """Call `action` in the lab's event loop, between two events, and return its result."""
 
         async def act():
             return action()
@@ -177,57 +180,62 @@ class Outliving:
         return asyncio.run_coroutine_threadsafe(act(), self._loop).result(20)
 
     def repair(self):
-        """Somebody has brought everything back by hand."""
+        """Restore the connection and reset the cluster, as a manual repair would."""
 
         def repair():
             self.relay.mend()
             self.lab.reset_world()
-            self.world.delays = PACE
+            self.world.delays = DELAYS
 
         self.inside(repair)
 
     def release(self):
-        """Somebody has looked, and released the lock of a dead run."""
+        """Remove the lock of a dead run, as an operator would."""
         self.inside(lambda: self.world.bastion.files.remove(LOCK))
 
     def hurry(self):
-        """Let so much time pass that every timer has fired."""
+        """Advance the lab's time until every timer has fired."""
         self.inside(self.world.timeline.fast_forward)
 
-    def eventually(self, look, within=8.0):
-        """What a look inside still finds when it finds nothing, or when the time is over."""
+    def eventually(self, check, within=8.0):
+        """Poll the check until it finds nothing or the time is up, and return its last result."""
         end = time.monotonic() + within
-        while (found := self.inside(look)) and time.monotonic() < end:
+        while (problems := self.inside(check)) and time.monotonic() < end:
             time.sleep(0.02)
-        return found
+        return problems
 
     def unhealthy(self):
-        """What a drill may not leave; call it inside."""
+        """Return the problems that a drill must not leave behind. Call it through `inside`."""
         world = self.world
-        found = [each for host in world.control_planes for each in _of(host)]
+        problems = [
+            problem for host in world.control_planes for problem in _find_server_problems(host)
+        ]
         for machine in world.layout.workers:
-            found += _of_worker(world.hosts[machine.name], world.objects)
+            problems += _find_worker_problems(world.hosts[machine.name], world.objects)
         holders = [host.name for host in world.list_vip_holders()]
         if holders != ["rke-cp01"]:
-            found.append(f"the VIP is on {holders}")
+            problems.append(f"the VIP is on {holders}")
         clusters = [world.refresh_live_members(cluster) for cluster in world.etcd]
         voters = [
-            m.node for c in clusters for m in c.members if not m.learner and m.node in c.alive_nodes
+            member.node
+            for cluster in clusters
+            for member in cluster.members
+            if not member.learner and member.node in cluster.alive_nodes
         ]
         if sorted(voters) != [host.name for host in world.control_planes]:
-            found.append(f"etcd votes on {voters}")
-        return found
+            problems.append(f"etcd votes on {voters}")
+        return problems
 
     def stopped(self):
-        """The control planes whose server does not run."""
+        """Return the names of the control-plane nodes on which rke2-server is not running."""
         return [
-            each.name
-            for each in self.world.control_planes
-            if not each.active("rke2-server.service")
+            host.name
+            for host in self.world.control_planes
+            if not host.is_unit_active("rke2-server.service")
         ]
 
     def type(self, host, line):
-        """What root types there; its exit status."""
+        """Run a shell command as root on the lab host and return its exit status."""
         typed = Shell.login(self.world, self.world.hosts[host], "root").run_line(line, Streams())
         return asyncio.run_coroutine_threadsafe(typed, self._loop).result(20)
 
@@ -235,39 +243,41 @@ class Outliving:
         """Whether the bastion and the first control plane have a latch."""
         first = self.world.first_control_plane
         return self.world.bastion.files.exists(LATCH), any(
-            each.startswith(("reset-", "restored-"))
-            for each in first.files.list_directory(SEAL_DIR)
+            name.startswith(("reset-", "restored-"))
+            for name in first.files.list_directory(SEAL_DIR)
         )
 
     def locked(self):
-        """Whether a run has the lock."""
+        """Return whether a run holds the drill lock."""
         return self.world.bastion.files.exists(LOCK)
 
 
-def _of(host):
+def _find_server_problems(host):
     for name in ("keepalived.service", "rke2-server.service"):
         unit = host.units[name]
         if (unit.active, unit.masked, unit.file_state) != ("active", False, "enabled"):
             yield f"{host.name}: {name} is {unit.active}, masked {unit.masked}, {unit.file_state}"
-    yield from _left_on(host)
+    yield from _find_leftover_units(host)
 
 
-def _of_worker(host, store):
-    # For a while a node is Ready whose machine is away.
+def _find_worker_problems(host, store):
+    # A node stays Ready for a while after its machine has become unreachable.
     if host.link is not LinkState.UP or not host.is_unit_active("rke2-agent.service"):
-        yield f"{host.name} is away, or its agent does not run"
+        yield f"{host.name} is unreachable, or its agent is not running"
     node = store.get("Node", "", host.name)
     assert node is not None
-    ready = next(each for each in node["status"]["conditions"] if each["type"] == "Ready")
+    ready = next(
+        condition for condition in node["status"]["conditions"] if condition["type"] == "Ready"
+    )
     keys = {taint["key"] for taint in node["spec"].get("taints") or []}
     if node["spec"].get("unschedulable") or taints.UNSCHEDULABLE in keys:
         yield f"{host.name} is cordoned"
     if ready["status"] != "True" or keys - {taints.UNSCHEDULABLE}:
         yield f"{host.name}: Ready {ready['status']}, taints {sorted(keys)}"
-    yield from _left_on(host)
+    yield from _find_leftover_units(host)
 
 
-def _left_on(host):
+def _find_leftover_units(host):
     for name in host.units:
         if name.startswith(("rke2-undo-", "rke2-drill-")):
             yield f"{host.name}: {name} is left"

@@ -1,4 +1,4 @@
-"""Runners of drills, in processes of their own, and what they leave in their log."""
+"""Helpers that run drills in separate processes and read the resulting apply log."""
 
 import contextlib
 import io
@@ -18,9 +18,20 @@ from selftests.passed import CONTROL_PLANES, RUN, write
 from selftests.session.suite import begin, log_lines
 
 
+def mentions_open_undo(text):
+    """Return whether the output reports a failed or unconfirmed undo."""
+    return "UNDO FAILED" in text or "UNDO NOT CONFIRMED" in text
+
+
 @dataclass(frozen=True)
 class Kill:
-    """How a runner is ended: at which step line (its number, or `step: state: host`)."""
+    """How and where to interrupt a run.
+
+    Attributes:
+        gate: The gate whose steps are counted.
+        at: The number of the step line, or its text as `step: state: host`.
+        means: A signal name, or another action that `killing.py` supports.
+    """
 
     gate: str
     at: int | str
@@ -28,7 +39,7 @@ class Kill:
 
 
 class Runners:
-    """Makes runners against one lab, with one reports folder."""
+    """Runs the suite repeatedly against one lab, with one reports directory."""
 
     def __init__(self, lab, folder):
         self.lab = lab
@@ -40,19 +51,19 @@ class Runners:
         self.begin_log()
 
     def begin_log(self):
-        """A new log, in which everything but what each run must prove itself has passed."""
+        """Start a new log in which every gate with a reusable verdict has passed."""
         self.reports = self.folder / f"reports-{next(self._numbers)}"
         workers = [machine.name for machine in self.lab.world.layout.workers]
         nodes = {"control-plane": CONTROL_PLANES, "worker": workers}
         write(Ledger.open(self.reports, "lab", run=RUN), GATES, nodes)
 
     def run(self, *arguments, kill=None):
-        """`pytest …` as its own process; the step at which it was killed is in `struck`."""
+        """Run pytest in a separate process and return the result."""
         self.begin(*arguments, kill=kill)
         return self.end()
 
     def begin(self, *arguments, kill=None):
-        """Start one; `end` waits for it."""
+        """Start a run in the background. Call `end` to wait for it."""
         number = next(self._numbers)
         self._note = self.folder / f"note-{number}"
         environment = {"KILL_NOTE": str(self._note), "KILL_CONTROL": str(self.lab.control)}
@@ -62,11 +73,11 @@ class Runners:
                 "KILL_AT": str(kill.at),
                 "KILL_WITH": kill.means,
             }
-        where = (f"--inventory={self.lab.inventory}", f"--reports={self.reports}")
+        target_options = (f"--inventory={self.lab.inventory}", f"--reports={self.reports}")
         self._end = begin(
             "-p",
             "selftests.drills.killing",
-            *where,
+            *target_options,
             "--operator=ada@desk",
             *arguments,
             **environment,
@@ -75,81 +86,84 @@ class Runners:
     def end(self):
         """Wait for the one that was begun, and check the advice that it and `status` give."""
         self.ended = self._end()
-        if self.ended.status not in {0, 3, 4} or "NOT UNDONE" in self.ended.screen:
+        if self.ended.status not in {0, 3, 4} or mentions_open_undo(self.ended.screen):
             checking.check_run(self.reports, self.ended)
         return self.ended
 
     @property
     def struck(self):
-        """The step at which the last one was killed; None if it had not so many."""
+        """Return the step at which the last run was interrupted, or None if it never got there."""
         return self._note.read_text() if self._note.exists() else None
 
     @property
     def lines(self):
-        """The log."""
+        """Return all lines of the apply log."""
         return log_lines(self.reports)
 
     @property
     def last_run(self):
-        """The run that wrote the last line."""
+        """Return the ID of the run that wrote the last line."""
         return str(self.lines[-1]["run"])
 
     def last_lines(self, kind, **fields):
-        """The last run's lines of a kind, with these fields."""
+        """Return the last run's lines that have this kind and these fields."""
         lines = self.lines
         wanted = {"run": lines[-1]["run"], "kind": kind, **fields}
         return (line for line in lines if wanted.items() <= line.items())
 
     def steps(self, gate):
-        """The last run's step lines of that gate's drill."""
+        """Return the step lines that the gate's drill wrote in the last run."""
         lines = self.last_lines("step", gate=gate)
         return [line for line in lines if line["step"] != INSPECTED_AFTERWARDS]
 
     def titles(self, gate):
-        """Their steps and states."""
+        """Return `step: state` for each step line of the gate in the last run."""
         return [f"{line['step']}: {line['state']}" for line in self.steps(gate)]
 
     def timeline(self, gate):
-        """What they say to a person."""
+        """Return the progress lines that the gate showed to the operator in the last run."""
         return [f"{line['mark']} {line['said']}" for line in self.steps(gate) if "said" in line]
 
     @property
     def undone(self):
-        """What the last run's recovery says is true again."""
+        """Return the last run's description of what its recovery restored."""
         return next(self.last_lines("step", step="recovery", state="done"))["undone"]
 
     def told_of(self, run):
-        """What the last run told of an unfinished drill of that run, before it did anything."""
-        mine = [each for each in self.lines if each["run"] == self.last_run]
-        told = next(
-            each
-            for each in mine
-            if each.get("step") == INSPECTED_AFTERWARDS and each.get("of") == run
+        """Return the last run's log line about the unfinished drill of an earlier run.
+
+        Also assert that the line was written before the last run did any work of its own.
+        """
+        run_lines = [line for line in self.lines if line["run"] == self.last_run]
+        inspection = next(
+            line
+            for line in run_lines
+            if line.get("step") == INSPECTED_AFTERWARDS and line.get("of") == run
         )
-        before = [each for each in mine if each["seq"] < told["seq"]]
-        # What it did before was to undo that drill.
-        others = [each for each in before if each.get("of") != run]
-        kinds = {each["kind"] for each in others if each.get("step") != INSPECTED_AFTERWARDS}
+        before = [line for line in run_lines if line["seq"] < inspection["seq"]]
+        # Undoing that drill is the only thing that may come earlier.
+        others = [line for line in before if line.get("of") != run]
+        kinds = {line["kind"] for line in others if line.get("step") != INSPECTED_AFTERWARDS}
         assert kinds == {"run-start"}
-        return told
+        return inspection
 
     @property
     def undos(self):
-        """What the log says is not known to be brought back."""
+        """Return the key and verdict of each undo that is still open in the log."""
         return [
-            f"{each.key} {each.verdict}"
-            for each in LogState.from_lines(read_log_lines(self.reports / "lab")).open_undos
+            f"{undo.key} {undo.verdict}"
+            for undo in LogState.from_lines(read_log_lines(self.reports / "lab")).open_undos
         ]
 
     def owed(self, gate):
-        """The same, as the last run's steps have it, which was killed."""
+        """Return what `undos` should be, given the steps that the killed run logged."""
         titles = self.titles(gate)
-        sent = [each for each in titles if each.endswith(": sending")]
+        sent = [title for title in titles if title.endswith(": sending")]
         changed = len(sent) > 1 and "recovery: done" not in titles
         return [f"{gate}.undo UNKNOWN"] if changed else []
 
     def status(self):
-        """The lines of `applylog status`."""
+        """Return the lines of `applylog status`."""
         return list(
             format_status_lines(
                 LogState.from_lines(read_log_lines(self.reports / "lab")), datetime.now(UTC)
@@ -157,8 +171,8 @@ class Runners:
         )
 
     def verify(self):
-        """The log holds."""
-        said = io.StringIO()
-        with contextlib.redirect_stdout(said), contextlib.redirect_stderr(said):
+        """Assert that `applylog verify` accepts the log."""
+        output = io.StringIO()
+        with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
             status = applylog(["verify", f"--reports={self.reports}", "--cluster=lab"])
-        assert status == 0, said.getvalue()
+        assert status == 0, output.getvalue()

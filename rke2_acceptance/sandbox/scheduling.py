@@ -108,7 +108,7 @@ def _describe_termination(pod: Pod) -> str:
 
 def _explain_scheduled_pod(pod: Pod, image: str) -> str:
     """Explain why a pod that is bound to a node is not Ready."""
-    hint = Diagnose(f"kubectl describe node {shlex.quote(sanitize(str(pod.node), 253))}")
+    hint: str = Diagnose(f"kubectl describe node {shlex.quote(sanitize(str(pod.node), 253))}")
     if not pod.accepted_by_kubelet or not pod.containers:
         return Finding(
             f"the kubelet reports no status for "

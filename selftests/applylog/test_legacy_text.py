@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.legacy_text import CHANGE_NOTHING_CODE, get_finding_codes
+from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.applylog.state.valid_records import was_measured
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -19,7 +19,7 @@ OLD_SUMMARIES = [
     ("BLOCKED", 'ada holds the lock; next: pytest --release-lock="x"', FindingCode.LOCKED),
     ("BLOCKED", 'latched; next: pytest --clear-latch="x"', FindingCode.LOCKED),
     ("UNAUTHORIZED", "a drill needs a human's word: --authorize=NAME", FindingCode.NOT_AUTHORIZED),
-    ("FAIL", "no leader; next: change nothing; on a: journalctl", CHANGE_NOTHING_CODE),
+    ("FAIL", "no leader; next: change nothing; on a: journalctl", FindingCode.CHANGE_NOTHING),
     ("FAIL", "waits for a disk; next: pytest --clear-latch=x --attest=y", None),
     ("PASS", "", None),
 ]

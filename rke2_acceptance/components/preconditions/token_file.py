@@ -181,7 +181,7 @@ def _check_token_properties(token_file: TokenFile) -> Iterator[str]:
         message = f"the join token is a {excerpt(facts.kind)}"
         yield Finding(message, expected="must be a regular file", hint=_TOKEN_IN_USE_HINT)
     if not isinstance(facts, Unknown) and facts.mode != 0o600:
-        hint = Fix(f"tell the lead, then run: chmod 600 {quote_path(token_file.path)}")
+        hint: str = Fix(f"tell the lead, then run: chmod 600 {quote_path(token_file.path)}")
         yield Finding(
             f"the join token has mode {facts.mode:04o}", expected="must be 0600", hint=hint
         )

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import Level
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
 from rke2_acceptance.report import layout
+from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values
 from rke2_acceptance.report.health.cards import build_health_cards
 from rke2_acceptance.session.output import run_summary
@@ -41,7 +41,7 @@ class HealthScreen(Screen):
         passed = all(record.verdict.satisfies_dependents for record in summary.records)
         cards = build_health_cards(summary.records, summary.log)
         warnings = [
-            card for card in cards if card.status == Level.WARN and card not in summary.cards
+            card for card in cards if card.status is CardStatus.WARN and card not in summary.cards
         ]
         if self._verbose == 0 and summary.records:
             self._write(

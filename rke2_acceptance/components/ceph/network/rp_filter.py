@@ -153,7 +153,7 @@ def check_no_rp_filter_drops(
             isinstance(ping, Unknown) or ping.received < ping.sent for *_, ping in drops.pings
         )
         if idle_drops < increase or lost or not drops.pings:
-            hint = Diagnose("check the return route on the Ceph side (F1.b)")
+            hint: str = Diagnose("check the return route on the Ceph side (F1.b)")
             return (make_finding(message, expected="must be 0", details=details, hint=hint),)
         details.append("every ping got a reply, so the drops are of other traffic")
         hint = Fix(f"to log their source, on {name}: sudo sysctl net.ipv4.conf.all.log_martians=1")

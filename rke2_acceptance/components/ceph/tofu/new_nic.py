@@ -52,7 +52,7 @@ def check_plan_adds_one_nic(
     problems = list(_check_no_other_changes(plan, tofu.resource))
     if plan.errored:
         reason = "planning failed, or some changes were deferred"
-        hint = Fix("create a complete plan with -out")
+        hint: str = Fix("create a complete plan with -out")
         problems.append(
             Unknown(Finding("the plan is incomplete", details=[reason, plan.location], hint=hint))
         )

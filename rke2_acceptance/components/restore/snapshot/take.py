@@ -48,7 +48,7 @@ class Copier(Protocol):
     """A function that copies a file from one host to another through the workstation."""
 
     def __call__(
-        self, *, source: str, path: str, size: int, target: str, directory: str, name: str
+        self, *, source: str, path: str, size: int, target: str, folder: str, name: str
     ) -> None:
         """Copy the file, resuming after a dropped connection."""
         ...

@@ -55,9 +55,8 @@ def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     selected = {key: gates.find_gate(key.partition("[")[0]) for key in ids}
     phases = [phase.value for phase in _list_phases(selected)]
     if not phases:
-        return "custom checks" if any(
-            "::" in key for key in selected
-        ) else _HEALTH_SELECTION, "check"
+        is_custom = any("::" in key for key in selected)
+        return "custom checks" if is_custom else _HEALTH_SELECTION, "check"
     makes_changes = any(
         gate and (gate.needs_authorization or gate.creates) for gate in selected.values()
     )

@@ -1,4 +1,4 @@
-"""`python -m machines`: the machines lab from the command line."""
+"""The command line of the machines lab, `python -m machines`."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from machines.tofu_cases import CASES
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run one command; its exit status: 0, 1 when the lab says no, 130 when interrupted."""
+    """Run one command and return 0, or 1 after a lab error, or 130 when interrupted."""
     options = _build_parser().parse_args(arguments)
     try:
         status: int = options.run(options)
-    except LabError as reason:
-        sys.stderr.write(f"machines: {reason}\n")
+    except LabError as error:
+        sys.stderr.write(f"machines: {error}\n")
         return 1
     except KeyboardInterrupt:
-        sys.stderr.write("machines: interrupted; `python -m machines down` leaves nothing behind\n")
+        sys.stderr.write("machines: interrupted; run `python -m machines down` to clean up\n")
         return 130
     return status
 
@@ -34,35 +34,38 @@ def _build_parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
     def add(name: str, summary: str) -> argparse.ArgumentParser:
-        made = commands.add_parser(name, help=summary, description=summary)
-        made.set_defaults(run=_HANDLERS[name])
-        return made
+        subparser = commands.add_parser(name, help=summary, description=summary)
+        subparser.set_defaults(run=_HANDLERS[name])
+        return subparser
 
-    add("build", "make what the cache lacks: programs, image, RKE2 layer")
-    add("up", "start the lab, or find it healthy").add_argument(
+    add("build", "build the programs, image and RKE2 layer that are not cached yet")
+    add("up", "start the lab unless it is already running and healthy").add_argument(
         "--phase", type=topology.Phase, choices=list(topology.Phase), default=topology.Phase.C
     )
-    add("down", "stop the lab and leave nothing behind")
-    add("status", "what runs, and what is wrong with it")
-    add("faults", "the faults, and which are in force")
-    add("break", "bring a fault about").add_argument("fault")
+    add("down", "stop the lab and remove its state")
+    add("status", "show the machines and any problems")
+    add("faults", "list the faults and show which are active")
+    add("break", "inject a fault").add_argument("fault")
     add("mend", "undo a fault").add_argument("fault")
-    accept = add("acceptance", "the suite against the lab: healthy, its drills, under each fault")
+    accept = add("acceptance", "test the suite on the healthy lab, with drills and with faults")
     accept.add_argument(
         "--fault",
         action="append",
         default=[],
-        help="only this fault or plans, testinfra, seal, drills, workers, ceph, health; repeatable",
+        help=(
+            "run only this fault or stage (plans, testinfra, seal, drills, workers, ceph, "
+            "health); repeatable"
+        ),
     )
-    accept.add_argument("--keep", action="store_true", help="leave the lab up")
-    plans = add("plans", "plans of the real OpenTofu, judged by the suite; needs no lab")
+    accept.add_argument("--keep", action="store_true", help="leave the lab running")
+    plans = add("plans", "check the suite's verdicts on real OpenTofu plans; needs no lab")
     plans.add_argument("--record", action="store_true", help="write the selftests' recordings")
-    shell = add("shell", "a root shell in a machine")
+    shell = add("shell", "open a root shell in a machine")
     shell.add_argument("machine")
-    execute = add("exec", "a command in a machine, as root")
+    execute = add("exec", "run a command in a machine as root")
     execute.add_argument("machine")
     execute.add_argument("command", nargs=argparse.REMAINDER)
-    run = add("run", "a command on the controller: in its network namespace, as you are")
+    run = add("run", "run a command in the workstation's network namespace")
     run.add_argument("command", nargs=argparse.REMAINDER)
     return parser
 
@@ -92,21 +95,21 @@ def _handle_down(options: argparse.Namespace) -> int:
 def _handle_status(options: argparse.Namespace) -> int:
     del options
     require_root()
-    facts = lab.LabState.load()
-    for machine in topology.list_running_machines(facts.phase):
+    lab_state = lab.LabState.load()
+    for machine in topology.list_running_machines(lab_state.phase):
         container = Container(machine)
         state = f"pid {container.init_pid}" if container.is_running else "not running"
         print_line(f"{machine.name:16} {machine.address!s:12} {machine.kind:14} {state}")
-    found = lab.check_lab_healthy(facts.phase)
-    print_line(f"phase {facts.phase}, inventory {lab.get_inventory_path()}")
-    print_line("\n".join(found) or "healthy")
-    return 1 if found else 0
+    problems = lab.check_lab_healthy(lab_state.phase)
+    print_line(f"phase {lab_state.phase}, inventory {lab.get_inventory_path()}")
+    print_line("\n".join(problems) or "healthy")
+    return 1 if problems else 0
 
 
 def _handle_faults(options: argparse.Namespace) -> int:
     del options
     for fault in faults.FAULTS:
-        print_line(f"{'in force' if fault.is_active else '':9} {fault.name:22} {fault.summary}")
+        print_line(f"{'active' if fault.is_active else '':9} {fault.name:22} {fault.summary}")
     return 0
 
 
@@ -129,15 +132,16 @@ def _handle_acceptance(options: argparse.Namespace) -> int:
 
 def _handle_plans(options: argparse.Namespace) -> int:
     with lab.lock_lab():
-        layer, folder = build_layers().rke2, dirs.get_cache_dir() / "plans"
-        tofu_verification.create_plans(folder, layer)
-        wrong = tofu_verification.check_plan_verdicts(
-            folder, layer, *(["--record"] if options.record else [])
+        layer, directory = build_layers().rke2, dirs.get_cache_dir() / "plans"
+        tofu_verification.create_plans(directory, layer)
+        problems = tofu_verification.check_plan_verdicts(
+            directory, layer, *(["--record"] if options.record else [])
         )
     print_line(
-        "\n".join(wrong) or f"the right verdict on each of {len(CASES)} plans; they are in {folder}"
+        "\n".join(problems)
+        or f"all {len(CASES)} plans got the expected verdict; they are in {directory}"
     )
-    return 1 if wrong else 0
+    return 1 if problems else 0
 
 
 def _handle_shell(options: argparse.Namespace) -> int:
@@ -168,15 +172,17 @@ def _handle_run(options: argparse.Namespace) -> int:
 
 
 def _parse_command(arguments: list[str]) -> list[str]:
+    """Return the command to run, without a leading `--`."""
     command = arguments[1:] if arguments[:1] == ["--"] else arguments
     if not command:
-        raise LabError("name the command to run")
+        raise LabError("no command was given")
     return command
 
 
 def _replace_process(argv: list[str]) -> int:
+    """Replace this process with the command, which requires root."""
     require_root()
-    os.execvp(argv[0], argv)  # noqa: S606 the command takes this process's place, streams and all
+    os.execvp(argv[0], argv)  # noqa: S606 the command must inherit this process's streams
 
 
 _HANDLERS = {

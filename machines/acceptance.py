@@ -1,4 +1,7 @@
-"""`make machines`: the suite against the lab: healthy, its drills, and under each fault."""
+"""The acceptance run of `make machines`.
+
+It runs the suite against the healthy lab, then with drills, and then with each fault.
+"""
 
 from __future__ import annotations
 
@@ -59,43 +62,46 @@ if TYPE_CHECKING:
     from machines.suite import SuiteRun
 
 DRILLS_STAGE: Final = "drills"
-"""Chosen like a fault: the drills of the control planes alone."""
+"""The `--fault` value that selects only the control-plane drills."""
 
 SEAL_STAGE: Final = "seal"
-"""Chosen like a fault: a restore that loses its runner, or the bastion, at each kind of step."""
+"""The `--fault` value that interrupts a restore at each kind of step."""
 
 WORKERS_STAGE: Final = "workers"
-"""Chosen like a fault: the workers' phases and drills alone."""
+"""The `--fault` value that selects the phases and drills of the workers."""
 
 PLANS_STAGE: Final = "plans"
-"""Chosen like a fault: the plans of OpenTofu alone, for which no machine is needed."""
+"""The `--fault` value that selects the OpenTofu plans, which need no machines."""
 
 TESTINFRA_STAGE: Final = "testinfra"
-"""Chosen like a fault: a Molecule-style file, run by the suite and by plain testinfra."""
+"""The `--fault` value that compares the suite with plain testinfra on one test file."""
 
 HEALTH_STAGE: Final = "health"
-"""Chosen like a fault: the health command under five real faults. A full run leaves it out."""
+"""The `--fault` value that tests the health command with five faults. A full run omits it."""
 
 CEPH_STAGE: Final = "ceph"
-"""Chosen like a fault: the workers, then the nodes' way to Ceph."""
+"""The `--fault` value that selects the workers and then the routing to Ceph."""
 
 
 @dataclass(slots=True)
 class StepCounter:
-    """Steps that passed and failed, each told in one line as it ends."""
+    """A counter of passed and failed steps that prints one line as each step ends."""
 
     passed: int = 0
     failed: int = 0
 
     @contextmanager
     def step(self, name: str) -> Iterator[None]:
-        """Count and tell one step; `UnexpectedResultError` and `LabError` make it a failed one."""
+        """Count the enclosed step and print its result.
+
+        The step fails if it raises `UnexpectedResultError` or `LabError`, which is not propagated.
+        """
         started = time.monotonic()
         try:
             yield
-        except (UnexpectedResultError, LabError) as reason:
+        except (UnexpectedResultError, LabError) as error:
             self.failed += 1
-            print_line(f"FAILED  {name}  {time.monotonic() - started:.1f} s\n{reason}")
+            print_line(f"FAILED  {name}  {time.monotonic() - started:.1f} s\n{error}")
         else:
             self.passed += 1
             print_line(f"passed  {name}  {time.monotonic() - started:.1f} s")
@@ -103,13 +109,13 @@ class StepCounter:
 
 @dataclass(slots=True)
 class AcceptanceRun:
-    """One acceptance run. `folder` keeps the reports and what each pytest run printed."""
+    """One acceptance run. `folder` holds the reports and the output of each pytest run."""
 
     folder: Path
     counter: StepCounter = field(default_factory=StepCounter)
 
     def run(self, selected: list[str]) -> None:
-        """Plans, a healthy run, drills, faults, workers, Ceph, or only what is chosen of them."""
+        """Run the selected stages and faults, or the full run if none is selected."""
         if not selected or PLANS_STAGE in selected:
             self._verify_tofu_plans()
         if selected == [PLANS_STAGE]:
@@ -124,15 +130,17 @@ class AcceptanceRun:
             self._run_runbook_phases(selected)
         if HEALTH_STAGE in selected:
             health_faults.verify_health_faults(self.folder, self.counter.step)
-        with self.counter.step("no secret value is in what was written or printed"):
-            if found := planted_secrets.check_no_secrets_leaked(
+        with self.counter.step("no secret value appears in the reports or the output"):
+            if leaks := planted_secrets.check_no_secrets_leaked(
                 self.folder, planted_secrets.collect_planted_secrets()
             ):
-                raise UnexpectedResultError("\n".join(found))
+                raise UnexpectedResultError("\n".join(leaks))
 
     def _run_runbook_phases(self, selected: list[str]) -> None:
         """Run the runbook's phases in order, with the chosen drills and faults."""
-        wanted = [fault for fault in faults.FAULTS if not selected or fault.name in selected]
+        selected_faults = [
+            fault for fault in faults.FAULTS if not selected or fault.name in selected
+        ]
         if lab.get_current_phase() in {None, topology.Phase.ZERO}:
             self._verify_preconditions()
         with self.counter.step("up"):
@@ -141,47 +149,51 @@ class AcceptanceRun:
             self._require_expectation(EXPECTED_WHEN_HEALTHY, reports=self.folder / "reports")
         if not selected or SEAL_STAGE in selected:
             for case in interrupted_restore.CASES if selected else interrupted_restore.CASES[:1]:
-                with self.counter.step(f"{case}: all three servers come back by themselves"):
+                with self.counter.step(f"{case}: all three servers recover without help"):
                     interrupted_restore.verify_interrupted_restore(
                         case, self._copy_reports(f"seal-{interrupted_restore.CASES.index(case)}")
                     )
         if not selected or DRILLS_STAGE in selected:
             self._verify_drills()
-        first = [fault for fault in wanted if not fault.phase.includes(topology.Phase.D)]
-        self._verify_faults(first, EXPECTED_WHEN_HEALTHY.selection)
-        of_workers = [fault for fault in wanted if fault.phase is topology.Phase.D]
-        of_ceph = [fault for fault in wanted if fault.phase is topology.Phase.F]
-        if of_workers or of_ceph or {WORKERS_STAGE, CEPH_STAGE} & set(selected):
+        server_faults = [
+            fault for fault in selected_faults if not fault.phase.includes(topology.Phase.D)
+        ]
+        self._verify_faults(server_faults, EXPECTED_WHEN_HEALTHY.selection)
+        worker_faults = [fault for fault in selected_faults if fault.phase is topology.Phase.D]
+        ceph_faults = [fault for fault in selected_faults if fault.phase is topology.Phase.F]
+        if worker_faults or ceph_faults or {WORKERS_STAGE, CEPH_STAGE} & set(selected):
             self._verify_worker_phases()
-        if of_ceph or CEPH_STAGE in selected:
+        if ceph_faults or CEPH_STAGE in selected:
             self._verify_ceph_routing()
-        self._verify_faults(of_ceph, (*CEPH_ROUTING_SELECTION, *select_gates("0.8", "F2.enc-ii")))
-        self._verify_faults(of_workers, (*WORKERS_JOINED_SELECTION, *select_gates("F0.plan")))
+        self._verify_faults(
+            ceph_faults, (*CEPH_ROUTING_SELECTION, *select_gates("0.8", "F2.enc-ii"))
+        )
+        self._verify_faults(worker_faults, (*WORKERS_JOINED_SELECTION, *select_gates("F0.plan")))
 
     def _verify_tofu_plans(self) -> None:
-        """What the real OpenTofu plans, judged by the suite."""
-        with self.counter.step(f"{len(CASES)} plans of OpenTofu: the right verdict on each"):
-            layer, folder = build_layers().rke2, dirs.get_cache_dir() / "plans"
-            tofu_verification.create_plans(folder, layer)
-            if wrong := tofu_verification.check_plan_verdicts(folder, layer):
-                raise UnexpectedResultError("\n".join(wrong))
+        """Create plans with the real OpenTofu and verify the suite's verdict on each."""
+        with self.counter.step(f"{len(CASES)} OpenTofu plans: each gets the expected verdict"):
+            layer, directory = build_layers().rke2, dirs.get_cache_dir() / "plans"
+            tofu_verification.create_plans(directory, layer)
+            if problems := tofu_verification.check_plan_verdicts(directory, layer):
+                raise UnexpectedResultError("\n".join(problems))
 
     def _verify_preconditions(self) -> None:
-        """Phase 0 before there is a cluster."""
+        """Verify phase 0 on machines that have no cluster yet."""
         with self.counter.step("machines without RKE2"):
             lab.start_lab(topology.Phase.ZERO)
         with self.counter.step(f"before phase B: {EXPECTED_BEFORE_PHASE_B}"):
             self._require_expectation(EXPECTED_BEFORE_PHASE_B, reports=self.folder / "reports")
 
     def _verify_drills(self) -> None:
-        """Phase C with its drills beside an independent measurement, then the restore."""
-        record = self.folder / "witness.jsonl"
+        """Run the drills of phase C while measuring the outage independently, then the restore."""
+        probe_log = self.folder / "witness.jsonl"
         with self.counter.step("phase C with its drills: every gate PASS, exit 0"):
-            with outage_probe.probe_api_from_bastion(record):
-                drilled = self._run_pytest("drills-c", ("-m", "gate_c", AUTHORIZE_OPTION))
-            drilled.require_verdicts("PASS")
-            with self.counter.step("C.5: its outage is what the bastion measured by itself"):
-                print_line(f"  {_compare_outage_durations(drilled.log_lines, record)}")
+            with outage_probe.probe_api_from_bastion(probe_log):
+                result = self._run_pytest("drills-c", ("-m", "gate_c", AUTHORIZE_OPTION))
+            result.require_verdicts("PASS")
+            with self.counter.step("C.5: the outage matches the bastion's independent measurement"):
+                print_line(f"  {_compare_outage_durations(result.log_lines, probe_log)}")
         with self.counter.step("snapshot, outage, restore: every gate PASS or ATTESTED, exit 0"):
             self._run_pytest("drills-f6", ("-m", "destructive", AUTHORIZE_OPTION)).require_verdicts(
                 "PASS", "ATTESTED"
@@ -190,14 +202,14 @@ class AcceptanceRun:
             self._require_all_pass("restored", READ_ONLY_SELECTION)
 
     def _verify_worker_phases(self) -> None:
-        """Phases D, D2 and W; what only a real Cilium could answer is not asked."""
+        """Verify phases D, D2 and W, except for the gates that need a real Cilium."""
         reports = self.folder / "reports"
         with self.counter.step("workers join"):
             lab.start_lab(topology.Phase.D)
             suite.attest_unsupported_gates(reports, UNSUPPORTED_E_GATES)
-        with self.counter.step("joined: phases B and C say the same, every gate PASS, exit 0"):
+        with self.counter.step("joined: every gate of phases B and C is still PASS, exit 0"):
             self._require_all_pass("joined-control-planes", READ_ONLY_SELECTION)
-        with self.counter.step("joined: phase D and D2's real part PASS, exit 0"):
+        with self.counter.step("joined: phase D and the supported gates of D2 PASS, exit 0"):
             self._require_all_pass("joined", WORKERS_JOINED_SELECTION)
             # E.6 counts only if it was recorded after the log saw the workers join.
             suite.attest_unsupported_gates(reports, ("E.6", *UNSUPPORTED_D2_GATES))
@@ -206,45 +218,50 @@ class AcceptanceRun:
             health.require_health_passes(self._copy_reports("health"))
         with self.counter.step("drain and reboot of workers: every gate PASS, exit 0"):
             self._require_all_pass("workers-w", ("-m", "gate_w", AUTHORIZE_OPTION))
-        with self.counter.step("the saved plan of the gateway's leg: PASS, its apply ATTESTED"):
+        with self.counter.step(
+            "the saved plan for the gateway's Ceph NIC: PASS, its apply ATTESTED"
+        ):
             self._require_expectation(
                 build_f0_expectation(gateway_plan.get_plan_sha256()), reports=reports
             )
 
     def _verify_ceph_routing(self) -> None:
-        """The nodes' way to Ceph (F1), before the flip and after it."""
-        with self.counter.step("before the flip: what follows it is BLOCKED, nothing FAIL"):
+        """Verify the gates of phase F1 before and after Ceph routing is enabled."""
+        with self.counter.step(
+            "before Ceph routing is enabled: the later gates are BLOCKED, none FAIL"
+        ):
             self._require_expectation(EXPECTED_BEFORE_ROUTING, reports=self.folder / "reports")
-        with self.counter.step("the gateway gets its leg, the flip is committed and applied"):
+        with self.counter.step("the gateway gets its Ceph NIC, and routing is enabled"):
             lab.start_lab(topology.Phase.F)
         with self.counter.step("routed: every gate of F1 PASS or ATTESTED, exit 0"):
             self._run_pytest("ceph-routed", CEPH_ROUTING_SELECTION).require_verdicts(
                 "PASS", "ATTESTED"
             )
-        with self.counter.step("encryption, before the Ceph Secret is made: PASS, exit 0"):
+        with self.counter.step("encryption, before the Ceph Secret is created: PASS, exit 0"):
             self._require_all_pass("ceph-encryption", ENCRYPTION_STATUS_SELECTION)
         with self.counter.step("the Ceph Secret in etcd: PASS, exit 0"):
             ceph_secret.recreate_ceph_secret()
             self._require_all_pass("ceph-secret", SECRET_IN_ETCD_SELECTION)
 
     def _verify_faults(self, group: Sequence[Fault], final_selection: Sequence[str]) -> None:
-        """One after the other, then one run which shows that none has left anything."""
+        """Verify each fault in turn, then run `final_selection` to show that all were undone."""
         for fault in group:
             self._verify_fault(fault)
         if group:
-            with self.counter.step(f"{len(group)} faults mended: every gate holds, exit 0"):
+            with self.counter.step(f"{len(group)} faults undone: every gate passes, exit 0"):
                 self._run_pytest(f"{group[-1].name}-mended", final_selection).require_verdicts(
                     "PASS", "ATTESTED"
                 )
 
     def _verify_fault(self, fault: Fault) -> None:
+        """Inject the fault, verify its expectations, and undo it."""
         print_line(f"{fault.name}: {fault.summary}")
         with self.counter.step(f"{fault.name}: break"):
             fault.activate()
         if fault.is_active:
-            with ThreadPoolExecutor(1 if fault.name in SEQUENTIAL_FAULTS else None) as runs:
+            with ThreadPoolExecutor(1 if fault.name in SEQUENTIAL_FAULTS else None) as pool:
                 list(
-                    runs.map(
+                    pool.map(
                         partial(self._verify_fault_expectation, fault),
                         EXPECTATIONS_BY_FAULT[fault.name],
                     )
@@ -254,7 +271,11 @@ class AcceptanceRun:
             lab.wait_until_healthy()
 
     def _verify_fault_expectation(self, fault: Fault, expectation: Expectation) -> None:
-        """On a copy of the log, so that what is red under one fault bars nothing under the next."""
+        """Run the suite while the fault is active and compare the result with the expectation.
+
+        Most runs use a copy of the apply log, so that a gate that fails under one fault blocks
+        nothing under the next.
+        """
         if fault.name.startswith("controller-disk"):
             reports = faults.get_small_disk_path()
         elif fault.name in SEQUENTIAL_FAULTS:
@@ -273,15 +294,16 @@ class AcceptanceRun:
     def _require_expectation(
         self, expectation: Expectation, *, reports: Path, name_prefix: str = ""
     ) -> None:
+        """Run the suite and raise `UnexpectedResultError` unless it meets the expectation."""
         name = f"{name_prefix}{expectation.name}"
-        seen = suite.run_suite(
+        result = suite.run_suite(
             expectation.selection, reports=reports, output=self.folder / f"{name}.txt"
         )
-        complaints = expectation.check_run_matches(seen.exit_code, seen.verdicts, seen.output)
+        problems = expectation.check_run_matches(result.exit_code, result.verdicts, result.output)
         if expectation.expects_healthy_lab:
-            complaints += lab.check_lab_healthy(lab.LabState.load().phase)
-        if complaints:
-            raise UnexpectedResultError("\n".join([*complaints, format_tail(seen.output, 40)]))
+            problems += lab.check_lab_healthy(lab.LabState.load().phase)
+        if problems:
+            raise UnexpectedResultError("\n".join([*problems, format_tail(result.output, 40)]))
 
     def _run_pytest(self, name: str, selection: Sequence[str]) -> SuiteRun:
         output = self.folder / f"{name}.txt"
@@ -289,10 +311,13 @@ class AcceptanceRun:
 
 
 def run_acceptance(*, selected: list[str], keep_lab: bool) -> int:
-    """Build, start, judge, stop. The exit status: 0 when every step passed.
+    """Build and start the lab, run the acceptance steps, and stop the lab.
+
+    Returns:
+        The exit status, which is 0 if every step passed.
 
     Raises:
-        LabError: a chosen fault does not exist, or the build failed.
+        LabError: A selected fault does not exist, or the build failed.
     """
     started = time.monotonic()
     for name in selected:
@@ -306,28 +331,39 @@ def run_acceptance(*, selected: list[str], keep_lab: bool) -> int:
             HEALTH_STAGE,
         }:
             faults.get_fault(name)
-    folder = dirs.make_private_dir(dirs.get_cache_dir()) / "acceptance"
-    shutil.rmtree(folder, ignore_errors=True)
-    acceptance = AcceptanceRun(dirs.make_private_dir(folder))
+    directory = dirs.make_private_dir(dirs.get_cache_dir()) / "acceptance"
+    shutil.rmtree(directory, ignore_errors=True)
+    acceptance = AcceptanceRun(dirs.make_private_dir(directory))
     try:
         acceptance.run(selected)
     finally:
         if not keep_lab:
             lab.stop_lab()
-    score = acceptance.counter
-    print_line(f"reports and outputs: {folder}")
-    print_line(f"{score.passed} passed, {score.failed} failed in {time.monotonic() - started:.1f}s")
-    return 1 if score.failed else 0
+    counter = acceptance.counter
+    print_line(f"reports and outputs: {directory}")
+    print_line(
+        f"{counter.passed} passed, {counter.failed} failed in {time.monotonic() - started:.1f}s"
+    )
+    return 1 if counter.failed else 0
 
 
 def _compare_outage_durations(log_lines: Iterable[Mapping[str, Any]], probe_log: Path) -> str:
-    start, end, suite_s = outage_probe.get_drill_timing(log_lines, "C.5")
-    own = outage_probe.measure_longest_outage(
+    """Return a message with the outage of C.5 as the suite and the bastion measured it.
+
+    Raises:
+        UnexpectedResultError: The two differ by more than the tolerance, or the bastion saw no
+            outage.
+    """
+    start, end, suite_seconds = outage_probe.get_drill_timing(log_lines, "C.5")
+    probe_seconds = outage_probe.measure_longest_outage(
         outage_probe.read_probe_samples(probe_log), start, end
     )
-    told = f"the suite measured {suite_s:.2f} s, the bastion by itself {own:.2f} s"
-    if abs(suite_s - own) > outage_probe.TOLERANCE_SECONDS or not own:
+    message = (
+        f"the suite measured {suite_seconds:.2f} s, the bastion measured {probe_seconds:.2f} s"
+    )
+    if abs(suite_seconds - probe_seconds) > outage_probe.TOLERANCE_SECONDS or not probe_seconds:
         raise UnexpectedResultError(
-            f"{told}: they may differ by {outage_probe.TOLERANCE_SECONDS} s"
+            f"{message}: expected an outage, and a difference of at most "
+            f"{outage_probe.TOLERANCE_SECONDS} s"
         )
-    return told
+    return message

@@ -1,4 +1,4 @@
-"""Everything that is made once: host tools, programs, image, layer."""
+"""Builds everything that is cached: the host tools, programs, base image and RKE2 layer."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from machines.commands import run_command
 from machines.console import print_line, progress_step
 from machines.errors import LabError
 
-# Program → Debian package that has it.
+# The Debian package that provides each program.
 _PACKAGES_BY_TOOL: Final = {
     "debootstrap": "debootstrap",
     "systemd-nspawn": "systemd-container",
@@ -29,40 +29,36 @@ _PACKAGES_BY_TOOL: Final = {
     "git": "git",
 }
 _CACHE_RETENTION_SECONDS: Final = 7 * 24 * 3600.0
-"""Seconds that a layer stays in the cache after it was used last."""
+"""How long a layer stays in the cache after it was last used."""
 _GO_HINT: Final = "install Go 1.26 or newer (go.dev/dl) and put it on PATH"
 
 
 @dataclass(frozen=True, slots=True)
 class Layers:
-    """The read-only folders under every machine's own disk."""
+    """The read-only directories below every machine's writable layer."""
 
     image: Path
     rke2: Path
 
     @property
     def lowerdir(self) -> str:
-        """Overlayfs's `lowerdir`, topmost first."""
+        """Return the `lowerdir` option for overlayfs, with the topmost layer first."""
         return f"{self.rke2}:{self.image}"
 
 
 def require_root() -> None:
-    """Refuse a host on which the lab cannot work.
-
-    Raises:
-        LabError: not Linux, or not root.
-    """
+    """Raise `LabError` unless this process runs as root on Linux."""
     if platform.system() != "Linux":
         raise LabError("the machines lab needs Linux: namespaces and systemd-nspawn")
     if os.geteuid() != 0:
-        raise LabError("the machines lab makes namespaces and mounts: run it as root (sudo)")
+        raise LabError("the machines lab creates namespaces and mounts: run it as root (sudo)")
 
 
 def build_layers() -> Layers:
-    """Whatever is missing in the cache, made; seconds when nothing is.
+    """Build whatever is missing from the cache and return the layers.
 
     Raises:
-        LabError: a tool or a build is missing; the text says which and how to get it.
+        LabError: A tool is missing or a build failed. The message says how to fix it.
     """
     require_root()
     dirs.make_private_dir(dirs.get_cache_dir())
@@ -73,6 +69,7 @@ def build_layers() -> Layers:
 
 
 def _require_tools() -> None:
+    """Install missing host tools with apt, or raise `LabError` if that is not possible."""
     missing = sorted(
         {_PACKAGES_BY_TOOL[tool] for tool in _PACKAGES_BY_TOOL if shutil.which(tool) is None}
     )
@@ -93,18 +90,24 @@ def _require_tools() -> None:
 
 
 def _prune_cache(layers: Layers) -> None:
-    """Drop what no checkout has used for long: several share the cache, each with its own."""
+    """Remove cache entries that were not used for a week.
+
+    Several checkouts share the cache, and each has its own entries.
+    """
     in_use = {layers.image, layers.rke2} | {module.get_output_dir() for module in gobuild.MODULES}
-    for folder in in_use:
-        os.utime(folder)
+    for directory in in_use:
+        os.utime(directory)
     if dirs.get_state_dir().exists():
-        return  # a running lab may stand on an older layer
+        return  # A running lab may still use an older layer.
     now = time.time()
     candidates = [*dirs.get_cache_dir().glob("image-*"), *dirs.get_cache_dir().glob("layer-*")]
     candidates += dirs.get_cache_dir().glob("go/*")
-    for folder in candidates:
-        # Another checkout's build may drop the same ones meanwhile.
+    for directory in candidates:
+        # Another checkout's build may remove the same entries at the same time.
         with suppress(FileNotFoundError):
-            if folder not in in_use and now - folder.stat().st_mtime > _CACHE_RETENTION_SECONDS:
-                print_line(f"  dropping outdated {folder.name} from the cache")
-                shutil.rmtree(folder)
+            if (
+                directory not in in_use
+                and now - directory.stat().st_mtime > _CACHE_RETENTION_SECONDS
+            ):
+                print_line(f"  dropping outdated {directory.name} from the cache")
+                shutil.rmtree(directory)

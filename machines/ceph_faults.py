@@ -1,4 +1,4 @@
-"""Faults of the nodes' way to Ceph: gateway, monitor, and the tools that tell of it."""
+"""Faults in the routing to Ceph: on the gateway, on the monitor and in the diagnostic tools."""
 
 from __future__ import annotations
 
@@ -35,11 +35,12 @@ table inet shut {
 
 def _remove_forward_rule() -> None:
     rules = gateway.render_ruleset(route_to_ceph=True).splitlines(keepends=True)
-    kept = [line for line in rules if f'oifname "{topology.CEPH_INTERFACE}"' not in line]
-    _GATEWAY.check_output("nft", "-f", "-", stdin="".join(kept))
+    remaining = [line for line in rules if f'oifname "{topology.CEPH_INTERFACE}"' not in line]
+    _GATEWAY.check_output("nft", "-f", "-", stdin="".join(remaining))
 
 
 def _masquerade_everywhere() -> None:
+    """Make the gateway masquerade node traffic on every interface, including the Ceph one."""
     rule = ("ip", "wetopi_nat", "postrouting", "ip", "saddr", str(topology.NODE_LAN), "masquerade")
     _GATEWAY.check_output("nft", "add", "rule", *rule)
 
@@ -55,7 +56,7 @@ def _lower_mtu() -> None:
 def _restore_mtu(_: str) -> None:
     _GATEWAY.check_output("ip", "link", "set", topology.CEPH_INTERFACE, "mtu", "1500")
     for node in _NODES:
-        # A node remembers for ten minutes what a router told it.
+        # A node caches the path MTU for ten minutes.
         node.check_output("ip", "route", "flush", "cache")
 
 
@@ -68,6 +69,7 @@ def _reconfigure_gateway(_: str) -> None:
 
 
 def _add_duplicate_address() -> None:
+    """Give the monitor the gateway's address in the Ceph network."""
     _MONITOR.check_output("ip", "addr", "add", str(topology.CEPH_GATEWAY), "dev", "eth0")
 
 
@@ -93,17 +95,17 @@ def _restore_routes(_: str) -> None:
 
 
 def _add_asymmetric_route() -> None:
-    """The monitor's answers reach the gateway on its interface in the node LAN."""
+    """Route the monitor's replies to the gateway's interface in the node LAN."""
     interface, address = _MONITOR_LAN_INTERFACE
     network.attach_interface(_MONITOR.init_pid, interface, network.LAN_BRIDGE)
-    # Else it would ask for the gateway's hardware address in its own name of the other network,
-    # and not even that would be answered.
+    # Otherwise its ARP requests would carry its address in the Ceph network as the source, and the
+    # gateway would not even reply to those.
     _MONITOR.check_output("sysctl", "-q", "-w", f"net.ipv4.conf.{interface}.arp_announce=2")
     _MONITOR.check_output("ip", "addr", "add", address, "dev", interface, "noprefixroute")
     _MONITOR.check_output("ip", "link", "set", interface, "up")
-    way = ("via", str(topology.GATEWAY.address), "dev", interface, "onlink")
+    next_hop = ("via", str(topology.GATEWAY.address), "dev", interface, "onlink")
     source = ("src", str(topology.MONITOR.address))
-    _MONITOR.check_output("ip", "route", "replace", str(topology.NODE_LAN), *way, *source)
+    _MONITOR.check_output("ip", "route", "replace", str(topology.NODE_LAN), *next_hop, *source)
 
 
 def _remove_asymmetric_route(_: str) -> None:
@@ -120,6 +122,7 @@ def _remove_overlapping_route(_: str) -> None:
 
 
 def _hide_tools() -> None:
+    """Rename traceroute and nc on one worker, and arping on the gateway."""
     for container, path in _TOOLS_TO_HIDE:
         container.check_output("mv", path, f"{path}.away")
 
@@ -132,35 +135,35 @@ def _restore_tools(_: str) -> None:
 FAULTS: Final = (
     Fault(
         "ceph-rule-missing",
-        "the gateway has no rule that lets the nodes' packets into Ceph's network",
+        "the gateway has no rule that forwards node traffic to the Ceph network",
         _remove_forward_rule,
         _restore_ruleset,
         phase=topology.Phase.F,
     ),
     Fault(
         "nat-everywhere",
-        "the gateway hides the nodes from Ceph's network as well",
+        "the gateway also masquerades node traffic to the Ceph network",
         _masquerade_everywhere,
         _restore_ruleset,
         phase=topology.Phase.F,
     ),
     Fault(
         "ceph-mtu-lowered",
-        "packets into Ceph's network may have 1400 bytes only",
+        "the MTU towards the Ceph network is only 1400 bytes",
         _lower_mtu,
         _restore_mtu,
         phase=topology.Phase.F,
     ),
     Fault(
         "ceph-leg-bare",
-        "the gateway's leg into Ceph's network has lost its address",
+        "the gateway's Ceph interface has lost its address",
         _remove_gateway_address,
         _reconfigure_gateway,
         phase=topology.Phase.F,
     ),
     Fault(
         "ceph-address-claimed",
-        "another machine has the gateway's address in Ceph's network",
+        "another machine has the gateway's address in the Ceph network",
         _add_duplicate_address,
         _remove_duplicate_address,
         phase=topology.Phase.F,
@@ -174,29 +177,29 @@ FAULTS: Final = (
     ),
     Fault(
         "return-route-missing",
-        "the monitor knows no way back to the nodes",
+        "the monitor has no route back to the nodes",
         _remove_return_route,
         _restore_routes,
         phase=topology.Phase.F,
     ),
     Fault(
         "answers-another-way",
-        "the monitor's answers come to the gateway by the node LAN",
+        "the monitor's replies reach the gateway through the node LAN",
         _add_asymmetric_route,
         _remove_asymmetric_route,
         phase=topology.Phase.F,
     ),
     Fault(
         "ceph-route-overlaps",
-        f"{_NODE_WITH_OVERLAP.machine.name} has a route of its own to a part of Ceph's network",
+        f"{_NODE_WITH_OVERLAP.machine.name} has a route that overlaps the Ceph network",
         _add_overlapping_route,
         _remove_overlapping_route,
         phase=topology.Phase.F,
     ),
     Fault(
         "tools-missing",
-        f"{_NODE_WITHOUT_TOOLS.machine.name} has neither traceroute nor nc, the gateway no "
-        f"arping: others do",
+        f"{_NODE_WITHOUT_TOOLS.machine.name} has neither traceroute nor nc, and the gateway has no "
+        f"arping, so the suite must use other tools",
         _hide_tools,
         _restore_tools,
         phase=topology.Phase.F,

@@ -1,4 +1,4 @@
-"""The reviewed line that switches Ceph routing on: the bastion's infrastructure checkout (F1)."""
+"""The bastion's infrastructure checkout, in which one commit enables Ceph routing (F1)."""
 
 from __future__ import annotations
 
@@ -15,38 +15,38 @@ _USER_ID: Final = 1000
 
 
 def create_bastion_checkout() -> None:
-    """Make the checkout, its routing off by default.
+    """Create the checkout with Ceph routing disabled.
 
     Raises:
-        LabError: git failed.
+        LabError: Git failed.
     """
     _run_as_user("git", "init", "--quiet", "--initial-branch=main", CHECKOUT_DIR)
     _commit_group_vars("Keep Ceph routing off until its gates are green", routing_enabled=False)
 
 
 def enable_ceph_routing() -> None:
-    """Commit the line that switches it on, with the allocated address.
+    """Commit the change that enables Ceph routing with the allocated address.
 
     Raises:
-        LabError: git failed.
+        LabError: Git failed.
     """
     _commit_group_vars("Route the nodes to Ceph", routing_enabled=True)
 
 
 def commit_paths(message: str, *paths: str) -> None:
-    """Commit what lies there, for the operator.
+    """Commit the paths as the SSH user and move `origin/main` to the new commit.
 
     Raises:
-        LabError: git failed.
+        LabError: Git failed.
     """
     _run_as_user("git", "-C", CHECKOUT_DIR, "add", *paths)
-    who = ("-c", "user.name=Machines Lab", "-c", f"user.email=lab@{topology.BASTION.name}")
-    _run_as_user("git", "-C", CHECKOUT_DIR, *who, "commit", "--quiet", f"--message={message}")
+    identity = ("-c", "user.name=Machines Lab", "-c", f"user.email=lab@{topology.BASTION.name}")
+    _run_as_user("git", "-C", CHECKOUT_DIR, *identity, "commit", "--quiet", f"--message={message}")
     _run_as_user("git", "-C", CHECKOUT_DIR, "update-ref", "refs/remotes/origin/main", "HEAD")
 
 
 def render_group_vars(*, routing_enabled: bool) -> str:
-    """The group variables, as far as the role nat_gateway reads them."""
+    """Return the group variables that the `nat_gateway` role reads, as YAML."""
     address = str(topology.CEPH_GATEWAY.ip) if routing_enabled else '""'
     return (
         "---\n"

@@ -1,4 +1,4 @@
-"""The Secret with the Ceph user's key, which the operator of F2 makes."""
+"""The Secret with the Ceph user's key, which the operator creates in phase F2."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from machines import cluster
 NAME: Final = "csi-rbd-secret"
 NAMESPACE: Final = "kube-system"
 CEPH_USER_KEY: Final = "planted-key-of-the-ceph-user"
-"""Of no Ceph user; looked for in reports."""
+"""A fake key. The lab searches the reports for it to detect leaks."""
 
 
 def recreate_ceph_secret() -> None:
-    """Make it anew, by the first control plane's API server.
+    """Delete the Secret and create it again through the first server's API server.
 
     Raises:
-        LabError: the API refuses it.
+        LabError: The API server rejected the request.
     """
-    place = f"--namespace={NAMESPACE}"
-    cluster.kubectl("delete", "secret", NAME, place, "--ignore-not-found")
-    made = {
+    namespace_option = f"--namespace={NAMESPACE}"
+    cluster.kubectl("delete", "secret", NAME, namespace_option, "--ignore-not-found")
+    secret = {
         "apiVersion": "v1",
         "kind": "Secret",
         "metadata": {"name": NAME, "namespace": NAMESPACE},
         "stringData": {"userID": "kubernetes", "userKey": CEPH_USER_KEY},
     }
-    cluster.kubectl("create", "--filename=-", stdin=json.dumps(made))
+    cluster.kubectl("create", "--filename=-", stdin=json.dumps(secret))

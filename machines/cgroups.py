@@ -1,6 +1,6 @@
-"""Every process of the lab lives below one control group, so that none can be lost.
+"""The control group that contains every process of the lab, so that none can be lost.
 
-Namespaces, mounts and bridges are held by those processes alone: when the group is empty, nothing
+Only those processes keep the namespaces, mounts and bridges alive. When the group is empty, nothing
 of the lab is left in the kernel.
 """
 
@@ -18,66 +18,66 @@ from machines.errors import LabError
 _ROOT_CGROUP: Final = "rke2-acceptance"
 _CGROUP_MOUNT: Final = Path("/sys/fs/cgroup")
 _KILL_TIMEOUT_SECONDS: Final = 15.0
-# What a group that goes away answers: before it is opened, and afterwards.
+# The errors for a cgroup that was removed before, or after, its file was opened.
 _CGROUP_REMOVED_ERRNOS: Final = {errno.ENOENT, errno.ENODEV}
 
 
 def list_hierarchies() -> tuple[Path, ...]:
-    """The trees in which systemd keeps its groups: one, or two on a hybrid host.
+    """Return the cgroup hierarchies that systemd uses: one, or two on a hybrid host.
 
     Raises:
-        LabError: the host has none mounted.
+        LabError: No hierarchy is mounted.
     """
     if (_CGROUP_MOUNT / "cgroup.controllers").exists():
         return (_CGROUP_MOUNT,)
-    found = tuple(
+    hierarchies = tuple(
         path for name in ("systemd", "unified") if (path := _CGROUP_MOUNT / name).is_dir()
     )
-    if not found:
+    if not hierarchies:
         raise LabError(f"no control group hierarchy is mounted at {_CGROUP_MOUNT}")
-    return found
+    return hierarchies
 
 
 def get_cgroup_paths(unit: str) -> tuple[Path, ...]:
-    """The groups of one part of the lab: a machine, or a namespace holder."""
+    """Return the cgroup paths of a machine or of a process that holds a namespace."""
     return tuple(root / _ROOT_CGROUP / unit for root in list_hierarchies())
 
 
 def create_cgroups(unit: str) -> tuple[Path, ...]:
-    """Make the groups of `unit` and return them."""
-    made = get_cgroup_paths(unit)
-    for group in made:
+    """Create the cgroups of `unit` and return their paths."""
+    groups = get_cgroup_paths(unit)
+    for group in groups:
         group.mkdir(parents=True, exist_ok=True)
-    return made
+    return groups
 
 
 def join_cgroups(unit: str) -> None:
-    """Put this process, and so its children, into the groups of `unit`."""
+    """Move this process, and thereby its future children, into the cgroups of `unit`."""
     for group in create_cgroups(unit):
         (group / "cgroup.procs").write_text(f"{os.getpid()}\n")
 
 
 def list_pids(unit: str = "") -> set[int]:
-    """The pids of `unit`; without a name, of the whole lab."""
+    """Return the pids in `unit`, or in the whole lab if no unit is given."""
     pids: set[int] = set()
     for group in get_cgroup_paths(unit):
-        # Groups go away while we look; `os.walk` passes over those that did.
-        for folder, _, _ in os.walk(group):
-            pids.update(_read_pids(Path(folder) / "cgroup.procs"))
+        # Cgroups can be removed during the scan, and `os.walk` skips those.
+        for directory, _, _ in os.walk(group):
+            pids.update(_read_pids(Path(directory) / "cgroup.procs"))
     return pids
 
 
 def _read_pids(procs_file: Path) -> list[int]:
     try:
         return [int(pid) for pid in procs_file.read_text().split()]
-    except OSError as reason:
-        if reason.errno in _CGROUP_REMOVED_ERRNOS:
+    except OSError as error:
+        if error.errno in _CGROUP_REMOVED_ERRNOS:
             return []
         raise
 
 
 def list_units() -> list[str]:
-    """The parts of the lab that have a group."""
+    """Return the names of the lab's machines and namespace holders that have a cgroup."""
     names = {
         group.name
         for root in list_hierarchies()
@@ -88,16 +88,19 @@ def list_units() -> list[str]:
 
 
 def kill_processes(unit: str = "") -> int:
-    """Kill every process of `unit` (or the whole lab), remove its groups; how many were killed.
+    """Kill every process of `unit`, or of the whole lab, and remove the cgroups.
+
+    Returns:
+        The number of processes that were killed.
 
     Raises:
-        LabError: some process is still there after 15 s.
+        LabError: A process is still running after 15 seconds.
     """
     killed: set[int] = set()
     deadline = time.monotonic() + _KILL_TIMEOUT_SECONDS
     while alive := list_pids(unit):
         if time.monotonic() > deadline:
-            raise LabError(f"processes {sorted(alive)} of the lab do not end")
+            raise LabError(f"processes {sorted(alive)} of the lab did not exit")
         for pid in alive:
             try:
                 os.kill(pid, signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""The operator's part: applying keepalived and RKE2 to a control plane, and what is wrong there."""
+"""Installs keepalived and RKE2 on the control planes as an operator would, and checks them."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ API_READ_PROBES: Final = {
     "/api/v1/namespaces/kube-system/secrets?limit=1": '"SecretList"',
     "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}": '"holderIdentity"',
 }
-"""What a healthy control plane's API reads: path → what is in the answer."""
+"""The API paths that a healthy control plane serves, with a text that each response contains."""
 _UNIT_START_TIMEOUT_SECONDS: Final = 180.0
 _VIP_TIMEOUT_SECONDS: Final = 30.0
 
@@ -36,10 +36,12 @@ _VIP_TIMEOUT_SECONDS: Final = 30.0
 def install_control_planes(
     machines: Sequence[Machine], pki: ClusterPki, *, token: str, encryption_key: bytes
 ) -> None:
-    """Apply the first control plane, then the others side by side; etcd admits one at a time.
+    """Install the first control plane, then the others in parallel.
+
+    etcd admits the new members one at a time.
 
     Raises:
-        LabError: one does not come up; the text has its journal.
+        LabError: A server did not start. The message includes its journal.
     """
     encryption = render.render_encryption_config(encryption_key)
     first, joining = machines[0], machines[1:]
@@ -56,10 +58,10 @@ def install_control_planes(
 
 
 def wait_for_vip_holder(machine: Machine) -> None:
-    """Wait until exactly this control plane holds the VIP.
+    """Wait until this control plane is the only one that holds the VIP.
 
     Raises:
-        LabError: it does not within 30 s; the text has its keepalived journal.
+        LabError: The wait timed out after 30 seconds. The message includes keepalived's journal.
     """
     with progress_step(f"waiting for {machine.name} to hold the VIP"):
         Container(machine).wait_until(
@@ -71,8 +73,8 @@ def wait_for_vip_holder(machine: Machine) -> None:
 
 
 def list_vip_holders() -> list[Machine]:
-    """The control planes that have the VIP on some interface."""
-    found = []
+    """Return the control planes that have the VIP on any interface."""
+    holders = []
     for machine in topology.CONTROL_PLANES:
         listing = Container(machine).run(["ip", "-j", "-4", "addr", "show"])
         addresses = [
@@ -81,15 +83,15 @@ def list_vip_holders() -> list[Machine]:
             for address in link.get("addr_info", [])
         ]
         if str(topology.VIP.ip) in addresses:
-            found.append(machine)
-    return found
+            holders.append(machine)
+    return holders
 
 
 def wait_for_active_unit(container: Container, unit: str) -> None:
     """Wait until the unit is active.
 
     Raises:
-        LabError: not within 180 s; the text has its journal.
+        LabError: The wait timed out after 180 seconds. The message includes the unit's journal.
     """
     container.wait_until(
         f"active {unit}",
@@ -100,20 +102,20 @@ def wait_for_active_unit(container: Container, unit: str) -> None:
 
 
 def get_unit_state(container: Container, unit: str) -> str:
-    """The unit's ActiveState, as systemd says it."""
-    answer = container.run(["systemctl", "show", "--value", "-p", "ActiveState", unit])
-    return answer.stdout.strip()
+    """Return the unit's ActiveState as systemd reports it."""
+    result = container.run(["systemctl", "show", "--value", "-p", "ActiveState", unit])
+    return result.stdout.strip()
 
 
 def check_cluster_healthy(machines: Sequence[Machine]) -> list[str]:
-    """What is wrong with the machines and the applied control planes; empty when healthy."""
-    found = [
+    """Return the problems of all machines and of the installed control planes in `machines`."""
+    problems = [
         f"{machine.name} is not running"
         for machine in topology.MACHINES
         if not Container(machine).is_running
     ]
-    if found:
-        return found
+    if problems:
+        return problems
     for machine in topology.MACHINES:
         container = Container(machine)
         units = ["ssh.service"]
@@ -122,20 +124,20 @@ def check_cluster_healthy(machines: Sequence[Machine]) -> list[str]:
         for unit in units:
             state = get_unit_state(container, unit)
             if state != "active":
-                found.append(f"{machine.name}: {unit} is {state}")
+                problems.append(f"{machine.name}: {unit} is {state}")
         if machine in machines:
-            found += check_control_plane_healthy(container, len(machines))
-    holding = [machine.name for machine in list_vip_holders()]
-    if holding != [machine.name for machine in machines[:1]]:
-        found.append(f"the VIP is held by {', '.join(holding) or 'nobody'}")
-    return found
+            problems += check_control_plane_healthy(container, len(machines))
+    holders = [machine.name for machine in list_vip_holders()]
+    if holders != [machine.name for machine in machines[:1]]:
+        problems.append(f"the VIP is held by {', '.join(holders) or 'nobody'}")
+    return problems
 
 
 def kubectl(*arguments: str, stdin: str | None = None, timeout: float = 30.0) -> str:
-    """Run kubectl on the first control plane, as the runbook does; stdout.
+    """Run kubectl on the first control plane, as the runbook does, and return its stdout.
 
     Raises:
-        LabError: it failed.
+        LabError: The command failed.
     """
     argv = [f"{DATA_DIR}/bin/kubectl", f"--kubeconfig={KUBECONFIG_PATH}", *arguments]
     return Container(topology.CONTROL_PLANES[0]).check_output(*argv, stdin=stdin, timeout=timeout)
@@ -144,10 +146,10 @@ def kubectl(*arguments: str, stdin: str | None = None, timeout: float = 30.0) ->
 def etcdctl(
     container: Container, *arguments: str, stdin: str | None = None, timeout: float = 20.0
 ) -> str:
-    """Run etcdctl inside a control plane with its client certificate; stdout.
+    """Run etcdctl on a control plane with its client certificate and return its stdout.
 
     Raises:
-        LabError: it failed.
+        LabError: The command failed.
     """
     return container.check_output(
         "/usr/local/lib/machines-lab/bin/etcdctl",
@@ -162,28 +164,28 @@ def etcdctl(
 
 
 def check_control_plane_healthy(container: Container, expected_voters: int) -> list[str]:
-    """What is wrong with one of them; empty when healthy.
+    """Return the problems of one control plane's API server and etcd member.
 
     Args:
-        container: which one.
-        expected_voters: how many members etcd must have.
+        container: The control plane to check.
+        expected_voters: The number of members that etcd must have.
 
     Raises:
-        LabError: its etcd does not tell its members.
+        LabError: etcd did not return its member list.
     """
     name = container.machine.name
     ready = _query_local_api(container, "/readyz")
     if ready.stdout != "ok":
-        return [f"{name}: /readyz says {ready.stdout[:60]!r} (curl rc {ready.returncode})"]
-    # An API server whose etcd was away says `ok` long before it reads objects again, and it has a
-    # connection of its own for each kind: an exec reads a pod and its node.
-    for path, mark in API_READ_PROBES.items():
-        seen = _query_local_api(container, path.format(name=name))
-        if mark not in seen.stdout:
-            what = path.format(name=name)
-            return [f"{name}: its API does not give {what} (curl rc {seen.returncode})"]
+        return [f"{name}: /readyz returned {ready.stdout[:60]!r} (curl status {ready.returncode})"]
+    # After an etcd outage, an API server reports `ok` long before it can read objects again. It has
+    # a separate etcd connection for each kind, and an exec reads both a pod and its node.
+    for path, expected in API_READ_PROBES.items():
+        result = _query_local_api(container, path.format(name=name))
+        if expected not in result.stdout:
+            url_path = path.format(name=name)
+            return [f"{name}: its API does not serve {url_path} (curl status {result.returncode})"]
     members = json.loads(etcdctl(container, "member", "list", "-w", "json"))["members"]
-    started = [one for one in members if one.get("name") and not one.get("isLearner")]
+    started = [member for member in members if member.get("name") and not member.get("isLearner")]
     if len(started) != expected_voters or len(members) != expected_voters:
         return [f"{name}: {len(members)} etcd members, {len(started)} of them started voters"]
     return []
@@ -243,7 +245,7 @@ def _write_rke2_files(
     container.write_file(
         "/etc/rancher/rke2/config.yaml", render.render_server_config(machine, token), mode=0o600
     )
-    for folder, mode in (
+    for directory, mode in (
         ("/etc/rancher/rke2", 0o750),
         (f"{DATA_DIR}/server", 0o700),
         (_TLS_DIR, 0o700),
@@ -251,4 +253,4 @@ def _write_rke2_files(
         (f"{DATA_DIR}/server/cred", 0o700),
         (f"{DATA_DIR}/agent", 0o700),
     ):
-        (container.root / folder.lstrip("/")).chmod(mode)
+        (container.root / directory.lstrip("/")).chmod(mode)

@@ -1,4 +1,4 @@
-"""Running a host command, with its last words in the error."""
+"""Runs commands on the host and includes the end of their output in errors."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _TAIL_LINES: Final = 15
-# Whatever the command starts and mounts ends with us, even if we are killed.
+# The command's children and mounts end with this process, even if it is killed.
 _ISOLATION_PREFIX: Final = (
     *("setpriv", "--pdeathsig", "KILL", "--"),
     *("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"),
@@ -29,15 +29,17 @@ def run_command(
     check: bool = True,
     isolated: bool = False,
 ) -> subprocess.CompletedProcess[str]:
-    """Run `argv` to its end, both streams captured as text.
+    """Run `argv` to completion and capture stdout and stderr as text.
 
-    With `isolated` (root only) it leaves no process and no mount behind, whatever ends it.
+    With `isolated`, which requires root, the command leaves no process or mount behind, however it
+    ends.
 
     Raises:
-        LabError: not there, not done within `timeout` seconds or, with `check`, rc other than 0.
+        LabError: The command is not installed, timed out, or exited with a non-zero status while
+            `check` is set.
     """
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [*_ISOLATION_PREFIX, *argv] if isolated else argv,
             input=stdin,
             stdin=subprocess.DEVNULL if stdin is None else None,
@@ -49,18 +51,18 @@ def run_command(
             timeout=timeout,
             check=False,
         )
-    except FileNotFoundError as missing:
-        raise LabError(f"{argv[0]} is not installed on this host ({missing})") from None
+    except FileNotFoundError as error:
+        raise LabError(f"{argv[0]} is not installed on this host ({error})") from None
     except subprocess.TimeoutExpired:
-        raise LabError(f"`{' '.join(argv)}` did not end within {timeout:.0f} s") from None
-    if check and done.returncode != 0:
+        raise LabError(f"`{' '.join(argv)}` timed out after {timeout:.0f} s") from None
+    if check and result.returncode != 0:
         raise LabError(
-            f"`{' '.join(argv)}` ended with rc {done.returncode}:\n"
-            + format_tail(done.stderr or done.stdout)
+            f"`{' '.join(argv)}` exited with status {result.returncode}:\n"
+            + format_tail(result.stderr or result.stdout)
         )
-    return done
+    return result
 
 
 def format_tail(text: str, lines: int = _TAIL_LINES) -> str:
-    """The last `lines` lines, indented."""
+    """Return the last `lines` lines of the text, indented."""
     return "\n".join(f"    {line}" for line in text.rstrip().splitlines()[-lines:])

@@ -1,4 +1,4 @@
-"""Progress lines: what is being done, and how long it took."""
+"""Prints progress lines that say what is running and how long it took."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ _HEARTBEAT_INTERVAL_SECONDS: Final = 15.0
 
 
 def print_line(text: str) -> None:
-    """Print one line at once, also into a pipe."""
+    """Print one line and flush it, so that it also appears immediately in a pipe."""
     sys.stdout.write(f"{text}\n")
     sys.stdout.flush()
 
 
 @contextmanager
 def progress_step(description: str) -> Iterator[None]:
-    """Announce `description`, say every 15 s that it still goes on, and close with its seconds."""
+    """Print `description`, a heartbeat every 15 seconds, and finally the elapsed time."""
     started = time.monotonic()
     done = threading.Event()
 

@@ -1,4 +1,4 @@
-"""One machine as a systemd-nspawn container: its disk, its start, and commands inside it."""
+"""One machine as a systemd-nspawn container: its disk, its startup and commands inside it."""
 
 from __future__ import annotations
 
@@ -29,35 +29,35 @@ _NSPAWN_REBOOT_EXIT_CODE: Final = 133
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """A machine's container. All state is in its folder and its control group."""
+    """A machine's container. All of its state is in its directory and its control group."""
 
     machine: Machine
 
     @property
     def folder(self) -> Path:
-        """Its folder in the lab's state: disk, console log."""
+        """Return the state directory that holds the machine's disk and console log."""
         return dirs.get_state_dir() / "disks" / self.machine.name
 
     @property
     def upper_dir(self) -> Path:
-        """The writable layer before the machine starts; use `root` while it runs."""
+        """Return the writable layer, for use before the machine starts. Use `root` afterwards."""
         return self.folder / "upper"
 
     @property
     def root(self) -> Path:
-        """The running machine's root directory, seen from the host.
+        """Return the running machine's root directory as seen from the host.
 
         Raises:
-            LabError: it is not running.
+            LabError: The machine is not running.
         """
         return Path(f"/proc/{self.init_pid}/root")
 
     @property
     def init_pid(self) -> int:
-        """The pid, on the host, of the machine's systemd.
+        """Return the host pid of the machine's systemd.
 
         Raises:
-            LabError: it is not running.
+            LabError: The machine is not running.
         """
         pids = cgroups.list_pids(f"{self.machine.name}/payload/init.scope")
         if not pids:
@@ -66,11 +66,11 @@ class Container:
 
     @property
     def is_running(self) -> bool:
-        """Whether its systemd is there."""
+        """Return whether the machine's systemd is running."""
         return bool(cgroups.list_pids(f"{self.machine.name}/payload/init.scope"))
 
     def write_file(self, path: str, content: str, mode: int = 0o644, owner: int = 0) -> None:
-        """Write a file of the machine, running or not; its folder must be there or is made."""
+        """Write a file in the machine, running or not, and create its directory if needed."""
         base = self.root if self.is_running else self.upper_dir
         target = base / path.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -81,15 +81,15 @@ class Container:
         partial.rename(target)
 
     def read_file(self, path: str) -> str:
-        """A file of the running machine.
+        """Return the content of a file in the running machine.
 
         Raises:
-            LabError: the machine is not running, or has no such file.
+            LabError: The machine is not running, or the file cannot be read.
         """
         try:
             return (self.root / path.lstrip("/")).read_text()
-        except OSError as reason:
-            raise LabError(f"{self.machine.name}: {path}: {reason.strerror}") from None
+        except OSError as error:
+            raise LabError(f"{self.machine.name}: {path}: {error.strerror}") from None
 
     def start(self, layers: Layers) -> None:
         """Start the machine, and a loop that starts it again whenever it reboots."""
@@ -112,9 +112,9 @@ class Container:
             )
 
     def _build_start_script(self, layers: Layers) -> str:
-        machine, folder = self.machine, shlex.quote(str(self.folder))
+        machine, directory = self.machine, shlex.quote(str(self.folder))
         groups = cgroups.get_cgroup_paths(machine.name)
-        joined = "\n".join(f"echo $$ > {group}/cgroup.procs" for group in groups)
+        join_cgroups = "\n".join(f"echo $$ > {group}/cgroup.procs" for group in groups)
         nspawn = [
             "systemd-nspawn",
             *("--boot", "--register=no", "--keep-unit", "--console=pipe", "--quiet"),
@@ -129,10 +129,10 @@ class Container:
                 f"( until ip link set {machine.kind}-wan master {network.WAN_BRIDGE} up; "
                 "do sleep 0.1; done ) 2>/dev/null &"
             )
-        # /run is a tmpfs of this mount namespace: what nspawn leaves there vanishes with it.
+        # /run is a tmpfs of this mount namespace, so nspawn's files vanish with it.
         return f"""set -eu
-{joined}
-cd {folder}
+{join_cgroups}
+cd {directory}
 mount -t tmpfs -o mode=0755 tmpfs /run
 mount -t overlay overlay -o lowerdir={layers.lowerdir},upperdir=upper,workdir=work root
 while :; do
@@ -147,12 +147,13 @@ done
         """Wait until sshd and the network are up.
 
         Raises:
-            LabError: it takes longer than a minute, or the container ended; with its last words.
+            LabError: The boot took over a minute, or the container exited. The message includes the
+                end of its log.
         """
-        wanted = ["systemctl", "is-active", "--quiet", "ssh.service", "machine-network.service"]
+        argv = ["systemctl", "is-active", "--quiet", "ssh.service", "machine-network.service"]
         self.wait_until(
             "sshd and its network",
-            lambda: all(self.run([*wanted[:3], unit]).returncode == 0 for unit in wanted[3:]),
+            lambda: all(self.run([*argv[:3], unit]).returncode == 0 for unit in argv[3:]),
             timeout=_BOOT_TIMEOUT_SECONDS,
             journal_unit="",
         )
@@ -165,64 +166,67 @@ done
         timeout: float,
         journal_unit: str = "",
     ) -> None:
-        """Wait until `condition` is true; LabErrors while asking count as not yet.
+        """Wait until `condition` returns true. A `LabError` from it counts as false.
 
         Raises:
-            LabError: not within `timeout` seconds, or the machine ended; the text names it and has
-                its journal.
+            LabError: The wait timed out, or the machine stopped. The message names the machine and
+                includes its journal.
         """
         started = time.monotonic()
-        alive = False
+        was_running = False
         while time.monotonic() < started + timeout:
             with contextlib.suppress(LabError):
                 if condition():
                     return
-            there = bool(cgroups.list_pids(self.machine.name))
-            if alive and not there:
+            is_running = bool(cgroups.list_pids(self.machine.name))
+            if was_running and not is_running:
                 break
-            alive = there
+            was_running = is_running
             time.sleep(_POLL_INTERVAL_SECONDS)
         raise LabError(
             f"{self.machine.name}: no {description} after {time.monotonic() - started:.0f} s; "
-            f"its last words:\n{self.read_log_tail(journal_unit)}"
+            f"end of its log:\n{self.read_log_tail(journal_unit)}"
         )
 
     def run(
         self, argv: Sequence[str], *, stdin: str | None = None, timeout: float = 30.0
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command inside as root, whatever its rc.
+        """Run a command in the machine as root and return the result, whatever its exit status.
 
         Raises:
-            LabError: the machine is not running, or the command does not end within `timeout`.
+            LabError: The machine is not running, or the command timed out.
         """
         return run_command(
             [*self.build_nsenter_prefix(), *argv], stdin=stdin, timeout=timeout, check=False
         )
 
     def check_output(self, *argv: str, stdin: str | None = None, timeout: float = 30.0) -> str:
-        """Run a command inside as root that has to succeed; its stdout.
+        """Run a command in the machine as root and return its stdout.
 
         Raises:
-            LabError: it failed; the text names the machine.
+            LabError: The command failed. The message names the machine.
         """
-        done = self.run(argv, stdin=stdin, timeout=timeout)
-        if done.returncode != 0:
+        result = self.run(argv, stdin=stdin, timeout=timeout)
+        if result.returncode != 0:
             raise LabError(
-                f"{self.machine.name}: `{shlex.join(argv)}` ended with rc {done.returncode}:\n"
-                + format_tail(done.stderr or done.stdout)
+                (
+                    f"{self.machine.name}: `{shlex.join(argv)}` exited with status "
+                    f"{result.returncode}:\n"
+                )
+                + format_tail(result.stderr or result.stdout)
             )
-        return done.stdout
+        return result.stdout
 
     def build_nsenter_prefix(self) -> list[str]:
-        """The command prefix that runs a program inside as root."""
+        """Return the command prefix that runs a program in the machine as root."""
         return ["nsenter", f"--target={self.init_pid}", "--all", "--wdns=/root", "--"]
 
     def read_log_tail(self, unit: str = "") -> str:
-        """The tail of the machine's journal (of `unit`, if named), or of its console."""
+        """Return the end of the journal, optionally of one unit, or else of the console log."""
         if self.is_running:
             query = ["journalctl", "--no-pager", "--lines=25", "--output=short"]
-            done = self.run([*query, f"--unit={unit}"] if unit else query)
-            return format_tail(done.stdout or done.stderr, 25)
+            result = self.run([*query, f"--unit={unit}"] if unit else query)
+            return format_tail(result.stdout or result.stderr, 25)
         console = self.folder / "console.log"
         if console.exists():
             return format_tail(console.read_text(errors="backslashreplace"), 25)

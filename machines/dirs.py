@@ -1,4 +1,4 @@
-"""Where the lab keeps things: what is costly to make in the cache, what one lab is in the state."""
+"""The lab's directories: a cache for build results, and the state of the running lab."""
 
 from __future__ import annotations
 
@@ -15,16 +15,19 @@ PROJECT_ROOT: Final = Path(__file__).resolve().parent.parent
 
 
 def get_cache_dir() -> Path:
-    """Built binaries and images: `$RKE2_LAB_CACHE`, else `rke2-acceptance` in the XDG cache."""
-    if chosen := os.environ.get("RKE2_LAB_CACHE"):
-        return Path(chosen).expanduser().resolve()
+    """Return the build cache: `$RKE2_LAB_CACHE`, or `rke2-acceptance` in the XDG cache."""
+    if override := os.environ.get("RKE2_LAB_CACHE"):
+        return Path(override).expanduser().resolve()
     return _get_xdg_dir("XDG_CACHE_HOME", ".cache") / "rke2-acceptance"
 
 
 def get_state_dir() -> Path:
-    """Keys, disks and the inventory of the running lab, 0700; removed by `down`."""
-    if chosen := os.environ.get("RKE2_LAB_STATE"):
-        return Path(chosen).expanduser().resolve()
+    """Return the private directory with the running lab's keys, disks and inventory.
+
+    `python -m machines down` removes it.
+    """
+    if override := os.environ.get("RKE2_LAB_STATE"):
+        return Path(override).expanduser().resolve()
     return _get_xdg_dir("XDG_STATE_HOME", ".local/state") / "rke2-acceptance" / "machines"
 
 
@@ -34,9 +37,9 @@ def _get_xdg_dir(variable: str, fallback: str) -> Path:
 
 @contextmanager
 def build_atomically(target: Path) -> Iterator[Path]:
-    """Where to build `target`, a folder that is in the cache whole or not at all.
+    """Yield a temporary path that is renamed to `target` if the build succeeds.
 
-    What an earlier build left there goes first; what this one leaves when it fails stays.
+    Leftovers of an earlier build are removed first. The files of a failed build are kept.
     """
     partial = target.with_name(f"{target.name}.part")
     shutil.rmtree(partial, ignore_errors=True)
@@ -45,14 +48,14 @@ def build_atomically(target: Path) -> Iterator[Path]:
 
 
 def make_private_dir(folder: Path) -> Path:
-    """Make `folder` with mode 0700 and return it."""
+    """Create the directory with mode 0700 and return it."""
     folder.mkdir(parents=True, exist_ok=True)
     folder.chmod(0o700)
     return folder
 
 
 def write_private_file(path: Path, content: str | bytes) -> None:
-    """Write a file that is 0600 from its first byte on, replacing what was there."""
+    """Write a file that has mode 0600 from the start, replacing any existing file."""
     data = content.encode() if isinstance(content, str) else content
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)

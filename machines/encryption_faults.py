@@ -1,4 +1,4 @@
-"""Faults of encryption at rest: of one server's configuration, and of what is written to etcd."""
+"""Faults of encryption at rest, in one server's configuration and in the data in etcd."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _API_SERVER_UNIT: Final = "rke2-container@kube-apiserver.service"
 
 
 def put_identity_provider_first(configuration: str) -> str:
-    """The configuration with which Secrets are written as they are, and read in either form."""
+    """Return the configuration changed to write Secrets in plaintext and read both forms."""
     document = json.loads(configuration)
     for resource in document["resources"]:
         resource["providers"].sort(key=lambda provider: "identity" not in provider)
@@ -27,19 +27,22 @@ def _write_encryption_config(container: Container, content: str) -> None:
 
 
 def _start_api_server_in_plaintext() -> None:
-    """The API server reads its configuration at its start: what lies there then says otherwise."""
-    right = _FIRST_SERVER.read_file(cluster.ENCRYPTION_CONFIG_PATH)
-    _write_encryption_config(_FIRST_SERVER, put_identity_provider_first(right))
+    """Restart the API server so that it writes plaintext, then restore the file on disk.
+
+    The API server reads its configuration only at startup, so the file hides the fault.
+    """
+    original = _FIRST_SERVER.read_file(cluster.ENCRYPTION_CONFIG_PATH)
+    _write_encryption_config(_FIRST_SERVER, put_identity_provider_first(original))
     try:
         _restart_api_server()
     finally:
-        _write_encryption_config(_FIRST_SERVER, right)
+        _write_encryption_config(_FIRST_SERVER, original)
 
 
 def _restart_api_server() -> None:
     _FIRST_SERVER.check_output("systemctl", "restart", _API_SERVER_UNIT)
     _FIRST_SERVER.wait_until(
-        "API server that answers",
+        "healthy API server",
         lambda: not cluster.check_cluster_healthy(topology.CONTROL_PLANES),
         timeout=_SETTLE_TIMEOUT_SECONDS,
         journal_unit=_API_SERVER_UNIT,
@@ -74,9 +77,8 @@ FAULTS: Final = (
     ),
     Fault(
         "secrets-in-plaintext",
-        f"the API server of {_FIRST_SERVER.machine.name} writes Secrets as they are, the "
-        f"Ceph Secret "
-        "among them; its configuration on disk is right",
+        f"the API server of {_FIRST_SERVER.machine.name} writes Secrets in plaintext, "
+        "including the Ceph Secret, although its configuration on disk is correct",
         _store_plaintext_ceph_secret,
         _store_encrypted_ceph_secret,
         lambda: _FIRST_SERVER.read_file(cluster.ENCRYPTION_CONFIG_PATH),

@@ -1,7 +1,7 @@
-"""The one exception of the lab."""
+"""The exception that the lab raises."""
 
 from __future__ import annotations
 
 
 class LabError(Exception):
-    """The lab cannot go on. The text names the machine or step, what was seen and what to do."""
+    """The lab cannot continue. The message names the machine or step, the problem and the fix."""

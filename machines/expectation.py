@@ -1,4 +1,4 @@
-"""What one pytest run must say: verdicts, exit status, words."""
+"""The expected verdicts, exit status and output of one pytest run."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ ALL_GATES: Final = "*"
 
 @dataclass(frozen=True, slots=True)
 class Expectation:
-    """One pytest run under a fault.
+    """The expected result of one pytest run.
 
     Attributes:
-        name: short, for file names and lines.
-        selection: pytest's arguments.
-        gates: gate, `gate[node]`, phase or `ALL_GATES` → the verdicts it may have.
-        exit_codes: the exit statuses allowed.
-        expected_texts: texts that the run must print.
-        expects_healthy_lab: the lab must be healthy at once when the run has ended.
+        name: A short name for file names and progress lines.
+        selection: The arguments for pytest.
+        gates: The allowed verdicts for a gate, a `gate[node]`, a phase or `ALL_GATES`.
+        exit_codes: The allowed exit statuses.
+        expected_texts: Texts that the run must print.
+        expects_healthy_lab: Whether the lab must be healthy immediately after the run.
     """
 
     name: str
@@ -39,30 +39,34 @@ class Expectation:
     expects_healthy_lab: bool = False
 
     def __str__(self) -> str:
-        """What is expected, in one line."""
+        """Return the expected verdicts and exit statuses on one line."""
         gates = ", ".join(f"{gate} {'/'.join(sorted(self.gates[gate]))}" for gate in self.gates)
         return f"{gates or self.name}, exit {'/'.join(map(str, sorted(self.exit_codes)))}"
 
     def check_run_matches(
         self, exit_code: int, verdicts: Mapping[str, str], output: str
     ) -> list[str]:
-        """What of the run is not as expected; empty when all is."""
-        found = []
+        """Return a message for each way in which the run differs from this expectation."""
+        problems = []
         if exit_code not in self.exit_codes:
-            found.append(f"exit {exit_code}, expected {sorted(self.exit_codes)}")
+            problems.append(f"exit {exit_code}, expected {sorted(self.exit_codes)}")
         for gate, allowed in self.gates.items():
-            named = {name: seen for name, seen in verdicts.items() if _matches_gate(gate, name)}
-            if not named:
-                found.append(f"{gate} has no verdict")
-            found += [
-                f"{name} is {seen}, expected {' or '.join(sorted(allowed))}"
-                for name, seen in named.items()
-                if seen not in allowed
+            matching = {
+                name: verdict for name, verdict in verdicts.items() if _matches_gate(gate, name)
+            }
+            if not matching:
+                problems.append(f"{gate} has no verdict")
+            problems += [
+                f"{name} is {verdict}, expected {' or '.join(sorted(allowed))}"
+                for name, verdict in matching.items()
+                if verdict not in allowed
             ]
-        found += [f"nothing says {text!r}" for text in self.expected_texts if text not in output]
+        problems += [
+            f"the output lacks {text!r}" for text in self.expected_texts if text not in output
+        ]
         if "Traceback (most recent call last)" in output:
-            found.append("a traceback was shown")
-        return found
+            problems.append("a traceback was shown")
+        return problems
 
 
 def _matches_gate(pattern: str, gate: str) -> bool:
@@ -70,5 +74,5 @@ def _matches_gate(pattern: str, gate: str) -> bool:
 
 
 def select_gates(*gates: str) -> tuple[str, ...]:
-    """The arguments that select these gates."""
+    """Return the pytest arguments that select these gates."""
     return (f"--gate={','.join(gates)}",)

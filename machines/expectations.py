@@ -1,4 +1,4 @@
-"""What the suite must say of each fault (gates: `gate` or `gate[node]` → verdicts allowed)."""
+"""The results that the suite must give on the healthy lab and under each fault."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PHASE_0_ATTEST_OPTIONS: Final = (
     "--attest=0.3=nobody but the lab itself writes to the origin of its checkouts",
     f"--attest=0.6=the lab has no Proxmox and no snapshots, of none of {_MACHINE_NAMES}",
 )
-"""What of phase 0 a human states, and what is true of it here: nothing of it is measured."""
+"""The options that attest the manual gates of phase 0, with statements that are true of the lab."""
 
 PHASE_0_MEASURED_GATES: Final = ("0.1", "0.2", "0.4", "0.5", "0.7", "0.9")
 READ_ONLY_SELECTION: Final = ("-m", "(gate_b or gate_c) and not drill")
@@ -44,7 +44,7 @@ D2_READ_ONLY_GATES: Final = (
 D2_POD_GATES: Final = ("D2.dns", "D2.dns-utils", "D2.sched")
 UNSUPPORTED_E_GATES: Final = ("E.0", "E.1", "E.2", "E.3", "E.4", "E.5", "E.6", "E.7")
 UNSUPPORTED_D2_GATES: Final = ("D2.netpol", "D2.status", "D2.connectivity", "D2.hubble", "D2.flows")
-"""What only a real Cilium, its tools and its network could answer; the embedded lab covers it."""
+"""The gates that need a real Cilium with its tools and network. The embedded lab covers them."""
 
 
 WORKERS_JOINED_SELECTION: Final = select_gates(*PHASE_D_GATES, *D2_READ_ONLY_GATES, *D2_POD_GATES)
@@ -75,7 +75,7 @@ CEPH_ROUTING_SELECTION: Final = (
 
 ENCRYPTION_STATUS_SELECTION: Final = select_gates("F2.enc-i")
 SECRET_IN_ETCD_SELECTION: Final = select_gates("F2.enc-ii")
-"""The encryption gate, of the Secret with the Ceph user's key."""
+"""The gate that checks that the Ceph Secret is encrypted in etcd."""
 
 _KEY_ROTATED_ATTEST_OPTION: Final = (
     "--attest=F2.enc-ii=no Ceph user has the key; the lab planted it"
@@ -83,7 +83,7 @@ _KEY_ROTATED_ATTEST_OPTION: Final = (
 
 
 def _expect_failed_precondition(gate: str, expected_text: str) -> Expectation:
-    """A row of phase 0 on which phase B stands."""
+    """Return the expectation that this gate of phase 0 fails and thereby blocks B.2."""
     return Expectation(
         "before-b",
         select_gates(gate, "B.2"),
@@ -97,6 +97,7 @@ def _expect_phases_c_and_b(
     phase_b: Mapping[str, frozenset[str]],
     *expected_texts: str,
 ) -> tuple[Expectation, ...]:
+    """Return the expectations for one run of phase C and one of phase B."""
     return (
         Expectation("phase-c", _PHASE_C_SELECTION, phase_c, expected_texts=expected_texts),
         Expectation("phase-b", _PHASE_B_SELECTION, phase_b, expected_texts=expected_texts),
@@ -114,7 +115,7 @@ EXPECTED_BEFORE_PHASE_B: Final = Expectation(
     exit_codes=frozenset({0}),
     expected_texts=("RKE2 is applied on none of",),
 )
-"""Phase 0 of machines without RKE2."""
+"""The expected result of phase 0 on machines without RKE2."""
 
 EXPECTED_WHEN_HEALTHY: Final = Expectation(
     "healthy",
@@ -127,10 +128,15 @@ EXPECTED_WHEN_HEALTHY: Final = Expectation(
 def _expect_phase_f1(
     gates: Mapping[str, frozenset[str]], *expected_texts: str, exit_code: int = 1
 ) -> tuple[Expectation, ...]:
-    # A statement that met a red gate does not count any more.
-    stated = F1_ADDRESS_ATTEST_OPTIONS if "F1.a" in gates else ()
+    """Return the expectation for one run of these gates of phase F1."""
+    # An attestation is no longer valid once its gate has failed.
+    attest_options = F1_ADDRESS_ATTEST_OPTIONS if "F1.a" in gates else ()
     statuses = frozenset({exit_code})
-    return (Expectation("f1", (*select_gates(*gates), *stated), gates, statuses, expected_texts),)
+    return (
+        Expectation(
+            "f1", (*select_gates(*gates), *attest_options), gates, statuses, expected_texts
+        ),
+    )
 
 
 EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
@@ -173,7 +179,7 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
     "controller-disk-fills": (
         Expectation(
             "stopped",
-            # Its log is a new one.
+            # This run starts with an empty apply log.
             (
                 "-m",
                 "(gate_0 or gate_b or gate_c) and not drill and not creates",
@@ -295,7 +301,7 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
     "return-route-missing": _expect_phase_f1({"F1.c": PASS, "F1.ping": FAIL, "F1.trace": FAIL}),
     "answers-another-way": _expect_phase_f1({"F1.d": FAIL, "F1.ping": FAIL}, "reverse-path filter"),
     "ceph-route-overlaps": _expect_phase_f1({"F1.f": FAIL}, "rke-cp03", "overlaps"),
-    # Other programs say the same.
+    # The suite falls back to other tools and reaches the same verdicts.
     "tools-missing": _expect_phase_f1(
         {"F1.a": ATTESTED, "F1.trace": PASS, "F1.3300": PASS, "F1.6789": PASS}, exit_code=0
     ),
@@ -311,10 +317,10 @@ EXPECTED_BEFORE_ROUTING: Final = Expectation(
 
 
 def build_f0_expectation(sha256: str) -> Expectation:
-    """The saved plan of the gateway's leg, and the statement that it was applied.
+    """Return the expectation that the gateway's saved plan passes and its apply is attested.
 
     Args:
-        sha256: of the plan file, as the bastion has it.
+        sha256: The digest of the plan file on the bastion.
     """
     return Expectation(
         "f0",
@@ -329,7 +335,7 @@ def build_f0_expectation(sha256: str) -> Expectation:
 
 
 ATTESTED_GATES: Final = ("0.3", "0.6", "F0.apply", "F1.a", "F1.b")
-"""What of the lab is stated to the suite, and by nothing measured."""
+"""The gates that the lab attests instead of measuring."""
 
 SEQUENTIAL_FAULTS: Final = frozenset({"secrets-in-plaintext"})
-"""Faults whose runs go on with one log; those of the others run side by side, each on a copy."""
+"""The faults whose runs share one apply log. Other runs are parallel, each on its own copy."""

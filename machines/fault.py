@@ -1,4 +1,4 @@
-"""What a fault of the running lab is: it breaks one thing for good, and mends it again."""
+"""A fault of the running lab, which breaks one thing until it is undone."""
 
 from __future__ import annotations
 
@@ -16,13 +16,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault.
+    """A named fault that can be injected and undone.
 
     Attributes:
-        inject: brings it about and waits until it shows.
-        undo: mends it, also if `inject` got only half way; is given what `save_state` returned.
-        save_state: what `undo` must know, read before anything is changed.
-        phase: how far the lab must be applied for it.
+        inject: Injects the fault and waits until it takes effect.
+        undo: Undoes the fault, even if `inject` failed halfway. It receives the result of
+            `save_state`.
+        save_state: Returns what `undo` needs to know. It is called before anything is changed.
+        phase: The phase that the lab must have reached.
     """
 
     name: str
@@ -38,34 +39,34 @@ class Fault:
 
     @property
     def is_active(self) -> bool:
-        """Whether it is in force."""
+        """Return whether the fault is currently injected."""
         return self._state_file.exists()
 
     def activate(self) -> None:
-        """Bring the fault about, and wait until it shows.
+        """Inject the fault and wait until it takes effect.
 
         Raises:
-            LabError: it is in force already, the lab is not up at its phase, or it does not show.
+            LabError: The fault is already active or does not take effect, or the lab has not
+                reached its phase.
         """
         if not lab.LabState.load().phase.includes(self.phase):
             raise LabError(
-                f"{self.name} needs more than is applied: `python -m machines up --phase "
-                f"{self.phase}`"
+                f"{self.name} needs a later phase: `python -m machines up --phase {self.phase}`"
             )
         if self.is_active:
-            raise LabError(f"{self.name} is in force: `python -m machines mend {self.name}`")
+            raise LabError(f"{self.name} is already active: `python -m machines mend {self.name}`")
         dirs.make_private_dir(self._state_file.parent)
         dirs.write_private_file(self._state_file, self.save_state())
         self.inject()
 
     def deactivate(self) -> None:
-        """Undo the fault and wait until the machine has recovered. Fine when not in force.
+        """Undo the fault, if it is active, and wait until the machine has recovered.
 
         Raises:
-            LabError: it does not recover; the text has the journal.
+            LabError: The machine did not recover. The message includes its journal.
         """
         if not self.is_active:
-            print_line(f"{self.name} is not in force")
+            print_line(f"{self.name} is not active")
             return
         self.undo(self._state_file.read_text())
         self._state_file.unlink()

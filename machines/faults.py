@@ -1,4 +1,4 @@
-"""The named faults of the running lab: those of its control planes, and all of them."""
+"""The faults of the control planes, and the list of all faults of the lab."""
 
 from __future__ import annotations
 
@@ -39,30 +39,32 @@ _KIB: Final = 1024
 
 
 def get_fault(name: str) -> Fault:
-    """The fault of that name.
+    """Return the fault with this name.
 
     Raises:
-        LabError: there is none.
+        LabError: No fault has this name.
     """
     for fault in FAULTS:
         if fault.name == name:
             return fault
-    raise LabError(f"no fault is called {name!r}; there are {', '.join(f.name for f in FAULTS)}")
+    raise LabError(
+        f"no fault is called {name!r}; there are {', '.join(known.name for known in FAULTS)}"
+    )
 
 
 def _kill_keepalived() -> None:
-    # Frozen first: the child, told that its parent died, would tidy the address away.
+    # Stop it first, or its child would notice that the parent died and remove the address.
     for signal in ("SIGSTOP", "SIGKILL"):
         _FIRST_SERVER.check_output("systemctl", "kill", f"--signal={signal}", "keepalived.service")
     _FIRST_SERVER.wait_until(
-        "second holder",
+        "second VIP holder",
         lambda: len(cluster.list_vip_holders()) > 1,
         timeout=_SETTLE_TIMEOUT_SECONDS,
     )
 
 
 def _delete_vip() -> None:
-    # A live keepalived puts a deleted address back within a second; its peers would take it.
+    # A running keepalived restores a deleted address within a second, or its peers take it over.
     for container in (_FIRST_SERVER, _SECOND_SERVER, _THIRD_SERVER):
         container.check_output("systemctl", "kill", "--signal=SIGSTOP", "keepalived.service")
     _FIRST_SERVER.check_output("ip", "addr", "del", str(topology.VIP), "dev", "eth0")
@@ -76,7 +78,7 @@ def _restart_keepalived(_: str) -> None:
 
 
 def _stop_etcd() -> None:
-    # Masked as well: the node's own kubelet would start the container again in two seconds.
+    # Mask the unit too, or the kubelet would restart the container within two seconds.
     _THIRD_SERVER.check_output("systemctl", "mask", "--runtime", _ETCD_UNIT)
     _THIRD_SERVER.check_output("systemctl", "kill", "--signal=SIGKILL", _ETCD_UNIT)
     # The kubelet clears the failure before it tries to start the container again.
@@ -105,8 +107,8 @@ def _add_learner() -> None:
 
 
 def _remove_learner(_: str) -> None:
-    listed = json.loads(cluster.etcdctl(_FIRST_SERVER, "member", "list", "-w", "json"))["members"]
-    for member in listed:
+    members = json.loads(cluster.etcdctl(_FIRST_SERVER, "member", "list", "-w", "json"))["members"]
+    for member in members:
         if _LEARNER_PEER_URL in member["peerURLs"]:
             cluster.etcdctl(_FIRST_SERVER, "member", "remove", f"{member['ID']:x}")
 
@@ -120,6 +122,7 @@ def _start_sshd(_: str) -> None:
 
 
 def _exhaust_ssh_limit() -> None:
+    """Make the bastion drop every new SSH connection, as if its rate limit were reached."""
     _BASTION.check_output("nft", "insert", "rule", "inet", "bastion", "new_ssh", "counter", "drop")
 
 
@@ -149,7 +152,7 @@ def _install_kubeconfig(content: str) -> None:
 
 
 def get_small_disk_path() -> Path:
-    """Where the faults of the controller's disk mount it."""
+    """Return the mount point that the workstation's disk faults use."""
     return dirs.get_state_dir() / "tiny-reports"
 
 
@@ -165,7 +168,8 @@ def _unmount_small_disk(_: str) -> None:
 FAULTS: Final = (
     Fault(
         "keepalived-killed",
-        "keepalived killed with -9 on the holder: the address stays, a second node takes it too",
+        "keepalived gets SIGKILL on the VIP holder, which keeps the VIP while a second node "
+        "takes it",
         _kill_keepalived,
         _restart_keepalived,
     ),
@@ -177,7 +181,7 @@ FAULTS: Final = (
     ),
     Fault(
         "etcd-member-stopped",
-        f"etcd of {_THIRD_SERVER.machine.name} is dead and stays so",
+        f"etcd of {_THIRD_SERVER.machine.name} is stopped and does not restart",
         _stop_etcd,
         _start_etcd,
     ),
@@ -196,33 +200,33 @@ FAULTS: Final = (
     ),
     Fault(
         "host-key-changed",
-        f"{_SECOND_SERVER.machine.name} shows another host key than known_hosts has",
+        f"{_SECOND_SERVER.machine.name} presents a host key that is not in known_hosts",
         _change_host_key,
         _install_host_key,
         lambda: _SECOND_SERVER.read_file(_HOST_KEY_PATH),
     ),
     Fault(
         "kubeconfig-expired",
-        f"the client certificate in {_FIRST_SERVER.machine.name}'s rke2.yaml ended yesterday",
+        f"the client certificate in {_FIRST_SERVER.machine.name}'s rke2.yaml expired yesterday",
         _expire_kubeconfig,
         _install_kubeconfig,
         lambda: _FIRST_SERVER.read_file(cluster.KUBECONFIG_PATH),
     ),
     Fault(
         "controller-disk-full",
-        "the reports folder lies on a disk too small to begin with",
+        "the reports directory is on a disk that is too small to start a run",
         lambda: _mount_small_disk(256 * _KIB),
         _unmount_small_disk,
     ),
     Fault(
         "controller-disk-fills",
-        "the reports folder lies on a disk that is full in the middle of a run",
+        "the reports directory is on a disk that fills up during a run",
         lambda: _mount_small_disk(352 * _KIB),
         _unmount_small_disk,
     ),
     *precondition_faults.FAULTS,
     *encryption_faults.FAULTS,
-    # Before those of the workers, of which some make a drill fail that phase F stands on.
+    # These come first because some worker faults fail a drill that phase F depends on.
     *gateway_plan_faults.FAULTS,
     *worker_faults.FAULTS,
     *ceph_faults.FAULTS,

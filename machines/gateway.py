@@ -1,4 +1,4 @@
-"""The gateway: what the role nat_gateway makes of it, before and after the flip (runbook, F1)."""
+"""Configures the gateway as the `nat_gateway` role does, with or without Ceph routing (F1)."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ _GATEWAY: Final = Container(topology.GATEWAY)
 
 
 def write_gateway_boot_files() -> None:
-    """Write what it boots with: it forwards, filters and hides the nodes; no leg for Ceph yet."""
+    """Write the gateway's forwarding, filter and NAT configuration, without Ceph routing."""
     _GATEWAY.write_file(NFTABLES_CONF_PATH, render_ruleset(route_to_ceph=False), mode=0o755)
     _GATEWAY.write_file(_SYSCTL_CONF_PATH, render_sysctls())
 
 
 def attach_ceph_interface() -> None:
-    """Give the running gateway its third network card, as `tofu apply` does (runbook, F0).
+    """Add the third network interface to the running gateway, as `tofu apply` does in F0.
 
     Raises:
-        LabError: it is not running, or has the card already.
+        LabError: The gateway is not running, or already has the interface.
     """
     network.attach_interface(_GATEWAY.init_pid, topology.CEPH_INTERFACE, network.CEPH_BRIDGE)
 
 
 def configure_ceph_routing() -> None:
-    """What bootstrap.yml does after the flip: the leg's address, the rules for Ceph.
+    """Configure the Ceph interface and its rules, as bootstrap.yml does once routing is on.
 
     Raises:
-        LabError: a command failed there.
+        LabError: A command failed on the gateway.
     """
     _GATEWAY.check_output(
         "ip",
@@ -49,21 +49,21 @@ def configure_ceph_routing() -> None:
 
 
 def apply_ceph_ruleset() -> None:
-    """Write the rules for Ceph and put them in force.
+    """Write and load the nftables rules that include Ceph routing.
 
     Raises:
-        LabError: nft refuses them.
+        LabError: nft rejected the rules.
     """
     _GATEWAY.write_file(NFTABLES_CONF_PATH, render_ruleset(route_to_ceph=True), mode=0o755)
     _GATEWAY.check_output("nft", "-f", NFTABLES_CONF_PATH)
 
 
 def check_ceph_interface_address() -> list[str]:
-    """What is wrong with its leg into Ceph's network; empty when healthy."""
-    shown = _GATEWAY.run(["ip", "-j", "-4", "addr", "show", "dev", topology.CEPH_INTERFACE, "up"])
+    """Return a problem unless the Ceph interface is up and has only its allocated address."""
+    result = _GATEWAY.run(["ip", "-j", "-4", "addr", "show", "dev", topology.CEPH_INTERFACE, "up"])
     addresses = [
         f"{address['local']}/{address['prefixlen']}"
-        for link in json.loads(shown.stdout or "[]")
+        for link in json.loads(result.stdout or "[]")
         for address in link.get("addr_info", [])
     ]
     if addresses != [str(topology.CEPH_GATEWAY)]:
@@ -77,7 +77,7 @@ def check_ceph_interface_address() -> list[str]:
 
 
 def render_sysctls() -> str:
-    """The kernel's settings: forwarding, and a strict reverse-path filter (F1, gate d)."""
+    """Return the sysctl settings for forwarding and strict reverse-path filtering (F1.d)."""
     return (
         "net.ipv4.ip_forward = 1\n"
         "net.ipv4.conf.all.rp_filter = 1\n"
@@ -86,7 +86,7 @@ def render_sysctls() -> str:
 
 
 def render_ruleset(*, route_to_ceph: bool) -> str:
-    """nftables.conf: the nodes are hidden from the WAN; with `route_to_ceph`, routed into that network."""
+    """Return nftables.conf, which masquerades the nodes and optionally routes them to Ceph."""
     networks, rules = "", ""
     if route_to_ceph:
         networks = f"""

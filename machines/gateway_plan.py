@@ -1,4 +1,4 @@
-"""The saved plan of the gateway's leg, on the bastion, as the runbook's F0 has it made there."""
+"""The saved OpenTofu plan on the bastion that adds the gateway's Ceph NIC (runbook, F0)."""
 
 from __future__ import annotations
 
@@ -22,58 +22,58 @@ _TOFU_DIR: Final = f"{ceph_routing.CHECKOUT_DIR}/tofu"
 
 
 def get_bastion_workspace() -> Workspace:
-    """Where the operator runs OpenTofu.
+    """Return the workspace on the bastion in which the operator runs OpenTofu.
 
     Raises:
-        LabError: the bastion is not running.
+        LabError: The bastion is not running.
     """
-    enter = (*_BASTION.build_nsenter_prefix(), "runuser", "-u", topology.SSH_USER, "--")
-    return Workspace(_BASTION.root / _TOFU_DIR.lstrip("/"), enter, _TOFU_DIR, _HOME)
+    command_prefix = (*_BASTION.build_nsenter_prefix(), "runuser", "-u", topology.SSH_USER, "--")
+    return Workspace(_BASTION.root / _TOFU_DIR.lstrip("/"), command_prefix, _TOFU_DIR, _HOME)
 
 
 def prepare_gateway_plan() -> None:
-    """Bring the VMs of the configuration about, and save the plan that adds the leg.
+    """Create the VMs of the configuration, then save the plan that adds the Ceph NIC.
 
     Raises:
-        LabError: Git or OpenTofu refuses.
+        LabError: Git or OpenTofu failed.
     """
-    with progress_step("planning the gateway's leg"):
-        place = get_bastion_workspace()
-        place.write_configuration()
+    with progress_step("planning the gateway's Ceph NIC"):
+        workspace = get_bastion_workspace()
+        workspace.write_configuration()
         _BASTION.write_file(f"{ceph_routing.CHECKOUT_DIR}/.gitignore", workstation.GITIGNORE)
         owner = f"{topology.SSH_USER}:{topology.SSH_USER}"
         _BASTION.check_output("chown", "--recursive", owner, ceph_routing.CHECKOUT_DIR)
         ceph_routing.commit_paths("Describe the VMs", ".gitignore", "tofu")
         _BASTION.check_output("install", "-d", f"--owner={topology.SSH_USER}", f"{_HOME}/bin")
-        _BASTION.check_output("ln", "-sf", place.tofu_path, f"{_HOME}/bin/tofu")
-        place.apply()
+        _BASTION.check_output("ln", "-sf", workspace.tofu_path, f"{_HOME}/bin/tofu")
+        workspace.apply()
         save_gateway_plan()
 
 
 def save_gateway_plan(extra_changes: Sequence[FileChange] = ()) -> None:
-    """Save the plan of the reviewed change, and of more.
+    """Save a plan with the reviewed change and any extra changes.
 
     Raises:
-        LabError: OpenTofu refuses, or a change does not fit.
+        LabError: OpenTofu failed, or a change does not apply.
     """
-    place = get_bastion_workspace()
-    example = place.folder / f"{tofu.VARIABLES_FILE}.example"
-    (place.folder / tofu.VARIABLES_FILE).write_text(example.read_text())
-    tofu.apply_changes(place.folder, (ADD_CEPH_NIC, *extra_changes))
-    place.plan()
+    workspace = get_bastion_workspace()
+    example = workspace.folder / f"{tofu.VARIABLES_FILE}.example"
+    (workspace.folder / tofu.VARIABLES_FILE).write_text(example.read_text())
+    tofu.apply_changes(workspace.folder, (ADD_CEPH_NIC, *extra_changes))
+    workspace.plan()
 
 
 def get_plan_sha256() -> str:
-    """The plan file's SHA-256.
+    """Return the SHA-256 digest of the saved plan file.
 
     Raises:
-        LabError: no plan was saved.
+        LabError: No plan was saved.
     """
-    saved = get_bastion_workspace().folder / tofu.PRODUCTION_DIR / tofu.PLAN_FILE
+    plan_path = get_bastion_workspace().folder / tofu.PRODUCTION_DIR / tofu.PLAN_FILE
     try:
-        content = saved.read_bytes()
-    except OSError as reason:
+        content = plan_path.read_bytes()
+    except OSError as error:
         raise LabError(
-            f"{topology.BASTION.name}: no saved plan: {saved}: {reason.strerror}"
+            f"{topology.BASTION.name}: no saved plan: {plan_path}: {error.strerror}"
         ) from None
     return hashlib.sha256(content).hexdigest()

@@ -18,14 +18,14 @@ def _restore_plan(_: str) -> None:
 FAULTS: Final = (
     Fault(
         "plan-replaces-another",
-        "the saved plan adds the leg, and replaces another VM",
+        "the saved plan adds the Ceph NIC but also replaces another VM",
         lambda: gateway_plan.save_gateway_plan(_OTHER_VM_REPLACED_CASE.extra_changes),
         _restore_plan,
         phase=topology.Phase.D,
     ),
     Fault(
         "plan-cut-off",
-        "the plan file on the bastion is not whole",
+        "the plan file on the bastion is truncated",
         lambda: tofu_changes.truncate_plan(
             gateway_plan.get_bastion_workspace().folder / tofu.PRODUCTION_DIR
         ),

@@ -1,4 +1,4 @@
-"""The real programs, built from the Go modules pinned under `machines/go/` into the cache."""
+"""Builds the real programs into the cache from the Go modules pinned in `machines/go/`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 PROXMOX_PROVIDER: Final = "terraform-provider-proxmox"
 
-# No inlining and no debug information: the programs are built for longer than they ever work.
+# Inlining and debug information are off because the programs take longer to build than they run.
 _FAST_BUILD_FLAGS: Final = "-gcflags=all=-l -dwarf=false"
 _BUILD_TIMEOUT_SECONDS: Final = 45 * 60.0
 _VERSION_PACKAGE: Final = "k8s.io/component-base/version"
@@ -27,7 +27,7 @@ _VERSION_PACKAGE: Final = "k8s.io/component-base/version"
 
 @dataclass(frozen=True, slots=True)
 class Edit:
-    """One change of a published source: a text that is there once, and what is built instead."""
+    """A patch to an upstream source file that replaces a text which occurs exactly once."""
 
     module: str
     file: str
@@ -35,21 +35,23 @@ class Edit:
     new: str
 
     def apply_to(self, text: str) -> str:
-        """The text with the change.
+        """Return the text with this edit applied.
 
         Raises:
-            LabError: the old text is not there exactly once.
+            LabError: The old text does not occur exactly once.
         """
         if text.count(self.old) != 1:
-            raise LabError(f"{self.module} {self.file}: not once in it: {self.old!r}")
+            raise LabError(
+                f"{self.module} {self.file}: expected exactly one occurrence of {self.old!r}"
+            )
         return text.replace(self.old, self.new)
 
 
 @dataclass(frozen=True, slots=True)
 class GoModule:
-    """One pinned module: where it is, program name → main package, linker flags, and edits.
+    """A pinned Go module with the main package of each program, linker flags and edits.
 
-    Beside go.mod and go.sum its folder may hold a program of this repository's own.
+    Besides go.mod and go.sum, its directory may hold a program that belongs to this repository.
     """
 
     name: str
@@ -59,11 +61,11 @@ class GoModule:
 
     @property
     def folder(self) -> Path:
-        """The folder with go.mod, go.sum and the module's own source, if it has any."""
+        """Return the directory with go.mod, go.sum and the module's own source, if any."""
         return dirs.PROJECT_ROOT / "machines" / "go" / self.name
 
     def compute_cache_key(self) -> str:
-        """Changes whenever the programs would: sources' versions, flags or names."""
+        """Return a key that changes whenever the sources, flags or program names change."""
         digest = hashlib.sha256(repr((self.programs, self.ldflags, self.edits)).encode())
         for path in sorted(self.folder.glob("*.go")):
             digest.update(path.read_bytes())
@@ -72,7 +74,7 @@ class GoModule:
         return digest.hexdigest()[:16]
 
     def get_output_dir(self) -> Path:
-        """The folder in the cache that has, or will have, the programs."""
+        """Return the cache directory for the module's programs, which may not exist yet."""
         return dirs.get_cache_dir() / "go" / f"{self.name}-{self.compute_cache_key()}"
 
 
@@ -92,10 +94,11 @@ def _build_kwok_edit(file: str, old: str, new: str) -> Edit:
 
 
 _KWOK_EXEC_SOURCE: Final = "pkg/kwok/server/debugging_exec.go"
-# As published, kwok runs what is exec'd wherever it runs itself, without a word of the pod; a
-# command's exit status becomes "Internal error occurred", where a kubelet carries it; its name is
-# another after each start, so that it waits for its own Lease to run out; and a pod that it sees
-# after it made that Lease and before it sees the Lease stays Pending for good.
+# These edits fix four problems of upstream kwok:
+# - It runs an exec in its own environment and does not pass on which pod was meant.
+# - It turns a command's exit status into "Internal error occurred", whereas a kubelet returns it.
+# - Its identity changes at each start, so it waits for its own Lease to expire.
+# - A pod stays Pending forever if kwok sees it after creating that Lease but before observing it.
 _KWOK_EDITS: Final = (
     _build_kwok_edit(
         "pkg/kwok/controllers/controller.go",
@@ -162,7 +165,7 @@ MODULES: Final = (
         _build_kubernetes_ldflags(),
     ),
     GoModule(PROXMOX_PROVIDER, {PROXMOX_PROVIDER: f"rke2-acceptance.invalid/{PROXMOX_PROVIDER}"}),
-    # As in a release: otherwise it calls itself a development build.
+    # Without the flag that releases use, OpenTofu reports itself as a development build.
     GoModule(
         "tofu",
         {"tofu": "github.com/opentofu/opentofu/cmd/tofu"},
@@ -172,10 +175,11 @@ MODULES: Final = (
 
 
 def build_go_module(module: GoModule) -> Path:
-    """The folder with the module's programs, built first if the cache has none.
+    """Build the module's programs unless they are cached, and return their directory.
 
     Raises:
-        LabError: `go` is missing, or the build failed; the text has the compiler's last lines.
+        LabError: `go` is missing, or the build failed. The message includes the end of the
+            compiler's output.
     """
     target = module.get_output_dir()
     if target.is_dir():
@@ -200,7 +204,7 @@ def _run_go(module: GoModule, *arguments: str) -> str:
         **os.environ,
         "CGO_ENABLED": "0",
         "GOFLAGS": "-mod=readonly -buildvcs=false",
-        # The compiler spends much of its time collecting garbage otherwise.
+        # Otherwise the compiler spends much of its time collecting garbage.
         "GOGC": "400",
         "GOWORK": "off",
     }
@@ -211,7 +215,10 @@ def _run_go(module: GoModule, *arguments: str) -> str:
 
 
 def _prepare_edited_sources(module: GoModule, folder: Path) -> list[str]:
-    """The flag that builds with edited copies; Go's own cache of modules is never touched."""
+    """Write patched copies of the sources and return the `go build` flag that uses them.
+
+    Go's own module cache is never changed.
+    """
     if not module.edits:
         return []
     replaced = {}

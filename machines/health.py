@@ -44,8 +44,8 @@ def prepare_for_health_run() -> None:
 def _write_inventory() -> Path:
     """Write a copy of the lab's inventory that tolerates a busy host, and return its path."""
     inventory = yaml.safe_load(lab.get_inventory_path().read_text())
-    until = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
-    waiver = {"object": "*", "until": until, "who": "Machines Lab"}
+    expiry = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
+    waiver = {"object": "*", "until": expiry, "who": "Machines Lab"}
     inventory["health"] = {"accept": [{"check": code, **waiver} for code in _WAIVED_FINDINGS]}
     inventory["limits"] |= _LIMIT_OVERRIDES
     path = lab.get_inventory_path().with_name("inventory-health.yaml")
@@ -89,11 +89,11 @@ def require_health_passes(reports: Path) -> None:
 
 
 def require_one_card(reports: Path, code: str, text: str) -> None:
-    """Raise `UnexpectedResultError` unless the only red card has this code and contains this text."""
+    """Raise `UnexpectedResultError` unless the only failure has this code and this text."""
     result = run_health_command(reports)
     cards = _CARD_CODE_PATTERN.findall(result.stdout)
     if result.returncode != 1 or cards != [code] or text not in result.stdout:
         raise UnexpectedResultError(
-            f"exit {result.returncode} with the cards {cards}, expected exit 1 and only {code} "
+            f"exit {result.returncode} with the failures {cards}, expected exit 1 and only {code} "
             f"with {text!r}\n{format_tail(result.stdout + result.stderr, 60)}"
         )

@@ -1,4 +1,4 @@
-"""Five real faults that `rke2-acceptance health` must each report on exactly one card."""
+"""Five real faults, each of which `rke2-acceptance health` must report as exactly one failure."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _FILLER_BYTES: Final = 2**20
 
 @dataclass(frozen=True, slots=True)
 class HealthFault:
-    """A fault, the code of the card that it must give, and a text on that card.
+    """A fault, the code of the failure that it must cause, and a text in that failure's output.
 
     Attributes:
         inject: Returns a context manager, inside which the fault is present.
@@ -46,7 +46,7 @@ class HealthFault:
     repair: Callable[[Path], None] | None = None
 
     def verify(self, directory: Path) -> None:
-        """Inject the fault, check its card, and remove it again."""
+        """Inject the fault, check how it is reported, and remove it again."""
         with self.inject():
             health.require_one_card(directory / self.name, self.code, self.text)
             if self.repair:
@@ -70,6 +70,7 @@ def _scale_coredns_to_zero() -> Iterator[None]:
 
 @contextmanager
 def _refuse_pods() -> Iterator[None]:
+    """Create a Deployment whose pods a ResourceQuota rejects, and remove it afterwards."""
     workers.apply_manifest("quota")
     try:
         stuck = ("deployment/refused", "--for=condition=Progressing=false", "--timeout=60s")
@@ -147,7 +148,9 @@ def _are_leases_fresh() -> bool:
 def _follow_nospace_advice(reports: Path) -> None:
     """Run each command of the advice unchanged, as the SSH user, and check that etcd recovers."""
     findings = json.loads(health.run_health_command(reports, "--format=json").stdout)["findings"]
-    steps: list[str] = next((f["fix"] for f in findings if f["check"] == "H7" and f["fix"]), [])
+    steps: list[str] = next(
+        (finding["fix"] for finding in findings if finding["check"] == "H7" and finding["fix"]), []
+    )
     defragmented = []
     for match in filter(None, (re.fullmatch(r"on (\S+): (.+)", step) for step in steps)):
         node, command = match.groups()
@@ -191,5 +194,5 @@ def verify_health_faults(
         health.prepare_for_health_run()
         health.require_health_passes(directory / "health-before-faults")
     for fault in FAULTS:
-        with step(f"health: {fault.name} gives one card, {fault.code}"):
+        with step(f"health: {fault.name} causes one failure, {fault.code}"):
             fault.verify(directory)

@@ -44,11 +44,13 @@ CEPH_MONITOR_PACKAGES: Final = (
     *("libboost-iostreams1.74.0", "libboost-thread1.74.0", "libfmt9", "libibverbs1"),
     *("libleveldb1d", "libnl-route-3-200", "librados2", "librdmacm1", "libsnappy1v5"),
 )
-"""Ceph's monitor and the libraries it is linked with: unpacked only. Installed, it brings 60 more
-packages, and units that would run on every machine."""
+"""The Ceph monitor and its libraries, which are only unpacked.
 
-# A clone must never share an identity: no machine id, no host key. Timers would only steal time
-# from the two cores that three control planes share.
+Installing them would add 60 more packages, and units that would run on every machine.
+"""
+
+# The image has no machine ID or host key, because machines must not share them. Timers are masked
+# because they would take time from the two cores that three control planes share.
 _POST_INSTALL_SCRIPT: Final = f"""
 useradd --create-home --shell /bin/bash --uid 1000 {topology.SSH_USER}
 passwd --lock root
@@ -84,21 +86,22 @@ rm -rf /var/lib/apt/lists/*
 
 
 def compute_cache_key() -> str:
-    """Changes whenever the recipe does."""
+    """Return a key that changes whenever the image's packages or setup script change."""
     recipe = repr((DEBIAN_SUITE, PACKAGES, _POST_INSTALL_SCRIPT))
     return hashlib.sha256(recipe.encode()).hexdigest()[:16]
 
 
 def get_image_dir() -> Path:
-    """The folder in the cache that has, or will have, the root file system."""
+    """Return the cache directory for the root file system, which may not exist yet."""
     return dirs.get_cache_dir() / f"image-{compute_cache_key()}"
 
 
 def build_image() -> Path:
-    """The base image's root folder, bootstrapped first if the cache has none.
+    """Bootstrap the base image unless it is cached, and return its root directory.
 
     Raises:
-        LabError: debootstrap or the finishing script failed; the text has their last lines.
+        LabError: debootstrap or the setup script failed. The message includes the end of the
+            output.
     """
     target = get_image_dir()
     if target.is_dir():

@@ -1,4 +1,4 @@
-"""A restore that loses its runner, or the bastion, before its reset: real systemd, real etcd."""
+"""Interrupts a restore before its reset by killing pytest or cutting off the bastion."""
 
 from __future__ import annotations
 
@@ -21,7 +21,12 @@ _BLOCK_BASTION_ROUTE: Final = f"prohibit {topology.WAN_BASTION.ip}/32"
 
 @dataclass(frozen=True, slots=True)
 class InterruptionCase:
-    """At which line of the log, `step: state: host`, and whether the runner dies or the link."""
+    """When and how to interrupt the restore.
+
+    Attributes:
+        log_line: The apply log line to interrupt at, as `step: state: host`.
+        kills_runner: Whether pytest is killed. Otherwise the bastion becomes unreachable.
+    """
 
     log_line: str
     kills_runner: bool
@@ -45,31 +50,33 @@ CASES: Final = tuple(
 
 
 def verify_interrupted_restore(case: InterruptionCase, reports: Path) -> None:
-    """Strike, let the timers work, and let the next run clear up.
+    """Interrupt a restore, then verify that the undo timers and the next run clean up.
 
     Raises:
-        UnexpectedError, LabError: something was not as the protocol promises.
+        UnexpectedResultError: The recovery did not follow the protocol.
+        LabError: The lab did not recover.
     """
     suite.attest_unsupported_gates(reports, ("C.5", "C.6", "F6-2"))
-    dead = _run_and_interrupt(case, reports).log_lines[0]["run"]
+    run_id = _run_and_interrupt(case, reports).log_lines[0]["run"]
     first, peer, _ = map(Container, topology.CONTROL_PLANES)
     if case.kills_runner and case.log_line.startswith("reset"):
         _require_command_fails(peer, "systemctl", "start", "rke2-server")
     lab.wait_until_healthy(_UNDO_TIMER_SECONDS + 120)
     steps = ("--gate=0.7", "--release-lock=Machines Lab: dead", "--clear-latch=Machines Lab: whole")
     for number, option in enumerate(steps):
-        ended = suite.run_suite([option], reports=reports, output=reports / f"{number}.txt")
-        if ended.exit_code or (not number and "no reset began: every server" not in ended.output):
-            raise UnexpectedResultError(ended.output)
-    # What was still on its way.
-    _require_command_fails(first, "sh", _SEAL_SCRIPT_PATH, "commit", dead)
+        result = suite.run_suite([option], reports=reports, output=reports / f"{number}.txt")
+        if result.exit_code or (not number and "no reset began: every server" not in result.output):
+            raise UnexpectedResultError(result.output)
+    # Commands of the interrupted run that arrive late must be refused.
+    _require_command_fails(first, "sh", _SEAL_SCRIPT_PATH, "commit", run_id)
     _require_command_fails(
-        peer, "sh", _SEAL_SCRIPT_PATH, "do", dead, "9", "systemctl", "stop", "rke2-server"
+        peer, "sh", _SEAL_SCRIPT_PATH, "do", run_id, "9", "systemctl", "stop", "rke2-server"
     )
     lab.wait_until_healthy()
 
 
 def _run_and_interrupt(case: InterruptionCase, reports: Path) -> suite.SuiteRun:
+    """Run the restore drill with short undo timers and interrupt it as the case says."""
     inventory = lab.get_inventory_path().with_name("short-timers.yaml")
     text = lab.get_inventory_path().read_text()
     inventory.write_text(
@@ -77,7 +84,7 @@ def _run_and_interrupt(case: InterruptionCase, reports: Path) -> suite.SuiteRun:
     )
     selection = (f"--inventory={inventory}", "--gate=F6-1,P1,P2,P3,P4,F6-3", AUTHORIZE_OPTION)
     try:
-        ended = suite.run_suite(
+        result = suite.run_suite(
             ("-p", "selftests.drills.killing", *selection),
             reports=reports,
             output=reports / "struck.txt",
@@ -93,9 +100,9 @@ def _run_and_interrupt(case: InterruptionCase, reports: Path) -> suite.SuiteRun:
         )
     if not (reports / "struck").exists():
         raise UnexpectedResultError(
-            f"the drill did not come so far:\n{commands.format_tail(ended.output, 40)}"
+            f"the drill did not reach that step:\n{commands.format_tail(result.output, 40)}"
         )
-    return ended
+    return result
 
 
 def _require_command_fails(machine: Container, *argv: str) -> None:

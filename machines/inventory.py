@@ -1,4 +1,4 @@
-"""The inventory of the running lab (design, section 2.5)."""
+"""The inventory of the running lab."""
 
 from __future__ import annotations
 
@@ -31,9 +31,12 @@ LIMITS: Final = {
     "reboot_residue": 12,
     "ready_holds": 10,
 }
-"""Seconds where the lab waits less than the real cluster, so that what is wrong there is said soon.
-A gate's claim holds in this time or is FAIL: none becomes easier to pass, but for `outage_watch`,
-`journal_quiet`, `vip_holds` and `ready_holds`, which are how long the lab is watched."""
+"""Time limits in seconds that are shorter than on the real cluster, so that failures appear sooner.
+
+A gate fails if it does not pass within its limit, so no gate becomes easier to pass. The exceptions
+are `outage_watch`, `journal_quiet`, `vip_holds` and `ready_holds`, which set how long the lab is
+observed.
+"""
 
 OPERATIONS: Final = {
     "infrastructure": f"~/{ceph_routing.CHECKOUT_NAME}",
@@ -47,7 +50,7 @@ IMAGES: Final = {
 }
 
 _FIRST_VM_ID: Final = 8001
-"""Of the VMs that no configuration describes, so that no plan names them."""
+"""The first ID for the VMs that are not in the OpenTofu configuration, and so in no plan."""
 
 
 def render_inventory(
@@ -59,9 +62,9 @@ def render_inventory(
     group_vars: Mapping[str, str],
     versions: Mapping[str, str],
 ) -> str:
-    """The file; its paths are relative to it.
+    """Return the inventory as YAML, with paths that are relative to the file.
 
-    The Proxmox nodes are invented, one for each machine: all run on this host.
+    Each machine gets an invented Proxmox node, although all of them run on this host.
     """
     vms = {
         machine.name: f"proxmox_node: hypervisor{number}, "

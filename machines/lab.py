@@ -1,4 +1,4 @@
-"""The lab as a whole: its private facts on disk, `start_lab` and `stop_lab`."""
+"""Starts, stops and checks the lab as a whole, and keeps its state on disk."""
 
 from __future__ import annotations
 
@@ -47,12 +47,12 @@ _STATE_FILE_NAME: Final = "lab.json"
 
 @dataclass(frozen=True, slots=True)
 class LabState:
-    """What of a running lab is nowhere else.
+    """The state of a running lab that cannot be read from its machines.
 
     Attributes:
-        phase: how far its cluster was applied.
-        layers: what its machines stand on; a lab on outdated layers is made anew.
-        client_ca: the authority of the certificate in rke2.yaml; None before there is one.
+        phase: The phase that the cluster has reached.
+        layers: The layers that the machines use. A lab with outdated layers is recreated.
+        client_ca: The CA of the certificate in rke2.yaml, or None before RKE2 is installed.
     """
 
     phase: topology.Phase
@@ -61,10 +61,10 @@ class LabState:
 
     @classmethod
     def load(cls) -> LabState:
-        """The running lab's facts.
+        """Return the state of the running lab.
 
         Raises:
-            LabError: no lab is up, or what describes it is damaged.
+            LabError: No lab is up, or its state file is corrupt.
         """
         path = dirs.get_state_dir() / _STATE_FILE_NAME
         if not path.exists():
@@ -77,42 +77,40 @@ class LabState:
                 layers=values["layers"],
                 client_ca=CertificatePair(**authority) if authority else None,
             )
-        except (ValueError, KeyError, TypeError) as damage:
-            raise LabError(
-                f"{path} is unreadable ({damage!r}): `python -m machines down`"
-            ) from None
+        except (ValueError, KeyError, TypeError) as error:
+            raise LabError(f"{path} is unreadable ({error!r}): `python -m machines down`") from None
 
     @property
     def client_authority(self) -> CertificateAuthority:
-        """The authority that signs what is in rke2.yaml.
+        """Return the CA that signs the client certificate in rke2.yaml.
 
         Raises:
-            LabError: RKE2 is applied nowhere.
+            LabError: RKE2 is not installed yet.
         """
         if self.client_ca is None:
             raise LabError("RKE2 is not applied: `python -m machines up`")
         return CertificateAuthority.from_pair(self.client_ca)
 
     def save(self) -> None:
-        """Write them, 0600: from here on the lab counts as up."""
+        """Write the state file with mode 0600. From then on, the lab counts as up."""
         dirs.write_private_file(dirs.get_state_dir() / _STATE_FILE_NAME, json.dumps(asdict(self)))
 
 
 def get_inventory_path() -> Path:
-    """Where `start_lab` writes the inventory."""
+    """Return the path of the inventory that `start_lab` writes."""
     return dirs.get_state_dir() / INVENTORY_FILE_NAME
 
 
 @contextlib.contextmanager
 def lock_lab() -> Iterator[None]:
-    """Only one `start_lab`, `stop_lab`, `break` or `mend` at a time.
+    """Hold the lock that lets only one command change the lab at a time.
 
     Raises:
-        LabError: another one is at work.
+        LabError: Another command holds the lock.
     """
     require_root()
-    # Folders of a machine's disk are seen by its users whatever the umask of who runs the lab;
-    # what is private says so itself.
+    # A machine's users must be able to read its directories, whatever the caller's umask is.
+    # Private files set their own mode.
     umask = os.umask(0o022)
     lock = dirs.make_private_dir(dirs.get_cache_dir()) / "lab.lock"
     try:
@@ -120,41 +118,41 @@ def lock_lab() -> Iterator[None]:
             try:
                 fcntl.flock(stream, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                raise LabError(f"another `python -m machines` is at work ({lock})") from None
+                raise LabError(f"another `python -m machines` is running ({lock})") from None
             yield
     finally:
         os.umask(umask)
 
 
 def start_lab(phase: topology.Phase) -> None:
-    """Bring the lab to `phase`, or find it there and healthy already.
+    """Bring the lab to `phase`, unless it is already there and healthy.
 
-    From machines without RKE2 it goes on to any phase, from three healthy control planes on to any
-    further one; from anything else it starts anew.
+    Machines without RKE2 can advance to any phase, and three healthy control planes to any later
+    phase. In every other case the lab is recreated.
 
     Raises:
-        LabError: some machine failed; its journal is in the text. What was started stays for a
-            look until `stop_lab` or the next `start_lab`.
+        LabError: A machine failed, and the message includes its journal. The machines keep running
+            for inspection until `stop_lab` or the next `start_lab`.
     """
     layers = build_layers()
-    standing = _get_phase_if_healthy(layers)
-    if standing is phase:
+    reached = _get_phase_if_healthy(layers)
+    if reached is phase:
         print_line(f"the lab is up and healthy at phase {phase}; inventory: {get_inventory_path()}")
         return
-    if standing not in topology.list_upgradable_phases(phase):
+    if reached not in topology.list_upgradable_phases(phase):
         stop_lab()
-        standing = _boot_machines(layers)
-    if standing is topology.Phase.ZERO and phase is not topology.Phase.ZERO:
-        standing = _apply_control_planes(phase)
-    for further in (topology.Phase.D, topology.Phase.F):
-        if phase.includes(further) and not standing.includes(further):
-            _advance_to_phase(further, layers)
-            dataclasses.replace(LabState.load(), phase=further).save()
+        reached = _boot_machines(layers)
+    if reached is topology.Phase.ZERO and phase is not topology.Phase.ZERO:
+        reached = _apply_control_planes(phase)
+    for next_phase in (topology.Phase.D, topology.Phase.F):
+        if phase.includes(next_phase) and not reached.includes(next_phase):
+            _advance_to_phase(next_phase, layers)
+            dataclasses.replace(LabState.load(), phase=next_phase).save()
     print_line(f"the lab is up at phase {phase}; inventory: {get_inventory_path()}")
 
 
 def _advance_to_phase(phase: topology.Phase, layers: Layers) -> None:
-    """What the operator does in that phase, once the one before is over."""
+    """Carry out the operator's steps of phase D or F, once the previous phase is complete."""
     if phase is topology.Phase.D:
         workers.join_workers(_read_join_token())
         ceph_routing.create_bastion_checkout()
@@ -168,12 +166,12 @@ def _advance_to_phase(phase: topology.Phase, layers: Layers) -> None:
 
 
 def _boot_machines(layers: Layers) -> topology.Phase:
-    """Machines without RKE2, and the controller's side: the runbook's preconditions."""
+    """Set up the workstation, boot the machines without RKE2, and return phase 0."""
     dirs.make_private_dir(dirs.get_state_dir())
-    with progress_step("making keys and the controller's checkouts"):
+    with progress_step("creating keys and the workstation's checkouts"):
         host_keys = provisioning.write_ssh_keys()
         commits = workstation.create_workstation(secrets.token_hex(16))
-    with progress_step("making the network namespaces"):
+    with progress_step("creating the network namespaces"):
         network.create_namespaces()
     containers = [Container(machine) for machine in topology.MACHINES]
     with progress_step(f"booting {len(containers)} machines"):
@@ -189,16 +187,16 @@ def _boot_machines(layers: Layers) -> topology.Phase:
 
 
 def _apply_control_planes(phase: topology.Phase) -> topology.Phase:
-    """The control planes of that phase."""
+    """Install the control planes that `phase` needs and return the phase that was reached."""
     pki = ClusterPki()
     applied = topology.list_applied_servers(phase)
     cluster.install_control_planes(
         applied, pki, token=_read_join_token(), encryption_key=secrets.token_bytes(32)
     )
     layers = LabState.load().layers
-    standing = topology.Phase.C if phase.includes(topology.Phase.C) else phase
-    LabState(standing, layers, pki.client_ca.pair).save()
-    return standing
+    reached = topology.Phase.C if phase.includes(topology.Phase.C) else phase
+    LabState(reached, layers, pki.client_ca.pair).save()
+    return reached
 
 
 def _read_join_token() -> str:
@@ -206,7 +204,7 @@ def _read_join_token() -> str:
 
 
 def get_current_phase() -> topology.Phase | None:
-    """How far the running lab is applied; None if there is none."""
+    """Return the phase of the running lab, or None if no lab is up."""
     try:
         return LabState.load().phase
     except LabError:
@@ -214,20 +212,20 @@ def get_current_phase() -> topology.Phase | None:
 
 
 def check_lab_healthy(phase: topology.Phase) -> list[str]:
-    """What is wrong with a lab that should be at the end of `phase`; empty when healthy."""
-    found = cluster.check_cluster_healthy(topology.list_applied_servers(phase))
-    if not found and phase.includes(topology.Phase.D):
-        found = workers.check_workers_healthy()
+    """Return the problems of a lab that should have completed `phase`."""
+    problems = cluster.check_cluster_healthy(topology.list_applied_servers(phase))
+    if not problems and phase.includes(topology.Phase.D):
+        problems = workers.check_workers_healthy()
     if phase.includes(topology.Phase.F):
-        found += [*monitors.check_monitor_healthy(), *gateway.check_ceph_interface_address()]
-    return found
+        problems += [*monitors.check_monitor_healthy(), *gateway.check_ceph_interface_address()]
+    return problems
 
 
 def stop_lab() -> None:
-    """End every process of the lab and remove its state. Fine when there is nothing.
+    """Kill every process of the lab and remove its state. Do nothing if there is no lab.
 
     Raises:
-        LabError: a process does not end.
+        LabError: A process did not exit, or the state could not be removed.
     """
     units = cgroups.list_units()
     if not units and not dirs.get_state_dir().exists():
@@ -243,13 +241,13 @@ def stop_lab() -> None:
 
 
 def _get_phase_if_healthy(layers: Layers) -> topology.Phase | None:
-    """The phase that a healthy lab on these layers has reached; None if there is no such lab."""
+    """Return the lab's phase if it is healthy and uses these layers, and otherwise None."""
     try:
-        facts = LabState.load()
+        state = LabState.load()
     except LabError:
         return None
-    healthy = facts.layers == layers.lowerdir and not check_lab_healthy(facts.phase)
-    return facts.phase if healthy else None
+    healthy = state.layers == layers.lowerdir and not check_lab_healthy(state.phase)
+    return state.phase if healthy else None
 
 
 def _write_inventory(commits: Mapping[str, str]) -> None:
@@ -272,14 +270,14 @@ def _write_inventory(commits: Mapping[str, str]) -> None:
 
 
 def wait_until_healthy(timeout: float = 90.0) -> None:
-    """Wait until nothing is wrong with it.
+    """Wait until the lab has no problems.
 
     Raises:
-        LabError: something still is.
+        LabError: The lab is still unhealthy after `timeout` seconds.
     """
     deadline = time.monotonic() + timeout
     phase = LabState.load().phase
-    while found := check_lab_healthy(phase):
+    while problems := check_lab_healthy(phase):
         if time.monotonic() > deadline:
-            raise LabError("the lab did not recover: " + "; ".join(found))
+            raise LabError("the lab did not recover: " + "; ".join(problems))
         time.sleep(1)

@@ -1,4 +1,4 @@
-"""The RKE2 layer over the base image: built programs and what stands in for `rke2` itself."""
+"""The RKE2 layer above the base image, with the built programs and the fake `rke2`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LIBRARY_DIR: Final = Path("usr/local/lib/machines-lab")
 SHARE_DIR: Final = Path("usr/local/share")
 _RKE2_BIN_DIR: Final = Path("var/lib/rancher/rke2/bin")
 
-# Program → place in the machine, where that is not `LIBRARY`. OpenTofu looks for providers there.
+# The programs that are installed outside `LIBRARY_DIR`. The provider goes where OpenTofu searches.
 _PROGRAM_PATHS: Final = {
     "kubectl": _RKE2_BIN_DIR / "kubectl",
     gobuild.PROXMOX_PROVIDER: SHARE_DIR
@@ -25,7 +25,7 @@ _PROGRAM_PATHS: Final = {
     / f"{gobuild.PROXMOX_PROVIDER}_v0.0.1",
 }
 
-# Name under machines/guest/files → place in the machine, mode.
+# The path in the machine and the mode of each file in machines/guest/files.
 GUEST_FILES: Final = {
     "rke2": (Path("usr/local/bin/rke2"), 0o755),
     "crictl": (_RKE2_BIN_DIR / "crictl", 0o755),
@@ -44,7 +44,7 @@ GUEST_FILES: Final = {
 
 
 def compute_cache_key() -> str:
-    """Changes whenever a program or a file of the layer does."""
+    """Return a key that changes whenever a program or a file of the layer changes."""
     digest = hashlib.sha256(repr((GUEST_FILES, _PROGRAM_PATHS)).encode())
     for module in gobuild.MODULES:
         digest.update(module.compute_cache_key().encode())
@@ -56,15 +56,15 @@ def compute_cache_key() -> str:
 
 
 def get_layer_dir() -> Path:
-    """The folder in the cache that has, or will have, the layer."""
+    """Return the cache directory for the layer, which may not exist yet."""
     return dirs.get_cache_dir() / f"layer-{compute_cache_key()}"
 
 
 def build_rke2_layer() -> Path:
-    """The layer's folder, put together first if the cache has none.
+    """Assemble the layer unless it is cached, and return its directory.
 
     Raises:
-        LabError: a Go module did not build.
+        LabError: A Go module failed to build.
     """
     target = get_layer_dir()
     if target.is_dir():
@@ -73,10 +73,10 @@ def build_rke2_layer() -> Path:
         for module in gobuild.MODULES:
             programs = gobuild.build_go_module(module)
             for program in module.programs:
-                place = _PROGRAM_PATHS.get(program, LIBRARY_DIR / "bin" / program)
-                _link_program(programs / program, partial / place)
-        for name, (place, mode) in GUEST_FILES.items():
-            path = partial / place
+                destination = _PROGRAM_PATHS.get(program, LIBRARY_DIR / "bin" / program)
+                _link_program(programs / program, partial / destination)
+        for name, (destination, mode) in GUEST_FILES.items():
+            path = partial / destination
             path.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(GUEST_SOURCE_DIR / "files" / name, path)
             path.chmod(mode)
@@ -85,9 +85,9 @@ def build_rke2_layer() -> Path:
             partial / LIBRARY_DIR / "guest",
             ignore=shutil.ignore_patterns("files", "__pycache__"),
         )
-        wanted = partial / "etc/systemd/system/multi-user.target.wants/machine-network.service"
-        wanted.parent.mkdir(parents=True)
-        wanted.symlink_to("/etc/systemd/system/machine-network.service")
+        wants_link = partial / "etc/systemd/system/multi-user.target.wants/machine-network.service"
+        wants_link.parent.mkdir(parents=True)
+        wants_link.symlink_to("/etc/systemd/system/machine-network.service")
     return target
 
 

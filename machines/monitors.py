@@ -1,4 +1,4 @@
-"""Ceph's monitor: Debian's ceph-mon, alone in its quorum, without storage behind it."""
+"""The Ceph monitor: Debian's ceph-mon as a quorum of one, without any storage."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ _START_TIMEOUT_SECONDS: Final = 30.0
 
 
 def start_monitor(layers: Layers) -> None:
-    """Boot the machine, make the monitor and wait until it is its own quorum.
+    """Boot the monitor's machine, create the monitor and wait until it accepts connections.
 
     Raises:
-        LabError: it does not come up; the text has its journal.
+        LabError: The monitor did not start. The message includes its journal.
     """
     with progress_step(f"booting {_MONITOR_NAME} and its monitor"):
         _MONITOR.start(layers)
@@ -42,23 +42,23 @@ def start_monitor(layers: Layers) -> None:
 
 
 def check_monitor_healthy() -> list[str]:
-    """What is wrong with the monitor; empty when both its ports greet as Ceph does."""
+    """Return the monitor's problems, or none if both of its ports send Ceph's banner."""
     if not _MONITOR.is_running:
         return [f"{_MONITOR_NAME} is not running"]
     return [
-        f"{_MONITOR_NAME}: port {port} says {greeting!r} instead of {wanted!r}"
-        for port, wanted in zip(topology.CEPH_PORTS, ("ceph v2", "ceph v0"), strict=True)
-        if not (greeting := _read_banner(port)).startswith(wanted)
+        f"{_MONITOR_NAME}: port {port} sent {banner!r}, expected {expected!r}"
+        for port, expected in zip(topology.CEPH_PORTS, ("ceph v2", "ceph v0"), strict=True)
+        if not (banner := _read_banner(port)).startswith(expected)
     ]
 
 
 def _read_banner(port: int) -> str:
-    ask = f"exec 3<>/dev/tcp/{topology.MONITOR.address}/{port} && head -c 7 <&3"
-    return _MONITOR.run(["timeout", "2", "bash", "-c", ask]).stdout
+    script = f"exec 3<>/dev/tcp/{topology.MONITOR.address}/{port} && head -c 7 <&3"
+    return _MONITOR.run(["timeout", "2", "bash", "-c", script]).stdout
 
 
 def render_ceph_conf(fsid: str) -> str:
-    """ceph.conf: one monitor on both ports of Ceph's messenger, to which nobody logs in."""
+    """Return ceph.conf for one monitor on both messenger ports, without authentication."""
     msgr2, msgr1 = (f"{topology.MONITOR.address}:{port}" for port in topology.CEPH_PORTS)
     return f"""[global]
 fsid = {fsid}
@@ -77,7 +77,7 @@ mon cluster log file =
 
 
 def render_unit_file() -> str:
-    """The unit that runs it."""
+    """Return the systemd unit that runs the monitor."""
     return f"""[Unit]
 Description=Ceph monitor
 Wants=network-online.target

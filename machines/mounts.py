@@ -1,4 +1,4 @@
-"""The only file system the lab mounts on the host itself: a disk that is soon full."""
+"""The only file system that the lab mounts on the host: a small disk that fills up quickly."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ MOUNTINFO: Final = Path("/proc/self/mountinfo")
 
 
 def mount_tmpfs(folder: Path, size_bytes: int) -> None:
-    """Mount a tmpfs of `size_bytes` bytes, 0700, at `folder`.
+    """Mount a tmpfs of `size_bytes` bytes with mode 0700 at `folder`.
 
     Raises:
-        LabError: mount refused.
+        LabError: The mount failed.
     """
     dirs.make_private_dir(folder)
     run_command(
@@ -24,10 +24,10 @@ def mount_tmpfs(folder: Path, size_bytes: int) -> None:
 
 
 def unmount_below(folder: Path) -> None:
-    """Unmount whatever is mounted at or below `folder`, deepest first.
+    """Unmount everything at or below `folder`, deepest first.
 
     Raises:
-        LabError: umount refused, for instance because a process still has a file open there.
+        LabError: umount failed, for example because a process still has a file open there.
     """
     for path in sorted(_list_mounts_below(folder), reverse=True):
         run_command(["umount", str(path)])
@@ -40,4 +40,5 @@ def _list_mounts_below(folder: Path) -> list[Path]:
 
 
 def _unescape(field: str) -> str:
+    """Decode the octal escapes in a field of /proc/self/mountinfo."""
     return field.encode().decode("unicode_escape")

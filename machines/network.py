@@ -1,6 +1,6 @@
-"""The lab's two network namespaces: the fabric with its bridges, and the controller on the WAN.
+"""The lab's two network namespaces: the fabric with its bridges, and the workstation.
 
-Neither is named nor mounted anywhere: a sleeping process holds each, so both end with the lab.
+Neither is named or mounted anywhere. A sleeping process holds each, so both end with the lab.
 """
 
 from __future__ import annotations
@@ -21,42 +21,44 @@ _WORKSTATION_INTERFACE: Final = "wan"
 
 
 def create_namespaces() -> None:
-    """Make both namespaces and what connects them.
+    """Create both namespaces, the bridges and the link between them.
 
     Raises:
-        LabError: a step failed; the text has what `ip` said.
+        LabError: A step failed. The message includes the output of `ip`.
     """
     fabric = _start_namespace_process(FABRIC_NAMESPACE)
-    controller = _start_namespace_process(WORKSTATION_NAMESPACE)
+    workstation = _start_namespace_process(WORKSTATION_NAMESPACE)
     for bridge in (LAN_BRIDGE, WAN_BRIDGE, CEPH_BRIDGE):
         _run_ip(fabric, "link", "add", bridge, "type", "bridge", "forward_delay", "0")
         _run_ip(fabric, "link", "set", bridge, "up")
     _run_ip(fabric, "link", "set", "lo", "up")
-    # What is sent on to the Internet is refused at once, instead of waited for.
+    # Traffic to the Internet is rejected immediately instead of timing out.
     _run_ip(fabric, "addr", "add", str(topology.WAN_ROUTER), "dev", WAN_BRIDGE)
     _run_ip(fabric, "route", "add", "unreachable", "default")
     _run_in_namespace(fabric, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
     _run_ip(
         fabric,
         *("link", "add", WORKSTATION_NAMESPACE, "type", "veth"),
-        *("peer", "name", _WORKSTATION_INTERFACE, "netns", str(controller)),
+        *("peer", "name", _WORKSTATION_INTERFACE, "netns", str(workstation)),
     )
     _run_ip(fabric, "link", "set", WORKSTATION_NAMESPACE, "master", WAN_BRIDGE, "up")
-    _run_ip(controller, "link", "set", "lo", "up")
-    _run_ip(controller, "addr", "add", str(topology.WAN_WORKSTATION), "dev", _WORKSTATION_INTERFACE)
-    _run_ip(controller, "link", "set", _WORKSTATION_INTERFACE, "up")
+    _run_ip(workstation, "link", "set", "lo", "up")
+    _run_ip(
+        workstation, "addr", "add", str(topology.WAN_WORKSTATION), "dev", _WORKSTATION_INTERFACE
+    )
+    _run_ip(workstation, "link", "set", _WORKSTATION_INTERFACE, "up")
 
 
 def attach_interface(init_pid: int, interface: str, bridge: str) -> None:
-    """Give a running machine one more network card: down, without an address.
+    """Add a network interface to a running machine. It is down and has no address.
 
     Args:
-        init_pid: the pid of its systemd.
-        interface: what it is called there.
-        bridge: what it is connected with.
+        init_pid: The pid of the machine's systemd.
+        interface: The name of the interface in the machine.
+        bridge: The bridge to connect it to.
 
     Raises:
-        LabError: the lab is not up, or a step failed.
+        LabError: The lab is not up, or a step failed.
     """
     fabric = get_namespace_pid(FABRIC_NAMESPACE)
     _run_ip(
@@ -68,24 +70,24 @@ def attach_interface(init_pid: int, interface: str, bridge: str) -> None:
 
 
 def get_bridge(machine: topology.Machine) -> str:
-    """The bridge of the network in which the machine has its address."""
+    """Return the bridge of the network in which the machine has its address."""
     return CEPH_BRIDGE if machine.lan == topology.CEPH_LAN else LAN_BRIDGE
 
 
 def build_nsenter_prefix(namespace: str) -> list[str]:
-    """The command prefix that runs a program in the namespace.
+    """Return the command prefix that runs a program in the namespace.
 
     Raises:
-        LabError: the lab is not up.
+        LabError: The lab is not up.
     """
     return ["nsenter", f"--net=/proc/{get_namespace_pid(namespace)}/ns/net", "--"]
 
 
 def get_namespace_pid(namespace: str) -> int:
-    """The pid that holds the namespace.
+    """Return the pid of the process that holds the namespace.
 
     Raises:
-        LabError: the lab is not up.
+        LabError: The lab is not up.
     """
     pids = cgroups.list_pids(f"{namespace}-namespace")
     if not pids:
@@ -94,20 +96,25 @@ def get_namespace_pid(namespace: str) -> int:
 
 
 def _start_namespace_process(namespace: str) -> int:
-    made = cgroups.create_cgroups(f"{namespace}-namespace")
-    joined = " && ".join(f"echo $$ > {group}/cgroup.procs" for group in made)
+    """Start a sleeping process in a new network namespace and return its pid."""
+    groups = cgroups.create_cgroups(f"{namespace}-namespace")
+    join_cgroups = " && ".join(f"echo $$ > {group}/cgroup.procs" for group in groups)
     with (dirs.get_state_dir() / f"{namespace}.log").open("ab") as log:
         process = subprocess.Popen(
-            ["sh", "-c", f"{joined} && exec unshare --net sh -c 'echo up; exec sleep infinity'"],
+            [
+                "sh",
+                "-c",
+                f"{join_cgroups} && exec unshare --net sh -c 'echo up; exec sleep infinity'",
+            ],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=log,
             start_new_session=True,
             cwd="/",
         )
-    with process.stdout as answer:  # type: ignore[union-attr]  # PIPE was asked for
-        if answer.readline() != b"up\n":
-            raise LabError(f"the {namespace} namespace could not be made: see {log.name}")
+    with process.stdout as stdout:  # type: ignore[union-attr]  # stdout is a pipe
+        if stdout.readline() != b"up\n":
+            raise LabError(f"the {namespace} namespace could not be created: see {log.name}")
     return process.pid
 
 

@@ -1,4 +1,4 @@
-"""A second opinion about a drill's outage: the bastion asks the API by itself, by its own clock."""
+"""Measures a drill's outage independently, by probing the API from the bastion."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 TOLERANCE_SECONDS: Final = 0.5
-"""Seconds by which the two may differ (design, "Drills")."""
+"""The allowed difference between the suite's measurement and the bastion's."""
 
 _STOP_TIMEOUT_SECONDS: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class ProbeSample:
-    """One request: when it began, seconds since 1970, and whether `ok` came back."""
+    """One request: its start as a Unix timestamp, and whether the response was `ok`."""
 
     at: float
     ready: bool
@@ -37,10 +37,10 @@ class ProbeSample:
 
 @contextmanager
 def probe_api_from_bastion(probe_log: Path) -> Iterator[None]:
-    """Inside, the bastion asks; every request is a line of `probe_log`.
+    """Probe the API from the bastion during the block, and log each request to `probe_log`.
 
     Raises:
-        LabError: the lab is not up, or the asking ended by itself.
+        LabError: The lab is not up, or the probe exited early.
     """
     argv = [
         *Container(topology.BASTION).build_nsenter_prefix(),
@@ -48,20 +48,20 @@ def probe_api_from_bastion(probe_log: Path) -> Iterator[None]:
         *("python3", "-m", "guest.watch_api"),
     ]
     with probe_log.open("wb") as lines:
-        asking = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=lines, text=True)
+        process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=lines, text=True)
     try:
-        assert asking.stdin is not None
-        asking.stdin.write(json.dumps(_build_probe_settings()) + "\n")
-        asking.stdin.flush()
+        assert process.stdin is not None
+        process.stdin.write(json.dumps(_build_probe_settings()) + "\n")
+        process.stdin.flush()
         yield
-        if asking.poll() is not None:
-            raise LabError(f"the bastion stopped asking the API: rc {asking.returncode}")
+        if process.poll() is not None:
+            raise LabError(f"the API probe on the bastion exited with status {process.returncode}")
     finally:
         try:
-            asking.communicate(timeout=_STOP_TIMEOUT_SECONDS)
+            process.communicate(timeout=_STOP_TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
-            asking.kill()
-            asking.wait()
+            process.kill()
+            process.wait()
 
 
 def _build_probe_settings() -> dict[str, Any]:
@@ -79,44 +79,48 @@ def _build_probe_settings() -> dict[str, Any]:
 
 
 def read_probe_samples(probe_log: Path) -> list[ProbeSample]:
-    """The requests of a record, in order of their beginning; the last line may be half written."""
-    whole = [
+    """Return the logged requests ordered by start time, ignoring an incomplete last line."""
+    complete_lines = [
         line for line in probe_log.read_text().splitlines(keepends=True) if line.endswith("\n")
     ]
-    return sorted((ProbeSample(**json.loads(line)) for line in whole), key=lambda each: each.at)
+    return sorted(
+        (ProbeSample(**json.loads(line)) for line in complete_lines), key=lambda sample: sample.at
+    )
 
 
 def measure_longest_outage(samples: Sequence[ProbeSample], start: float, end: float) -> float:
-    """Seconds from the first failed request of a row to the next that was answered, at most.
+    """Return the longest time in seconds from a failed request to the next successful one.
 
     Raises:
-        LabError: there were no requests in that time, or the last ones failed.
+        LabError: There were no requests between `start` and `end`, or the last one failed.
     """
-    inside = [each for each in samples if start <= each.at <= end]
-    if not inside or not inside[-1].ready:
-        raise LabError(f"the bastion's {len(inside)} requests do not cover the drill")
-    longest = begun = 0.0
-    for ready, row in groupby(inside, key=lambda each: each.ready):
-        first = next(iter(row)).at
-        if ready and begun:
-            longest = max(longest, first - begun)
-        begun = 0.0 if ready else first
+    in_range = [sample for sample in samples if start <= sample.at <= end]
+    if not in_range or not in_range[-1].ready:
+        raise LabError(f"the bastion's {len(in_range)} requests do not cover the drill")
+    longest = outage_start = 0.0
+    for ready, group in groupby(in_range, key=lambda sample: sample.ready):
+        first = next(iter(group)).at
+        if ready and outage_start:
+            longest = max(longest, first - outage_start)
+        outage_start = 0.0 if ready else first
     return longest
 
 
 def get_drill_timing(
     log_lines: Iterable[Mapping[str, Any]], gate: str
 ) -> tuple[float, float, float]:
-    """From the apply log: when a drill's sampling began and ended, and its longest outage.
+    """Return the start, the end and the longest outage of a drill, from the apply log.
 
     Raises:
-        LabError: the log has no whole drill of that gate.
+        LabError: The log has no complete drill for this gate.
     """
-    of_gate = [line for line in log_lines if line.get("gate") == gate]
-    begun = [line["at"] for line in of_gate if line.get("step") == "begin"]
-    ended = [line for line in of_gate if line.get("kind") == "sample" and "totals" in line]
-    if not begun or not ended:
-        raise LabError(f"the apply log has no whole drill of {gate}")
-    last = ended[-1]
-    start, end = (datetime.fromisoformat(text).timestamp() for text in (begun[-1], last["at"]))
+    gate_lines = [line for line in log_lines if line.get("gate") == gate]
+    start_times = [line["at"] for line in gate_lines if line.get("step") == "begin"]
+    total_lines = [line for line in gate_lines if line.get("kind") == "sample" and "totals" in line]
+    if not start_times or not total_lines:
+        raise LabError(f"the apply log has no complete drill of {gate}")
+    last = total_lines[-1]
+    start, end = (
+        datetime.fromisoformat(text).timestamp() for text in (start_times[-1], last["at"])
+    )
     return start, end, float(last["totals"]["combined"]["longest"])

@@ -50,7 +50,7 @@ class CertificateAuthority:
 
     @classmethod
     def create(cls, name: str) -> CertificateAuthority:
-        """A new authority whose subject is `CN=name`."""
+        """Return a new CA whose subject is `CN=name`."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         now = datetime.datetime.now(datetime.UTC)
@@ -70,7 +70,7 @@ class CertificateAuthority:
 
     @classmethod
     def from_pair(cls, pair: CertificatePair) -> CertificateAuthority:
-        """The authority that `pair` holds."""
+        """Load a CA from its PEM certificate and key."""
         key = serialization.load_pem_private_key(pair.key.encode(), password=None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise TypeError("the authority's key is not an EC key")
@@ -78,7 +78,7 @@ class CertificateAuthority:
 
     @property
     def pair(self) -> CertificatePair:
-        """The authority's own certificate and key."""
+        """Return the CA's own certificate and key as PEM."""
         return CertificatePair(_encode_certificate(self.certificate), encode_private_key(self.key))
 
     def issue(
@@ -90,9 +90,9 @@ class CertificateAuthority:
         dns: Sequence[str] = (),
         expired: bool = False,
     ) -> CertificatePair:
-        """A certificate `CN=name,O=groups`, good for servers and clients alike.
+        """Issue a certificate for `CN=name,O=groups` that both servers and clients can use.
 
-        With `expired` it was valid for a year and ended yesterday.
+        With `expired`, it was valid for a year and expired yesterday.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         end = datetime.datetime.now(datetime.UTC) + _YEAR
@@ -127,7 +127,7 @@ class CertificateAuthority:
 
 @dataclass(frozen=True, slots=True)
 class ClusterPki:
-    """The five authorities of one cluster and the key that signs service account tokens."""
+    """The five CAs of one cluster and the key that signs service account tokens."""
 
     server_ca: CertificateAuthority = field(
         default_factory=lambda: CertificateAuthority.create("rke2-server-ca")
@@ -149,13 +149,13 @@ class ClusterPki:
     )
 
     def issue_admin_certificate(self, *, expired: bool = False) -> CertificatePair:
-        """The cluster-admin client certificate of rke2.yaml."""
+        """Issue the cluster-admin client certificate for rke2.yaml."""
         return self.client_ca.issue("system:admin", groups=["system:masters"], expired=expired)
 
     def build_pem_files(self, machine: Machine) -> dict[str, str]:
-        """Relative path → content of every PEM file of one control plane."""
+        """Return the content of every PEM file of one control plane, by relative path."""
         loopback = ipaddress.IPv4Address("127.0.0.1")
-        own = [machine.address, loopback]
+        node_addresses = [machine.address, loopback]
         pairs = {
             "server/tls/server-ca": self.server_ca.pair,
             "server/tls/client-ca": self.client_ca.pair,
@@ -175,14 +175,14 @@ class ClusterPki:
             "server/tls/etcd/server-ca": self.etcd_server_ca.pair,
             "server/tls/etcd/peer-ca": self.etcd_peer_ca.pair,
             "server/tls/etcd/server-client": self.etcd_server_ca.issue(
-                "etcd-server", addresses=own, dns=["localhost", machine.name]
+                "etcd-server", addresses=node_addresses, dns=["localhost", machine.name]
             ),
             "server/tls/etcd/client": self.etcd_server_ca.issue("etcd-client"),
             "server/tls/etcd/peer-server-client": self.etcd_peer_ca.issue(
-                "etcd-peer", addresses=own, dns=["localhost", machine.name]
+                "etcd-peer", addresses=node_addresses, dns=["localhost", machine.name]
             ),
             "agent/serving-kubelet": self.server_ca.issue(
-                machine.name, addresses=own, dns=["localhost", machine.name]
+                machine.name, addresses=node_addresses, dns=["localhost", machine.name]
             ),
             "agent/client-kubelet": self.client_ca.issue(
                 f"system:node:{machine.name}", groups=["system:nodes"]
@@ -199,7 +199,7 @@ class ClusterPki:
 
 
 def encode_private_key(key: ec.EllipticCurvePrivateKey) -> str:
-    """The key as unencrypted PEM."""
+    """Return the key as unencrypted PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.TraditionalOpenSSL,

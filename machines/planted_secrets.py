@@ -1,4 +1,4 @@
-"""Secret values that the lab planted, looked for in what the suite wrote and printed."""
+"""Searches the suite's reports and output for the secret values that the lab planted."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _ENCRYPTION_KEY_PATTERN: Final = re.compile(r'"secret": *"([^"]+)"')
 
 
 def collect_planted_secrets() -> dict[str, str]:
-    """What a value is → the value, of the running lab.
+    """Return the secret values of the running lab, keyed by their descriptions.
 
     Raises:
-        LabError: it is not up.
+        LabError: The lab is not up.
     """
     configuration = Container(topology.CONTROL_PLANES[0]).read_file(cluster.ENCRYPTION_CONFIG_PATH)
     keys = {
@@ -36,21 +36,21 @@ def collect_planted_secrets() -> dict[str, str]:
 
 
 def check_no_secrets_leaked(folder: Path, secret_values: Mapping[str, str]) -> list[str]:
-    """Where in a folder's files one of the values stands, as it is or in base64.
+    """Return a message for each secret that appears in a file, in plain text or in base64.
 
     Args:
-        folder: reports, and what pytest printed.
-        secret_values: what a value is → the value.
+        folder: The directory with the reports and pytest's output.
+        secret_values: The secret values, keyed by their descriptions.
     """
-    sought = {
-        text: what
-        for what, value in secret_values.items()
+    patterns = {
+        text: description
+        for description, value in secret_values.items()
         for text in (value.encode(), base64.b64encode(value.encode()).rstrip(b"="))
     }
     return [
-        f"{what} is in {path}"
+        f"{description} is in {path}"
         for path in sorted(folder.rglob("*"))
         if path.is_file()
-        for text, what in sought.items()
+        for text, description in patterns.items()
         if text in path.read_bytes()
     ]

@@ -1,4 +1,4 @@
-"""Faults of what comes before the cluster: the controller's side."""
+"""Faults on the workstation that violate the preconditions of phase 0."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ FAULTS: Final = (
     ),
     Fault(
         "token-readable",
-        "the join token on the controller can be read by everybody",
+        "the join token on the workstation is world-readable",
         _make_token_world_readable,
         _make_token_private,
         phase=topology.Phase.ZERO,

@@ -1,4 +1,4 @@
-"""What each machine has before it boots: its name, its keys, its interfaces, its firewall."""
+"""Writes what each machine needs before it boots: its name, keys, interfaces and firewall."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ if TYPE_CHECKING:
 
 
 def write_ssh_keys() -> dict[str, SshKey]:
-    """Make the operator's key and every machine's host key, and what knows them; the latter."""
+    """Write the operator's SSH key and known_hosts, and return each machine's new host key."""
     keys = dirs.make_private_dir(dirs.get_state_dir() / "keys")
     client = ssh_keys.generate_ssh_key()
     dirs.write_private_file(keys / "id_ed25519", client.private)
     dirs.write_private_file(keys / "id_ed25519.pub", f"{client.public}\n")
-    every = topology.list_running_machines(topology.Phase.F)
-    hosts = {machine.name: ssh_keys.generate_ssh_key() for machine in every}
-    addresses = {machine.name: [str(machine.address)] for machine in every}
+    machines = topology.list_running_machines(topology.Phase.F)
+    hosts = {machine.name: ssh_keys.generate_ssh_key() for machine in machines}
+    addresses = {machine.name: [str(machine.address)] for machine in machines}
     addresses[topology.BASTION.name].insert(0, str(topology.WAN_BASTION.ip))
     dirs.write_private_file(
         dirs.get_state_dir() / "known_hosts", ssh_keys.render_known_hosts(hosts, addresses)
@@ -29,7 +29,7 @@ def write_ssh_keys() -> dict[str, SshKey]:
 
 
 def write_boot_files(container: Container, host_key: SshKey) -> None:
-    """Write what a machine boots with, before it does for the first time."""
+    """Write the files that a machine needs for its first boot."""
     machine = container.machine
     client = (dirs.get_state_dir() / "keys/id_ed25519.pub").read_text()
     container.write_file("/etc/hostname", f"{machine.name}\n")
@@ -41,9 +41,9 @@ def write_boot_files(container: Container, host_key: SshKey) -> None:
         f"/home/{topology.SSH_USER}/.ssh/authorized_keys", client, mode=0o600, owner=1000
     )
     home = container.upper_dir / "home" / topology.SSH_USER
-    for folder, mode in ((home, 0o750), (home / ".ssh", 0o700)):
-        folder.chmod(mode)
-        shutil.chown(folder, 1000, 1000)
+    for directory, mode in ((home, 0o750), (home / ".ssh", 0o700)):
+        directory.chmod(mode)
+        shutil.chown(directory, 1000, 1000)
     if machine == topology.BASTION:
         container.write_file(
             gateway.NFTABLES_CONF_PATH, render.render_bastion_firewall(), mode=0o755

@@ -19,9 +19,9 @@ _NEW_SSH_PER_MINUTE: Final = 20
 
 
 def render_keepalived_conf(machine: Machine) -> str:
-    """keepalived.conf of one control plane (runbook, phase B, "Keepalived design facts")."""
-    others = [one for one in topology.CONTROL_PLANES if one != machine]
-    peers = "\n".join(f"        {one.address}" for one in others)
+    """Return keepalived.conf for a control plane (runbook, phase B, "Keepalived design facts")."""
+    others = [peer for peer in topology.CONTROL_PLANES if peer != machine]
+    peers = "\n".join(f"        {peer.address}" for peer in others)
     first = machine == topology.CONTROL_PLANES[0]
     return f"""global_defs {{
     router_id {machine.name}
@@ -57,7 +57,7 @@ vrrp_instance VI_1 {{
 
 
 def render_check_script() -> str:
-    """The health check: the local API with certificates, then the supervisor's port."""
+    """Return keepalived's check script, which probes the local API and the supervisor port."""
     return f"""#!/bin/bash
 # Healthy only if this node's own API server is ready and its supervisor listens.
 set -eu
@@ -69,7 +69,7 @@ timeout 1 bash -c '< /dev/tcp/127.0.0.1/{topology.SUPERVISOR_PORT}'
 
 
 def render_server_config(machine: Machine, token: str) -> str:
-    """config.yaml: `server:` only on the nodes that join (runbook, phase B)."""
+    """Return a server's config.yaml. Only joining nodes have `server:` (runbook, phase B)."""
     lines = [f"token: {token}"]
     if machine != topology.CONTROL_PLANES[0]:
         lines.append(f"server: https://{topology.VIP.ip}:{topology.SUPERVISOR_PORT}")
@@ -83,7 +83,7 @@ def render_server_config(machine: Machine, token: str) -> str:
 
 
 def render_agent_config(token: str) -> str:
-    """config.yaml of a worker (runbook, phase D, play 3)."""
+    """Return a worker's config.yaml (runbook, phase D, play 3)."""
     return (
         f"server: https://{topology.VIP.ip}:{topology.SUPERVISOR_PORT}\ntoken: {token}\n"
         f"node-label:\n  - {topology.WORKER_LABEL}\n"
@@ -91,7 +91,7 @@ def render_agent_config(token: str) -> str:
 
 
 def render_kubeconfig(user: CertificatePair, server_ca: str) -> str:
-    """A kubeconfig with everything inline, in the shape RKE2 writes rke2.yaml."""
+    """Return a kubeconfig with inline certificates, in the format of RKE2's rke2.yaml."""
     data = {
         "ca": server_ca,
         "certificate": user.certificate,
@@ -121,9 +121,9 @@ users:
 
 
 def render_encryption_config(key: bytes) -> str:
-    """The encryption provider configuration that RKE2 generates: one AES-CBC key, then identity.
+    """Return the encryption configuration that RKE2 generates: an AES-CBC key, then identity.
 
-    `key` has 32 bytes.
+    `key` must be 32 bytes long.
     """
     secret = base64.b64encode(key).decode()
     providers = [
@@ -140,13 +140,13 @@ def render_encryption_config(key: bytes) -> str:
 
 
 def render_hosts_file(machine: Machine) -> str:
-    """/etc/hosts: every machine by name, so that sudo never waits for a resolver."""
-    entries = "".join(f"{one.address} {one.name}\n" for one in topology.MACHINES)
+    """Return /etc/hosts with every machine in it, so that sudo never waits for a resolver."""
+    entries = "".join(f"{peer.address} {peer.name}\n" for peer in topology.MACHINES)
     return f"127.0.0.1 localhost\n127.0.1.1 {machine.name}\n{entries}"
 
 
 def render_interfaces(machine: Machine) -> str:
-    """The lines that the machine's network unit reads: created as, name, address, routes."""
+    """Return the network unit's input: each interface's old name, new name, address and routes."""
     routes = {
         topology.MachineRole.CONTROL_PLANE: f" default@{topology.GATEWAY.address}",
         topology.MachineRole.WORKER: f" default@{topology.GATEWAY.address}",
@@ -160,7 +160,7 @@ def render_interfaces(machine: Machine) -> str:
 
 
 def render_bastion_firewall() -> str:
-    """The bastion's own nftables: new SSH connections from the WAN are limited in number."""
+    """Return the bastion's nftables rules, which rate-limit new SSH connections from the WAN."""
     return f"""flush ruleset
 
 table inet bastion {{
@@ -177,5 +177,5 @@ table inet bastion {{
 
 
 def render_node_token(server_ca: str, token: str) -> str:
-    """The full token: `K10<SHA-256 of the CA>::server:<token>`, as `server/token` holds it."""
+    """Return the content of `server/token`: `K10<SHA-256 of the CA>::server:<token>`."""
     return f"K10{hashlib.sha256(server_ca.encode()).hexdigest()}::server:{token}\n"

@@ -23,14 +23,14 @@ class SshKey:
 
     @property
     def fingerprint(self) -> str:
-        """As OpenSSH prints it: `SHA256:` and unpadded base64."""
+        """Return the fingerprint as OpenSSH prints it: `SHA256:` and unpadded base64."""
         blob = base64.b64decode(self.public.split()[1])
         digest = base64.b64encode(hashlib.sha256(blob).digest()).decode()
         return f"SHA256:{digest.rstrip('=')}"
 
 
 def generate_ssh_key() -> SshKey:
-    """A new key pair, without a passphrase."""
+    """Return a new key pair without a passphrase."""
     key = Ed25519PrivateKey.generate()
     return SshKey(
         private=key.private_bytes(
@@ -45,5 +45,5 @@ def generate_ssh_key() -> SshKey:
 
 
 def render_known_hosts(keys: Mapping[str, SshKey], addresses: Mapping[str, Iterable[str]]) -> str:
-    """A known_hosts file: one line a machine, all its addresses before its key."""
+    """Return a known_hosts file with one line of addresses and key for each machine."""
     return "".join(f"{','.join(addresses[name])} {keys[name].public}\n" for name in keys)

@@ -1,4 +1,4 @@
-"""One pytest run of the suite from the controller's place, judged by its apply log."""
+"""Runs the suite in the workstation's namespace and reads its verdicts from the apply log."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ _PYTEST_TIMEOUT_SECONDS: Final = 600.0
 
 
 class UnexpectedResultError(Exception):
-    """A step of the acceptance did not end as it must; the text says what was seen instead."""
+    """An acceptance step had an unexpected result, which the message describes."""
 
 
 @dataclass(frozen=True, slots=True)
 class SuiteRun:
-    """What one pytest run left: exit status, gate → verdict, its log lines, what it printed."""
+    """The exit status, gate verdicts, apply log lines and output of one pytest run."""
 
     exit_code: int
     verdicts: dict[str, str]
@@ -38,19 +38,21 @@ class SuiteRun:
         Raises:
             UnexpectedResultError: not so.
         """
-        bad = {gate: verdict for gate, verdict in self.verdicts.items() if verdict not in allowed}
-        if self.exit_code != 0 or bad or not self.verdicts:
-            seen = f"not {' or '.join(allowed)}: {bad}"
+        unexpected = {
+            gate: verdict for gate, verdict in self.verdicts.items() if verdict not in allowed
+        }
+        if self.exit_code != 0 or unexpected or not self.verdicts:
+            detail = f"not {' or '.join(allowed)}: {unexpected}"
             raise UnexpectedResultError(
-                f"exit {self.exit_code}, {seen}\n{format_tail(self.output, 40)}"
+                f"exit {self.exit_code}, {detail}\n{format_tail(self.output, 40)}"
             )
 
 
 def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: str) -> SuiteRun:
-    """Run pytest with the arguments `selection`; what it prints is kept in `output`.
+    """Run pytest with the arguments in `selection` and save what it prints to `output`.
 
     Raises:
-        UnexpectedResultError: it did not end within ten minutes.
+        UnexpectedResultError: The run timed out after ten minutes.
     """
     before = len(_read_apply_log(reports))
     command = [
@@ -60,7 +62,7 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
         *(f"--inventory={lab.get_inventory_path()}", f"--reports={reports}", *selection),
     ]
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command,
             cwd=dirs.PROJECT_ROOT,
             env={**os.environ, **env},
@@ -72,27 +74,27 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
             timeout=_PYTEST_TIMEOUT_SECONDS,
             check=False,
         )
-    except subprocess.TimeoutExpired as late:
+    except subprocess.TimeoutExpired as error:
         raise UnexpectedResultError(
-            f"pytest did not end within {_PYTEST_TIMEOUT_SECONDS:.0f} s ({late})"
+            f"pytest timed out after {_PYTEST_TIMEOUT_SECONDS:.0f} s ({error})"
         ) from None
-    output.write_text(done.stdout)
+    output.write_text(result.stdout)
     lines = _read_apply_log(reports)[before:]
     verdicts = {
         f"{line['gate']}[{line['node']}]" if line.get("node") else line["gate"]: line["verdict"]
         for line in lines
         if line.get("kind") in {"gate", "check"}
     }
-    return SuiteRun(done.returncode, verdicts, lines, done.stdout.replace("\n" + " " * 12, " "))
+    return SuiteRun(result.returncode, verdicts, lines, result.stdout.replace("\n" + " " * 12, " "))
 
 
 def attest_unsupported_gates(reports: Path, gates: Sequence[str]) -> None:
-    """Record gates that this lab cannot be asked as attested, and not as measured.
+    """Record the gates that this lab cannot run as attested in the apply log.
 
-    The suite's own writer does it, in a process of its own: the lab knows nothing of the log.
+    The suite's own writer does this in a separate process, so the lab need not know the log format.
 
     Raises:
-        LabError: it could not.
+        LabError: The gates could not be recorded.
     """
     helper = [sys.executable, "-m", "selftests.machines.unasked"]
     commands.run_command(

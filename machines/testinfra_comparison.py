@@ -67,14 +67,22 @@ _NOT_CHECKABLE: Final = ("test_red_missing_tool", "test_red_unreadable_directory
 
 
 def compare_with_testinfra(directory: Path) -> None:
-    """Raise `UnexpectedResultError` unless the suite agrees with plain testinfra where it can check."""
+    """Raise `UnexpectedResultError` unless the suite agrees with plain testinfra.
+
+    Tests that plain testinfra passes without checking anything must be UNKNOWN instead.
+    """
     _write_files(dirs.make_private_dir(directory))
-    plain = ["-p", "no:rke2_acceptance", "--connection=ansible", "--ansible-inventory=hosts.ini"]
-    ours = [f"--inventory={lab.get_inventory_path()}", "--allow-skips"]
+    plain_options = [
+        "-p",
+        "no:rke2_acceptance",
+        "--connection=ansible",
+        "--ansible-inventory=hosts.ini",
+    ]
+    suite_options = [f"--inventory={lab.get_inventory_path()}", "--allow-skips"]
     runs = {
-        "plain": [*plain, f"--ssh-config={directory / 'ssh_config'}"],
-        "suite": [*ours, "--reports=suite"],
-        "green": [*ours, "--reports=green", "-k", "not test_red"],
+        "plain": [*plain_options, f"--ssh-config={directory / 'ssh_config'}"],
+        "suite": [*suite_options, "--reports=suite"],
+        "green": [*suite_options, "--reports=green", "-k", "not test_red"],
     }
     with ThreadPoolExecutor() as pool:
         statuses = list(pool.map(lambda name: _run_pytest(directory, name, runs[name]), runs))

@@ -1,6 +1,6 @@
-"""Plans by the real OpenTofu: the infrastructure repository's configuration, applied and changed.
+"""Applies, changes and plans the infrastructure configuration with the real OpenTofu.
 
-The provider is a stand-in (`machines/go/terraform-provider-proxmox`): its hypervisor is a folder.
+The provider in `machines/go/terraform-provider-proxmox` is a fake whose hypervisor is a directory.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ PLAN_FILE: Final = "ceph-leg.tfplan"
 HYPERVISOR_DIR: Final = "hypervisor"
 GATEWAY_NAME: Final = "wetopi-natgw01"
 VM_IDS: Final = {GATEWAY_NAME: 8031, "wetopi-ops01": 8001}
-"""Of the VMs that the configuration describes."""
+"""The IDs of the VMs in the OpenTofu configuration."""
 
 INVENTORY_VALUES: Final = {
     "host": "bastion",
@@ -39,7 +39,7 @@ INVENTORY_VALUES: Final = {
     "ip_config": "initialization.ip_config",
     "bridge": "vmbr2",
 }
-"""What an inventory says of the plan."""
+"""The `tofu` section of the inventory, which describes the plan."""
 
 HYPERVISOR_PASSWORD: Final = "planted-password-of-the-hypervisor"
 _PASSWORD_FILE: Final = f"{PRODUCTION_DIR}/password.auto.tfvars"
@@ -48,9 +48,9 @@ _TOFU_TIMEOUT_SECONDS: Final = 60.0
 
 @dataclass(frozen=True, slots=True)
 class FileChange:
-    """One change of a workspace's file: a text that is there once, and what stands there instead.
+    """A change to a workspace file that replaces a text which occurs exactly once.
 
-    Without a new text the file is removed.
+    If `new` is None, the file is removed.
     """
 
     file: str
@@ -58,15 +58,15 @@ class FileChange:
     new: str | None
 
     def apply(self, folder: Path) -> None:
-        """Change it; owner and mode stay.
+        """Apply the change in `folder`, keeping the file's owner and mode.
 
         Raises:
-            LabError: the old text is not there exactly once.
+            LabError: The old text does not occur exactly once.
         """
         path = folder / self.file
         text = path.read_text() if path.exists() else ""
         if text.count(self.old) != 1:
-            raise LabError(f"{path}: not once in it: {self.old!r}")
+            raise LabError(f"{path}: expected exactly one occurrence of {self.old!r}")
         if self.new is None:
             path.unlink()
         else:
@@ -74,19 +74,19 @@ class FileChange:
 
 
 ADD_CEPH_NIC: Final = FileChange(VARIABLES_FILE, '# { bridge = "vmbr2"', '{ bridge = "vmbr2"')
-"""The reviewed change of the runbook's F0: the block that was a comment."""
+"""The reviewed change of the runbook's F0, which uncomments the Ceph NIC."""
 
 
 @dataclass(frozen=True, slots=True)
 class Workspace:
-    """A copy of the configuration in which OpenTofu is run.
+    """A copy of the configuration in which OpenTofu runs.
 
     Attributes:
-        folder: of the copy, as this process sees it.
-        command_prefix: what a command is begun with, to run where the copy is.
-        inner_path: the folder as it is called there.
-        home: of who runs OpenTofu there.
-        layer_root: the root under which OpenTofu and its provider are, as it is called there.
+        folder: The directory of the copy as this process sees it.
+        command_prefix: The prefix that runs a command in the copy's environment.
+        inner_path: The directory of the copy in that environment.
+        home: The home directory of the user who runs OpenTofu there.
+        layer_root: The root directory that contains OpenTofu and its provider there.
     """
 
     folder: Path
@@ -97,22 +97,22 @@ class Workspace:
 
     @classmethod
     def on_host(cls, folder: Path, layer_dir: Path) -> Workspace:
-        """A copy on this host, where OpenTofu has no network.
+        """Return a workspace on this host in which OpenTofu has no network access.
 
         Args:
-            folder: of the copy.
-            layer_dir: the built layer.
+            folder: The directory of the copy.
+            layer_dir: The directory of the built layer.
         """
         return cls(folder, ("unshare", "--net", "--"), str(folder), str(folder), str(layer_dir))
 
     @property
     def tofu_path(self) -> str:
-        """OpenTofu, where the workspace is."""
+        """Return the path of OpenTofu in the workspace's environment."""
         return f"{self.layer_root}/{layer.LIBRARY_DIR}/bin/tofu"
 
     @property
     def production_dir(self) -> str:
-        """The folder that OpenTofu is run in."""
+        """Return the directory in which OpenTofu runs."""
         return f"{self.inner_path}/{PRODUCTION_DIR}"
 
     def write_configuration(self) -> None:
@@ -126,53 +126,56 @@ class Workspace:
         (self.folder / HYPERVISOR_DIR).mkdir(exist_ok=True)
 
     def apply(self) -> None:
-        """Install the provider and bring the VMs about.
+        """Install the provider and create the VMs.
 
         Raises:
-            LabError: OpenTofu refuses.
+            LabError: OpenTofu failed.
         """
         self._run_checked("init", "-input=false")
         self._run_checked("apply", "-auto-approve", "-input=false")
 
     def plan(self, *arguments: str, expect_error: bool = False) -> None:
-        """Save a plan; with `expect_error` one whose planning has to end with an error.
+        """Save a plan. With `expect_error`, planning must exit with an error.
 
         Raises:
-            LabError: it ends otherwise.
+            LabError: OpenTofu exited with an unexpected status.
         """
         command = ("plan", "-input=false", f"-out={PLAN_FILE}", *arguments)
         if not expect_error:
             self._run_checked(*command)
-        elif (seen := self._run_tofu(*command)).returncode != 1:
-            raise LabError(f"tofu plan ended with rc {seen.returncode}, expected an error")
+        elif (result := self._run_tofu(*command)).returncode != 1:
+            raise LabError(f"tofu plan exited with status {result.returncode}, expected an error")
 
     def copy_to(self, folder: Path) -> Workspace:
-        """A copy of a workspace of this host, its state included."""
+        """Copy this workspace on the host, including its state, and return the copy."""
         shutil.copytree(self.folder, folder, symlinks=True)
         return Workspace.on_host(folder, Path(self.layer_root))
 
     def _run_checked(self, *arguments: str) -> None:
-        seen = self._run_tofu(*arguments)
-        if seen.returncode != 0:
+        result = self._run_tofu(*arguments)
+        if result.returncode != 0:
             raise LabError(
-                f"tofu {arguments[0]} in {self.production_dir} ended with rc {seen.returncode}:\n"
-                + format_tail(seen.stderr or seen.stdout)
+                (
+                    f"tofu {arguments[0]} in {self.production_dir} exited with status "
+                    f"{result.returncode}:\n"
+                )
+                + format_tail(result.stderr or result.stdout)
             )
 
     def _run_tofu(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        # Nothing of the caller's environment: it may say where providers come from.
-        clean = ["env", "-i", f"HOME={self.home}", "PATH=/usr/bin:/bin", "TF_IN_AUTOMATION=1"]
-        found = f"XDG_DATA_DIRS={self.layer_root}/{layer.SHARE_DIR}"
+        # The caller's environment is dropped because it may override where providers come from.
+        clean_env = ["env", "-i", f"HOME={self.home}", "PATH=/usr/bin:/bin", "TF_IN_AUTOMATION=1"]
+        data_dirs = f"XDG_DATA_DIRS={self.layer_root}/{layer.SHARE_DIR}"
         tofu = [self.tofu_path, f"-chdir={self.production_dir}", arguments[0], "-no-color"]
-        argv: Sequence[str] = [*self.command_prefix, *clean, found, *tofu, *arguments[1:]]
+        argv: Sequence[str] = [*self.command_prefix, *clean_env, data_dirs, *tofu, *arguments[1:]]
         return run_command(argv, timeout=_TOFU_TIMEOUT_SECONDS, check=False)
 
 
 def apply_changes(folder: Path, changes: Iterable[FileChange]) -> None:
-    """Make the changes in their order.
+    """Apply the changes in order.
 
     Raises:
-        LabError: one does not fit.
+        LabError: A change does not apply.
     """
-    for each in changes:
-        each.apply(folder)
+    for change in changes:
+        change.apply(folder)

@@ -1,7 +1,7 @@
-"""Plans of OpenTofu's built-in provider, terraform.io/builtin/terraform: one `terraform_data`.
+"""Plans in which the gateway is a `terraform_data` resource of OpenTofu's built-in provider.
 
-There the gateway's address and the path of its NICs are others than of a Proxmox provider, as an
-inventory may say; one attribute, `input`, holds everything.
+The resource address and the path of the NICs differ from those of a Proxmox provider, which an
+inventory can configure. A single attribute, `input`, holds everything.
 """
 
 from __future__ import annotations
@@ -119,4 +119,4 @@ CASES: Final = (
         expects_error=True,
     ),
 )
-"""Part of `tofu_cases.CASES`."""
+"""The cases with the built-in provider, which are included in `tofu_cases.CASES`."""

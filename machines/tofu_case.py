@@ -1,4 +1,4 @@
-"""A plan that F0.plan is tried on: how it differs from the reviewed one, and what is right."""
+"""A test plan for F0.plan: how it differs from the reviewed plan, and the expected result."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class PlanCase:
-    """One plan.
+    """One test plan and its expected result.
 
     Attributes:
-        verdict: the right one.
-        expected_text: a text in its findings or, of a PASS, in what is recorded.
-        extra_changes: changes beside the reviewed one, once the VMs are there.
-        adds_ceph_nic: whether the reviewed change is made at all.
-        initial_changes: what of the configuration is otherwise from the start.
-        arguments: more arguments of `tofu plan`.
-        expects_error: planning ends with an error, and saves the plan all the same.
-        damage: what becomes of the folder with the plan afterwards.
-        uses_builtin_provider: the gateway is OpenTofu's own `terraform_data`: one attribute for everything.
+        verdict: The expected verdict.
+        expected_text: A text in the findings or, for a PASS, in the recorded facts.
+        extra_changes: Changes besides the reviewed one, made after the VMs exist.
+        adds_ceph_nic: Whether the reviewed change is made at all.
+        initial_changes: Changes to the configuration before the VMs are created.
+        arguments: Extra arguments for `tofu plan`.
+        expects_error: Whether planning exits with an error, although it still saves the plan.
+        damage: A function that damages the plan's directory afterwards.
+        uses_builtin_provider: Whether the gateway is a `terraform_data` with a single attribute.
     """
 
     name: str
@@ -43,5 +43,5 @@ class PlanCase:
 
     @property
     def changes(self) -> tuple[FileChange, ...]:
-        """All that is changed once the VMs are there, in order."""
+        """Return all the changes that are made after the VMs exist, in order."""
         return (*((ADD_CEPH_NIC,) if self.adds_ceph_nic else ()), *self.extra_changes)

@@ -1,4 +1,4 @@
-"""The plans that F0.plan is tried on: how each differs from the reviewed one, and what is right."""
+"""The test plans for F0.plan and their expected results."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ CASES: Final = (
             changes.BRIDGE_LINE, changes.BRIDGE_LINE.replace("network", "sensitive(network") + ")"
         ),
     ),
-    # What changed behind OpenTofu's back.
+    # Drift: changes that were made outside OpenTofu.
     PlanCase(
         "drift-of-addresses",
         "PASS",
@@ -156,7 +156,7 @@ CASES: Final = (
         changes.OTHER_VM_ADDRESS,
         changes.simulate_drift(changes.OTHER_VM_FILE, '"cores": 4', '"cores": 8'),
     ),
-    # What is not known, or no plan.
+    # Plans with unknown values, and files that are not usable plans.
     PlanCase(
         "nics-unknown",
         "FAIL",
@@ -216,5 +216,7 @@ CASES: Final = (
     PlanCase("a-state", "UNKNOWN", "describes no plan", damage=changes.replace_plan_with_state),
     *tofu_builtin.CASES,
 )
-"""Each is made by OpenTofu and judged by the suite in `make machines`; what OpenTofu told of each
-is kept in `selftests/components/ceph/plans/`."""
+"""The plans that `make machines` creates with OpenTofu and checks with the suite.
+
+OpenTofu's output for each is recorded in `selftests/components/ceph/plans/`.
+"""

@@ -1,4 +1,4 @@
-"""What is changed of the reviewed plan, to see that F0.plan finds it: texts, changes, damages."""
+"""Changes to the reviewed plan, and damage to its file, that F0.plan must detect."""
 
 from __future__ import annotations
 
@@ -82,38 +82,38 @@ resource "terraform_data" "checked" {
 
 
 def edit_variables(old: str, new: str) -> tuple[FileChange, ...]:
-    """Another value of a variable."""
+    """Return a change that replaces a text in the variables file."""
     return (FileChange(VARIABLES_FILE, old, new),)
 
 
 def edit_main(new: str, old: str = RENDERED_RESOURCE) -> tuple[FileChange, ...]:
-    """Another resource in the place of one that nothing stands on."""
+    """Return a change that replaces a text in main.tf, by default an unreferenced resource."""
     return (FileChange(MAIN_FILE, old, new),)
 
 
 def edit_vm_module(old: str, new: str) -> tuple[FileChange, ...]:
-    """Another module of a VM."""
+    """Return a change that replaces a text in the VM module."""
     return (FileChange(VM_MODULE_FILE, old, new),)
 
 
 def simulate_drift(file: str, old: str, new: str | None) -> tuple[FileChange, ...]:
-    """A VM that somebody changed on the hypervisor; without a new text it is gone."""
+    """Return a change to a VM on the hypervisor. If `new` is None, the VM is deleted."""
     return (FileChange(file, old, new),)
 
 
 def delete_plan(production_dir: Path) -> None:
-    """The plan file is not there."""
+    """Delete the plan file."""
     (production_dir / PLAN_FILE).unlink()
 
 
 def truncate_plan(production_dir: Path) -> None:
-    """It is not whole."""
+    """Truncate the plan file."""
     plan = production_dir / PLAN_FILE
     plan.write_bytes(plan.read_bytes()[:2000])
 
 
 def downgrade_plan_version(production_dir: Path) -> None:
-    """It says that an older OpenTofu saved it."""
+    """Make the plan file claim that an older OpenTofu saved it."""
     plan = production_dir / PLAN_FILE
     with zipfile.ZipFile(plan) as old:
         parts = {name: old.read(name) for name in old.namelist()}
@@ -124,10 +124,10 @@ def downgrade_plan_version(production_dir: Path) -> None:
 
 
 def remove_provider(production_dir: Path) -> None:
-    """`tofu init` was never run here."""
+    """Remove the provider, as if `tofu init` had never run."""
     (production_dir / ".terraform").rename(production_dir / "elsewhere")
 
 
 def replace_plan_with_state(production_dir: Path) -> None:
-    """A state lies where the plan should."""
+    """Overwrite the plan file with the state file."""
     (production_dir / PLAN_FILE).write_bytes((production_dir / "terraform.tfstate").read_bytes())

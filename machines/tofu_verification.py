@@ -1,4 +1,4 @@
-"""Every plan of `tofu_cases` made by OpenTofu, and judged by the suite."""
+"""Creates every plan in `tofu_cases` with OpenTofu and checks the suite's verdict on it."""
 
 from __future__ import annotations
 
@@ -23,50 +23,50 @@ _MAX_PARALLEL_PLANS: Final = 2
 
 
 def create_plans(folder: Path, layer_dir: Path) -> None:
-    """Make the plan of each case in a folder of its name.
+    """Create the plan of each case in a directory that is named after the case.
 
     Args:
-        folder: where; what was there goes.
-        layer_dir: the built layer, which has OpenTofu.
+        folder: The parent directory. Its previous content is removed.
+        layer_dir: The built layer, which contains OpenTofu.
 
     Raises:
-        LabError: OpenTofu does not plan as it must.
+        LabError: OpenTofu exited with an unexpected status.
     """
     shutil.rmtree(folder, ignore_errors=True)
     dirs.make_private_dir(folder)
-    begun: dict[tuple[FileChange, ...], Workspace] = {}
-    for number, given in enumerate(dict.fromkeys(case.initial_changes for case in CASES)):
-        begun[given] = Workspace.on_host(folder / f".begun-{number}", layer_dir)
+    workspaces: dict[tuple[FileChange, ...], Workspace] = {}
+    for number, changes in enumerate(dict.fromkeys(case.initial_changes for case in CASES)):
+        workspaces[changes] = Workspace.on_host(folder / f".begun-{number}", layer_dir)
 
-    def begin(given: tuple[FileChange, ...]) -> None:
-        workspace = begun[given]
+    def initialize(changes: tuple[FileChange, ...]) -> None:
+        workspace = workspaces[changes]
         workspace.write_configuration()
-        tofu.apply_changes(workspace.folder, given)
+        tofu.apply_changes(workspace.folder, changes)
         workspace.apply()
 
     def plan(case: PlanCase) -> None:
-        workspace = begun[case.initial_changes].copy_to(folder / case.name)
+        workspace = workspaces[case.initial_changes].copy_to(folder / case.name)
         tofu.apply_changes(workspace.folder, case.changes)
         workspace.plan(*case.arguments, expect_error=case.expects_error)
         if case.damage:
             case.damage(workspace.folder / tofu.PRODUCTION_DIR)
 
     with ThreadPoolExecutor(_MAX_PARALLEL_PLANS) as pool:
-        list(pool.map(begin, begun))
+        list(pool.map(initialize, workspaces))
         list(pool.map(plan, CASES))
 
 
 def check_plan_verdicts(folder: Path, layer_dir: Path, *arguments: str) -> list[str]:
-    """What is wrong with the suite's verdicts on the plans that `create_plans` made; empty when nothing is.
+    """Return a message for each unexpected result on the plans from `create_plans`.
 
-    The suite's own code judges, in a process of its own: the lab knows nothing of it.
+    The suite evaluates the plans in a separate process, so the lab does not import it.
 
     Raises:
-        LabError: it could not.
+        LabError: That process failed.
     """
-    # As where an operator's settings have gone: OpenTofu then warns, whatever it is asked.
+    # With a missing CLI configuration file, OpenTofu prints a warning for every command.
     env = {**os.environ, "TF_CLI_CONFIG_FILE": "/nonexistent/.tofurc"}
     helper = [sys.executable, "-m", "selftests.machines.judged", str(folder), str(layer_dir)]
-    said = commands.run_command([*helper, *arguments], cwd=dirs.PROJECT_ROOT, env=env).stdout
-    found: list[str] = json.loads(said)
-    return found
+    stdout = commands.run_command([*helper, *arguments], cwd=dirs.PROJECT_ROOT, env=env).stdout
+    problems: list[str] = json.loads(stdout)
+    return problems

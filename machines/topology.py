@@ -1,6 +1,7 @@
-"""The machines and addresses of the lab: the runbook's own names and node LAN, a documentation WAN.
+"""The machines and addresses of the lab.
 
-Source: apply runbook, section 0 items 6 and 7, phase B (keepalived design facts).
+The names and the node LAN come from the apply runbook (section 0, items 6 and 7, and the keepalived
+design facts of phase B). The WAN uses a documentation range.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ WAN_BASTION: Final = IPv4Interface("192.0.2.10/24")
 WAN_WORKSTATION: Final = IPv4Interface("192.0.2.2/24")
 WAN_GATEWAY: Final = IPv4Interface("192.0.2.31/24")
 WAN_ROUTER: Final = IPv4Interface("192.0.2.1/24")
-"""Where the Internet would begin: it says of everything else that it cannot be reached."""
+"""The router to the Internet, which reports every other address as unreachable."""
 
 CEPH_LAN: Final = IPv4Network("192.168.96.0/20")
 CEPH_GATEWAY: Final = IPv4Interface("192.168.96.31/20")
@@ -45,11 +46,11 @@ WORKER_LABEL: Final = "wetopi.io/role=platform"
 CONTROL_PLANE_TAINT: Final = "node-role.kubernetes.io/control-plane=true:NoSchedule"
 
 IN_CONTAINER_SCRIPT: Final = "/usr/local/lib/machines-lab/in-container"
-"""What kwok is made to run whatever is exec'd with: namespace, pod, container, command."""
+"""The script that kwok runs for every exec, with the namespace, pod, container and command."""
 
 
 class MachineRole(StrEnum):
-    """What a machine is in the cluster."""
+    """The role of a machine in the cluster."""
 
     BASTION = "bastion"
     CONTROL_PLANE = "control-plane"
@@ -59,9 +60,9 @@ class MachineRole(StrEnum):
 
 
 class Phase(StrEnum):
-    """How far the cluster is applied.
+    """How far the cluster is installed.
 
-    Not at all, cp01 alone, all control planes, workers too, the gateway's leg into Ceph's network.
+    In order: not at all, only cp01, all control planes, the workers too, and the routing to Ceph.
     """
 
     ZERO = "0"
@@ -71,13 +72,13 @@ class Phase(StrEnum):
     F = "f"
 
     def includes(self, phase: Phase) -> bool:
-        """Whether that phase is applied as well, once this one is."""
+        """Return whether reaching this phase implies that `phase` was reached too."""
         return self >= phase
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """One machine. `address` is its leg on `lan`; `vip_priority` is keepalived's."""
+    """One machine. `address` is its address in `lan`, and `vip_priority` is for keepalived."""
 
     name: str
     kind: MachineRole
@@ -86,12 +87,12 @@ class Machine:
 
     @property
     def lan(self) -> IPv4Network:
-        """The network it stands in: the node LAN, but for Ceph's machines."""
+        """Return the machine's network, which is the node LAN except for the Ceph monitor."""
         return CEPH_LAN if self.kind is MachineRole.MONITOR else NODE_LAN
 
     @property
     def interface(self) -> IPv4Interface:
-        """The address with its network's prefix length."""
+        """Return the address with the prefix length of its network."""
         return IPv4Interface(f"{self.address}/{self.lan.prefixlen}")
 
 
@@ -109,43 +110,43 @@ WORKERS: Final = (
 GATEWAY: Final = Machine("wetopi-natgw01", MachineRole.GATEWAY, IPv4Address("10.72.0.2"))
 MONITOR: Final = Machine("ceph-mon01", MachineRole.MONITOR, IPv4Address("192.168.96.10"))
 MACHINES: Final = (BASTION, *CONTROL_PLANES, *WORKERS, GATEWAY)
-"""What the inventory knows by name, and every `up` starts."""
+"""The machines that the inventory names and that every `up` starts."""
 
 WAN_ADDRESSES: Final = {BASTION: WAN_BASTION, GATEWAY: WAN_GATEWAY}
 TLS_SAN: Final = (VIP.ip, *(machine.address for machine in CONTROL_PLANES))
 
 
 def list_applied_servers(phase: Phase) -> tuple[Machine, ...]:
-    """The control planes that carry RKE2 and keepalived at the end of `phase`, in join order."""
+    """Return the control planes that run RKE2 and keepalived after `phase`, in join order."""
     if phase is Phase.ZERO:
         return ()
     return CONTROL_PLANES[:1] if phase is Phase.B else CONTROL_PLANES
 
 
 def list_upgradable_phases(target: Phase) -> tuple[Phase, ...]:
-    """The earlier phases from which the lab can go on to `target`."""
-    return tuple(each for each in (Phase.D, Phase.C, Phase.ZERO) if each < target)
+    """Return the earlier phases from which the lab can advance to `target`."""
+    return tuple(phase for phase in (Phase.D, Phase.C, Phase.ZERO) if phase < target)
 
 
 def list_joined_workers(phase: Phase) -> tuple[Machine, ...]:
-    """The workers that have joined at the end of `phase`, in join order."""
+    """Return the workers that have joined after `phase`, in join order."""
     return WORKERS if phase.includes(Phase.D) else ()
 
 
 def list_running_machines(phase: Phase) -> tuple[Machine, ...]:
-    """The machines that run at the end of `phase`."""
+    """Return the machines that are running after `phase`."""
     return (*MACHINES, MONITOR) if phase.includes(Phase.F) else MACHINES
 
 
 def get_machine(name: str) -> Machine:
-    """The machine of that name; an unambiguous ending will do (`cp01`, `ops01`).
+    """Return the machine with this name or unambiguous suffix, such as `cp01`.
 
     Raises:
-        LabError: no machine, or more than one, has that ending.
+        LabError: No machine, or more than one, has this suffix.
     """
-    every = (*MACHINES, MONITOR)
-    matches = [machine for machine in every if machine.name.endswith(name)] if name else []
+    machines = (*MACHINES, MONITOR)
+    matches = [machine for machine in machines if machine.name.endswith(name)] if name else []
     if len(matches) == 1:
         return matches[0]
-    known = ", ".join(machine.name for machine in every)
+    known = ", ".join(machine.name for machine in machines)
     raise LabError(f"no machine is called {name!r}; the lab has {known}")

@@ -24,7 +24,7 @@ _ALL_NODES: Final = tuple(
 def _stop_agent() -> None:
     _WORKER_TO_STOP.check_output("systemctl", "stop", workers.AGENT_UNIT)
     name = _WORKER_TO_STOP.machine.name
-    # Only the controller-manager's own patience tells that a node is gone.
+    # The node becomes Unknown only after the controller-manager's grace period.
     _WORKER_TO_STOP.wait_until(
         "Unknown node",
         lambda: workers.get_ready_status(name) == "Unknown",
@@ -53,12 +53,12 @@ def _restore_taint(_: str) -> None:
 
 
 def _stop_coredns() -> None:
-    # On every node, or its kubelet would start the container again in two seconds.
+    # Mask it on every node, or a kubelet would restart the container within two seconds.
     for container in _ALL_NODES:
         container.check_output("systemctl", "mask", "--runtime", _COREDNS_UNIT)
         container.run(["systemctl", "kill", "--signal=SIGKILL", _COREDNS_UNIT])
     _WORKER_TO_STOP.wait_until(
-        "dead name service",
+        "DNS failure",
         lambda: bool(workers.check_dns_resolves()),
         timeout=_SETTLE_TIMEOUT_SECONDS,
     )
@@ -104,14 +104,14 @@ FAULTS: Final = (
     ),
     Fault(
         "coredns-stopped",
-        "no CoreDNS runs; its pods are there and not Ready",
+        "CoreDNS is stopped everywhere; its pods exist but are not Ready",
         _stop_coredns,
         _start_coredns,
         phase=topology.Phase.D,
     ),
     Fault(
         "reboot-ignored",
-        f"{_WORKER_TO_REBOOT.machine.name} is told to reboot and does not",
+        f"{_WORKER_TO_REBOOT.machine.name} ignores the reboot command",
         _mask_reboot_target,
         _unmask_reboot_target,
         phase=topology.Phase.D,

@@ -1,4 +1,4 @@
-"""The operator's part after the restore: what phase E leaves, the bastion's tools, the workers."""
+"""The operator's steps after the restore: phase E's objects, the bastion's tools, the workers."""
 
 from __future__ import annotations
 
@@ -33,19 +33,18 @@ _USER_ID: Final = 1000
 
 
 def join_workers(token: str) -> None:
-    """Bring a cluster of healthy control planes to the end of phase D; agents join with `token`.
+    """Bring a healthy cluster to the end of phase D by joining the workers with `token`.
 
     Raises:
-        LabError: something does not come up; the text has its journal.
+        LabError: A component did not start. The message includes its journal.
     """
     with progress_step("installing the objects of Cilium and of RKE2's charts"):
         for name in ("cilium", "rke2"):
             apply_manifest(name)
         provision_bastion()
-    with progress_step("starting kube-proxy anew on the control planes"):
-        # One that has lived through outages of its API after a restore was seen to leave Services
-        # without their endpoints; RKE2 starts its static pods anew with the server, the lab's
-        # stand-in does not.
+    with progress_step("restarting kube-proxy on the control planes"):
+        # After the API outages of a restore, kube-proxy has been seen to leave Services without
+        # endpoints. RKE2 restarts its static pods with the server, but the lab's fake does not.
         for machine in topology.CONTROL_PLANES:
             Container(machine).check_output("systemctl", "restart", _KUBE_PROXY_UNIT)
     with progress_step("tainting the control planes"):
@@ -64,63 +63,63 @@ def join_workers(token: str) -> None:
 
 
 def apply_manifest(name: str) -> None:
-    """Apply a file of `machines/manifests`.
+    """Apply a file from `machines/manifests`.
 
     Raises:
-        LabError: the API refuses it.
+        LabError: The API server rejected it.
     """
     text = Template((_MANIFESTS_DIR / f"{name}.yaml").read_text()).substitute(_MANIFEST_VALUES)
     cluster.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=text)
 
 
 def spread_workload() -> None:
-    """Let the workload's pods be made anew, so that every worker has some.
+    """Recreate the workload's pods so that every worker runs some of them.
 
     Raises:
-        LabError: one has none, or they do not become Ready.
+        LabError: A worker got no pod, or the pods did not become Ready.
     """
-    of_workload = ("--namespace=machines-lab", "--output=json")
-    cluster.kubectl(of_workload[0], "delete", "pods", "--all", timeout=_SETTLE_TIMEOUT_SECONDS)
+    options = ("--namespace=machines-lab", "--output=json")
+    cluster.kubectl(options[0], "delete", "pods", "--all", timeout=_SETTLE_TIMEOUT_SECONDS)
     _wait_until_passing(check_workers_healthy)
-    pods = json.loads(cluster.kubectl("get", "pods", *of_workload))["items"]
-    bare = {machine.name for machine in topology.WORKERS} - {
+    pods = json.loads(cluster.kubectl("get", "pods", *options))["items"]
+    without_pods = {machine.name for machine in topology.WORKERS} - {
         pod["spec"]["nodeName"] for pod in pods
     }
-    if bare:
-        raise LabError(f"no pod of the workload came to {', '.join(sorted(bare))}")
+    if without_pods:
+        raise LabError(f"no pod of the workload was scheduled on {', '.join(sorted(without_pods))}")
 
 
 def check_workers_healthy() -> list[str]:
-    """What is wrong with the joined workers and what runs on all nodes; empty when healthy."""
-    found = []
+    """Return the problems of the workers' agents and of all nodes, pods and DNS."""
+    problems = []
     for machine in topology.WORKERS:
         state = cluster.get_unit_state(Container(machine), AGENT_UNIT)
         if state != "active":
-            found.append(f"{machine.name}: {AGENT_UNIT} is {state}")
+            problems.append(f"{machine.name}: {AGENT_UNIT} is {state}")
     try:
-        found += [*_check_nodes_ready(), *_check_pods_ready()]
-    except LabError as reason:
-        return [*found, str(reason)]
-    return found + check_dns_resolves()
+        problems += [*_check_nodes_ready(), *_check_pods_ready()]
+    except LabError as error:
+        return [*problems, str(error)]
+    return problems + check_dns_resolves()
 
 
 def check_dns_resolves() -> list[str]:
-    """The workers on which the cluster's DNS does not answer, each with a sentence."""
-    asked = ["nslookup", "-timeout=2", "-retry=0", DNS_NAME, str(topology.DNS_SERVICE_IP)]
+    """Return a message for each worker on which the cluster DNS does not resolve the API."""
+    argv = ["nslookup", "-timeout=2", "-retry=0", DNS_NAME, str(topology.DNS_SERVICE_IP)]
     return [
-        f"{machine.name}: {topology.DNS_SERVICE_IP} does not tell {DNS_NAME}"
+        f"{machine.name}: {topology.DNS_SERVICE_IP} does not resolve {DNS_NAME}"
         for machine in topology.WORKERS
-        # The whole line: the resolver's own address begins like the answer.
+        # Match the whole line, because the resolver's own address has the same prefix.
         if f"Address: {topology.API_SERVICE_IP}"
-        not in Container(machine).run(asked).stdout.splitlines()
+        not in Container(machine).run(argv).stdout.splitlines()
     ]
 
 
 def get_ready_status(node_name: str) -> str:
-    """The status of a node's condition Ready; empty if it has none.
+    """Return the status of a node's Ready condition, or an empty string if it has none.
 
     Raises:
-        LabError: the API does not answer.
+        LabError: The API server is unreachable.
     """
     return next(
         (
@@ -133,7 +132,7 @@ def get_ready_status(node_name: str) -> str:
 
 
 def provision_bastion() -> None:
-    """Give the bastion kubectl and cp01's kubeconfig with the VIP in it (runbook, 0 item 9)."""
+    """Install kubectl and a kubeconfig for the VIP on the bastion (runbook, section 0, item 9)."""
     bastion = Container(topology.BASTION)
     content = _FIRST_SERVER.read_file(cluster.KUBECONFIG_PATH).replace(
         "https://127.0.0.1:", f"https://{topology.VIP.ip}:"
@@ -151,9 +150,9 @@ def provision_bastion() -> None:
 
 def _wait_until_passing(check: Callable[[], list[str]]) -> None:
     deadline = time.monotonic() + _SETTLE_TIMEOUT_SECONDS
-    while found := check():
+    while problems := check():
         if time.monotonic() > deadline:
-            raise LabError(f"after {_SETTLE_TIMEOUT_SECONDS:.0f} s: {'; '.join(found)}")
+            raise LabError(f"after {_SETTLE_TIMEOUT_SECONDS:.0f} s: {'; '.join(problems)}")
         time.sleep(1)
 
 
@@ -172,28 +171,32 @@ def _list_nodes() -> list[dict[str, Any]]:
 
 def _check_nodes_ready() -> list[str]:
     nodes = {node["metadata"]["name"]: node for node in _list_nodes()}
-    found = []
+    problems = []
     for machine in (*topology.CONTROL_PLANES, *topology.WORKERS):
         node = nodes.get(machine.name)
         if node is None:
-            found.append(f"{machine.name} is not registered")
+            problems.append(f"{machine.name} is not registered")
             continue
         taints = {_format_taint(taint) for taint in node["spec"].get("taints", [])}
-        wanted = {topology.CONTROL_PLANE_TAINT} if machine in topology.CONTROL_PLANES else set()
-        if _get_ready_condition_status(node) != "True" or taints != wanted:
-            found.append(
+        expected_taints = (
+            {topology.CONTROL_PLANE_TAINT} if machine in topology.CONTROL_PLANES else set()
+        )
+        if _get_ready_condition_status(node) != "True" or taints != expected_taints:
+            problems.append(
                 f"{machine.name}: Ready {_get_ready_condition_status(node)!r}, taints "
                 f"{sorted(taints)}"
             )
         label, _, value = topology.WORKER_LABEL.partition("=")
         if machine in topology.WORKERS and node["metadata"]["labels"].get(label) != value:
-            found.append(f"{machine.name} has not the label {topology.WORKER_LABEL}")
-    return found
+            problems.append(f"{machine.name} lacks the label {topology.WORKER_LABEL}")
+    return problems
 
 
 def _get_ready_condition_status(node: dict[str, Any]) -> str:
     conditions = node["status"].get("conditions", [])
-    return next((one["status"] for one in conditions if one["type"] == "Ready"), "")
+    return next(
+        (condition["status"] for condition in conditions if condition["type"] == "Ready"), ""
+    )
 
 
 def _format_taint(taint: dict[str, str]) -> str:
@@ -202,16 +205,16 @@ def _format_taint(taint: dict[str, str]) -> str:
 
 def _check_pods_ready() -> list[str]:
     pods = json.loads(cluster.kubectl("get", "pods", "--all-namespaces", "-o", "json"))["items"]
-    found = []
+    problems = []
     for pod in pods:
         statuses = pod["status"].get("containerStatuses", [])
-        if not statuses or not all(one["ready"] for one in statuses):
-            found.append(f"pod {pod['metadata']['name']} is not Ready")
-    return found
+        if not statuses or not all(status["ready"] for status in statuses):
+            problems.append(f"pod {pod['metadata']['name']} is not Ready")
+    return problems
 
 
 def _create_cilium_nodes() -> None:
-    """One for each node, with the share of the pods' network that the node has."""
+    """Create a CiliumNode with the pod CIDRs of each node."""
     items = [
         {
             "apiVersion": "cilium.io/v2",

@@ -1,6 +1,6 @@
-"""The controller's side, as the operator's workstation has it (runbook 0): below the lab's state.
+"""The operator's workstation (runbook, section 0), kept in the lab's state directory.
 
-Git is the real one, and so is what it says; Ansible is a stand-in.
+Git is real, but Ansible is a fake.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ INVENTORY_PATHS: Final = {
     "hosts_json": HOSTS_JSON_PATH,
     "tmp": f"{WORKSTATION_DIR}/temporary",
 }
-"""What the inventory says of it. The last stands for /tmp, so that the host's own plays no part."""
+"""The workstation's paths in the inventory. `tmp` replaces /tmp, so the host's has no effect."""
 
 GROUP_VAR_NAMES: Final = {
     "vip": "rke2_api_vip",
@@ -45,7 +45,7 @@ GROUP_VAR_NAMES: Final = {
     "tls_san": "rke2_tls_san",
     "server_url": "rke2_server_url",
 }
-"""Which of the playbooks' shared variables hold facts of the inventory."""
+"""The names of the Ansible group variables that hold each inventory value."""
 
 _INFRASTRUCTURE_SOURCE_DIR: Final = Path(__file__).parent / "infrastructure"
 _ROLES: Final = ("rke2-server", "rke2-agent")
@@ -61,7 +61,7 @@ tofu/hypervisor/
 ansible/files/rke2/node-token
 ansible/inventories/prod/hosts.json
 """
-"""What Git is told to ignore in the infrastructure repository."""
+"""The .gitignore file of the infrastructure repository."""
 _GROUP_VARS_YAML: Final = f"""\
 rke2_api_vip: {topology.VIP.ip}
 rke2_server_url: "https://{topology.VIP.ip}:{topology.SUPERVISOR_PORT}"
@@ -92,15 +92,15 @@ _DECISION_RECORDS: Final = {
 _ANSIBLE_INVENTORY_MODULE: Final = "rke2_acceptance.lab.components.preconditions.ansible_inventory"
 _ANSIBLE_PLAYBOOK_SCRIPT: Final = f"""\
 #!/bin/sh
-# The real one wants a newer Python than this host may have, and is never asked for more.
-[ "$*" = --version ] || {{ echo "the lab's Ansible only tells its version" >&2; exit 2; }}
+# The real Ansible may need a newer Python than this host has, and only its version is queried.
+[ "$*" = --version ] || {{ echo "the lab's Ansible only prints its version" >&2; exit 2; }}
 echo "ansible-playbook [core {ANSIBLE_VERSION}]"
 echo "  config file = None"
 """
 _GIT_IDENTITY_ENV: Final = {
-    f"GIT_{part}_{what}": value
+    f"GIT_{part}_{field}": value
     for part in ("AUTHOR", "COMMITTER")
-    for what, value in (
+    for field, value in (
         ("NAME", "Machines Lab"),
         ("EMAIL", f"lab@{topology.BASTION.name}"),
         ("DATE", "2026-08-29T00:00:00Z"),
@@ -109,10 +109,13 @@ _GIT_IDENTITY_ENV: Final = {
 
 
 def create_workstation(token: str) -> dict[str, str]:
-    """Make checkouts, token, inventory and venv; the commit that each checkout must contain.
+    """Create the checkouts, join token, Ansible inventory and virtual environment.
+
+    Returns:
+        The commit that each checkout must contain.
 
     Raises:
-        LabError: Git is missing, or refuses.
+        LabError: Git is missing or failed.
     """
     (dirs.get_state_dir() / INVENTORY_PATHS["tmp"]).mkdir(parents=True)
     (dirs.get_state_dir() / WORKSTATION_DIR).chmod(0o700)
@@ -134,25 +137,25 @@ def create_workstation(token: str) -> dict[str, str]:
 
 
 def write_hosts_json(*, without_jump: Machine | None = None) -> None:
-    """Write Ansible's inventory: each VM through the bastion, and the controller itself.
+    """Write Ansible's inventory, with localhost and every VM behind the bastion.
 
     Args:
-        without_jump: a machine that Ansible is to reach directly.
+        without_jump: A machine that Ansible should reach directly instead.
     """
     jump = {
         "ansible_ssh_common_args": f"-o ProxyJump={topology.SSH_USER}@{topology.WAN_BASTION.ip}"
     }
     groups: dict[str, dict[str, dict[str, object]]] = {}
     for machine in topology.MACHINES:
-        about: dict[str, object] = {
+        host_vars: dict[str, object] = {
             "ansible_host": str(machine.address),
             "ansible_user": topology.SSH_USER,
         }
         if machine == topology.BASTION:
-            about["ansible_host"] = str(topology.WAN_BASTION.ip)
+            host_vars["ansible_host"] = str(topology.WAN_BASTION.ip)
         elif machine != without_jump:
-            about |= jump
-        groups.setdefault(str(machine.kind).replace("-", "_"), {})[machine.name] = about
+            host_vars |= jump
+        groups.setdefault(str(machine.kind).replace("-", "_"), {})[machine.name] = host_vars
     local = {"localhost": {"ansible_connection": "local", "ansible_become": False}}
     children = {name: {"hosts": hosts} for name, hosts in groups.items()}
     _write_private_file(
@@ -161,22 +164,22 @@ def write_hosts_json(*, without_jump: Machine | None = None) -> None:
 
 
 def run_git(*arguments: str, folder: str = INFRASTRUCTURE_DIR) -> str:
-    """Run Git in a checkout; what it prints.
+    """Run Git in a checkout and return its output.
 
     Raises:
-        LabError: it failed.
+        LabError: Git failed.
     """
-    # Nothing of the operator's settings: they may sign, or run hooks.
-    nothing = {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull}
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    # Ignore the user's Git configuration, which may sign commits or run hooks.
+    no_config = {"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull}
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
     argv = ["git", "-C", str(dirs.get_state_dir() / folder), *arguments]
     return run_command(
-        argv, env={**kept, **nothing, **_GIT_IDENTITY_ENV, "LC_ALL": "C"}
+        argv, env={**inherited, **no_config, **_GIT_IDENTITY_ENV, "LC_ALL": "C"}
     ).stdout.strip()
 
 
 def _create_infrastructure_repo(folder: Path) -> str:
-    """The infrastructure checkout; the commit that made the configuration's folder."""
+    """Create the infrastructure checkout and return the commit that adds /etc/rancher/rke2."""
     _init_and_clone(folder)
     shutil.copytree(_INFRASTRUCTURE_SOURCE_DIR, folder, dirs_exist_ok=True)
     shared = {"ansible/inventories/prod/group_vars/all.yml": _GROUP_VARS_YAML}
@@ -195,7 +198,7 @@ def _create_infrastructure_repo(folder: Path) -> str:
 
 
 def _create_docs_repo(folder: Path) -> str:
-    """The docs checkout; the commit that merged the decisions."""
+    """Create the docs checkout and return the commit that adds the decision records."""
     _init_and_clone(folder)
     _commit_files(folder, "Begin", {"README.md": "Design documents.\n"})
     merged = _commit_files(
@@ -219,14 +222,15 @@ def _init_and_clone(folder: Path) -> None:
 
 
 def _commit_files(folder: Path, message: str, files: Mapping[str, str]) -> str:
+    """Write and commit the files, and return the commit's hash."""
     for path, content in files.items():
-        place = folder / path
-        place.parent.mkdir(parents=True, exist_ok=True)
-        place.write_text(content)
-    at = f"{WORKSTATION_DIR}/{folder.name}"
-    run_git("add", "--all", folder=at)
-    run_git("commit", "--quiet", f"--message={message}", folder=at)
-    return run_git("rev-parse", "HEAD", folder=at)
+        target = folder / path
+        target.parent.mkdir(parents=True, exist_ok=True)
+        target.write_text(content)
+    checkout = f"{WORKSTATION_DIR}/{folder.name}"
+    run_git("add", "--all", folder=checkout)
+    run_git("commit", "--quiet", f"--message={message}", folder=checkout)
+    return run_git("rev-parse", "HEAD", folder=checkout)
 
 
 def _push(folder: Path) -> None:
@@ -234,6 +238,6 @@ def _push(folder: Path) -> None:
 
 
 def _write_private_file(path: str, content: str) -> None:
-    place = dirs.get_state_dir() / path
-    place.parent.mkdir(parents=True, exist_ok=True)
-    dirs.write_private_file(place, content)
+    target = dirs.get_state_dir() / path
+    target.parent.mkdir(parents=True, exist_ok=True)
+    dirs.write_private_file(target, content)

@@ -1,1 +1,1 @@
-"""What runs inside a machine in place of the `rke2` program: standard library and PyYAML only."""
+"""The fake `rke2` that runs inside a machine. It uses only the standard library and PyYAML."""

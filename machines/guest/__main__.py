@@ -1,4 +1,4 @@
-"""The commands of the stand-in: those of `rke2`, `crictl`, its units and its kubelet."""
+"""The commands of the fake `rke2` and `crictl`, and those that its units and kubelet run."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _RESTORE_PATH_OPTION = "--cluster-reset-restore-path"
 
 
 def main(arguments: list[str]) -> int:
-    """Run one command; its exit status."""
+    """Run one command and return its exit status."""
     name, rest = (arguments[0], arguments[1:]) if arguments else ("", [])
     if name in _COMMANDS:
         return _COMMANDS[name](rest)
@@ -51,10 +51,11 @@ def _run_agent(_: Sequence[str]) -> int:
 
 
 def _load_config_or_log() -> Config | None:
+    """Return the node's configuration, or log a fatal error and return None."""
     try:
         return load_config(CONFIG)
-    except (OSError, ValueError) as reason:
-        journal.fatal(f"Failed to load the configuration: {reason}")
+    except (OSError, ValueError) as error:
+        journal.fatal(f"Failed to load the configuration: {error}")
         return None
 
 
@@ -65,21 +66,21 @@ def _kill_kubelet(_: Sequence[str]) -> int:
 
 def _run_server(flags: Sequence[str]) -> int:
     try:
-        given = _parse_server_flags(flags)
-    except client.FatalError as reason:
-        return client.report_fatal_error(reason)
+        options = _parse_server_flags(flags)
+    except client.FatalError as error:
+        return client.report_fatal_error(error)
     config = _load_config_or_log()
     if config is None:
         return 1
-    if token := given.get("--token"):
+    if token := options.get("--token"):
         config = dataclasses.replace(config, token=token)
-    if "--cluster-reset" in given:
-        return reset.run_cluster_reset(config, given.get(_RESTORE_PATH_OPTION, ""))
+    if "--cluster-reset" in options:
+        return reset.run_cluster_reset(config, options.get(_RESTORE_PATH_OPTION, ""))
     return server.run_server(config)
 
 
 def _parse_server_flags(arguments: Sequence[str]) -> dict[str, str]:
-    found = {}
+    options = {}
     remaining = list(arguments)
     while remaining:
         name, equals, value = remaining.pop(0).partition("=")
@@ -89,12 +90,12 @@ def _parse_server_flags(arguments: Sequence[str]) -> dict[str, str]:
             if not remaining:
                 raise client.FatalError(f"flag needs an argument: {name}")
             value = remaining.pop(0)
-        found[name] = value
-    if _RESTORE_PATH_OPTION in found and "--cluster-reset" not in found:
+        options[name] = value
+    if _RESTORE_PATH_OPTION in options and "--cluster-reset" not in options:
         raise client.FatalError(
             f"invalid flag use; --cluster-reset required with {_RESTORE_PATH_OPTION}"
         )
-    return found
+    return options
 
 
 _COMMANDS: Final[dict[str, Callable[[Sequence[str]], int]]] = {

@@ -1,4 +1,4 @@
-"""`rke2 agent`: joins this worker by its token, says READY, and keeps it until it is stopped."""
+"""The fake `rke2 agent`, which joins this worker with its token and runs until it is stopped."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 
 
 def run_agent(config: Config) -> int:
-    """Serve until SIGTERM; the exit status. Containers go on without us, the kubelet does not."""
+    """Run the agent until SIGTERM and return the exit status.
+
+    The kubelet stops with the agent, but the containers keep running.
+    """
     unit.install_exit_handlers()
     if config.server is None:
         journal.fatal("Error: --server is required")
@@ -29,7 +32,7 @@ def run_agent(config: Config) -> int:
     kubelet.write_kubelet_config(host, config.cluster_dns)
     containers.write_static_manifest(components.build_kube_proxy_pod(config), config.node_name)
     api = ApiClient(host, folder=AGENT, client="client-kubelet")
-    node, bound = Node(api, config), ScheduledPods(api, config)
+    node, scheduled_pods = Node(api, config), ScheduledPods(api, config)
     with unit.keep_containers_running():
         unit.retry_until_success(
             "register the node", lambda: node.register(dict(config.node_labels), {})
@@ -38,20 +41,25 @@ def run_agent(config: Config) -> int:
         try:
             journal.notify_ready()
             journal.info("rke2 agent is up and running")
-            return unit.run_sync_loop(process, bound.reconcile, lambda: _sync_mirror_pods(node))
+            return unit.run_sync_loop(
+                process, scheduled_pods.reconcile, lambda: _sync_mirror_pods(node)
+            )
         finally:
             kubelet.stop_kubelet()
 
 
 def _join_cluster(config: Config, server: str) -> Config:
-    """As the real agent: it asks again for ever, and its unit stays `activating`."""
+    """Fetch the node's certificates and return the configuration with the cluster's networks.
+
+    Like the real agent, this retries forever while its unit stays `activating`.
+    """
     while True:
         try:
             return certificates.fetch_node_certificates(config, server)
-        except supervisor.SupervisorError as refusal:
-            reason = str(refusal)
-            if refusal.status == http.client.UNAUTHORIZED:
-                reason = f"token is not valid: {refusal}"
+        except supervisor.SupervisorError as error:
+            reason = str(error)
+            if error.status == http.client.UNAUTHORIZED:
+                reason = f"token is not valid: {error}"
         except (OSError, http.client.HTTPException) as failure:
             reason = f"failed to get CA certs: {failure}"
         journal.error(f"Failed to validate connection to cluster at {server}: {reason}")
@@ -61,5 +69,5 @@ def _join_cluster(config: Config, server: str) -> Config:
 def _sync_mirror_pods(node: Node) -> None:
     try:
         node.sync_mirror_pods()
-    except unit.API_ERRORS as reason:
-        journal.warning(f"Failed to update the node's state: {reason}")
+    except unit.API_ERRORS as error:
+        journal.warning(f"Failed to update the node's state: {error}")

@@ -1,4 +1,4 @@
-"""A Kubernetes client of a few lines: JSON over TLS with a client certificate."""
+"""A minimal Kubernetes client that sends JSON over TLS with a client certificate."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ Json = dict[str, Any]
 
 
 class ApiError(Exception):
-    """The API answered with something else than 2xx. `status` is the HTTP status."""
+    """The API server returned a status other than 2xx, which is in `status`."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(f"HTTP {status}: {text[:300]}")
@@ -26,17 +26,17 @@ class ApiError(Exception):
 
 
 class Api(Protocol):
-    """What the kubelet and the server need of the Kubernetes API."""
+    """The part of the Kubernetes API that the kubelet and the server need."""
 
     def request(
         self, method: str, path: str, body: Json | None = None, patch: str = "merge"
     ) -> Json:
-        """The decoded answer of one call."""
+        """Send one request and return the decoded response."""
         ...
 
 
 class ApiClient:
-    """One API server, asked with a client certificate of a folder: `system:apiserver`'s."""
+    """A client of one API server. By default it authenticates as `system:apiserver`."""
 
     def __init__(
         self,
@@ -54,11 +54,13 @@ class ApiClient:
     def request(
         self, method: str, path: str, body: Json | None = None, patch: str = "merge"
     ) -> Json:
-        """The decoded answer; a body with PATCH is a `patch` ("merge" or "strategic-merge") patch.
+        """Send one request and return the decoded response.
+
+        For PATCH, `patch` is the patch type: "merge" or "strategic-merge".
 
         Raises:
-            ApiError: another status than 2xx.
-            OSError, http.client.HTTPException: no answer.
+            ApiError: The status was not 2xx.
+            OSError, http.client.HTTPException: The API server is unreachable.
         """
         status, text = self._send_request(method, path, body, patch)
         if status >= http.client.MULTIPLE_CHOICES:
@@ -67,7 +69,7 @@ class ApiClient:
         return decoded
 
     def is_ready(self) -> bool:
-        """Whether `/readyz` is 200 and exactly `ok` just now."""
+        """Return whether `/readyz` responds with status 200 and exactly `ok`."""
         try:
             return self._send_request("GET", "/readyz", None, "merge") == (http.client.OK, "ok")
         except (OSError, http.client.HTTPException):
@@ -79,15 +81,17 @@ class ApiClient:
         connection = http.client.HTTPSConnection(
             self._host, self._port, timeout=_REQUEST_TIMEOUT_SECONDS, context=self._ssl_context
         )
-        kind = f"application/{patch}-patch+json" if method == "PATCH" else "application/json"
+        content_type = (
+            f"application/{patch}-patch+json" if method == "PATCH" else "application/json"
+        )
         try:
             connection.request(
                 method,
                 path,
                 body=None if body is None else json.dumps(body),
-                headers={"Content-Type": kind, "Accept": "application/json"},
+                headers={"Content-Type": content_type, "Accept": "application/json"},
             )
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
+            response = connection.getresponse()
+            return response.status, response.read().decode()
         finally:
             connection.close()

@@ -1,6 +1,6 @@
-"""Port 6444 of loopback: the server's load balancer, of which only the port is kept here.
+"""The loopback port 6444 of the server's load balancer, which the fake only binds.
 
-Two servers of one node cannot both have it: that is what keeps a reset off a running one.
+Two servers on one node cannot both bind it, which prevents a reset while a server is running.
 """
 
 from __future__ import annotations
@@ -12,21 +12,21 @@ PORT: Final = 6444
 
 
 class PortInUseError(Exception):
-    """Another server of this node has the port; the text is the real server's."""
+    """Another server on this node holds the port. The message matches the real server's."""
 
 
 def bind_load_balancer_port() -> socket.socket:
-    """The listening port, open until it is closed or the process ends.
+    """Bind the port and return the listening socket.
 
     Raises:
-        PortInUseError: it is taken.
+        PortInUseError: The port is already in use.
     """
-    opened = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-    opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        opened.bind(("127.0.0.1", PORT))
-        opened.listen()
+        listener.bind(("127.0.0.1", PORT))
+        listener.listen()
     except OSError:
-        opened.close()
+        listener.close()
         raise PortInUseError(f"listen tcp 127.0.0.1:{PORT}: bind: address already in use") from None
-    return opened
+    return listener

@@ -1,4 +1,4 @@
-"""What the real server keeps in etcd under its token; here the token's mark alone."""
+"""The bootstrap key in etcd. The fake stores only a hash of the token, not the real data."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ _BOOTSTRAP_KEY_PREFIX: Final = "/bootstrap/"
 
 
 class WrongTokenError(Exception):
-    """The data in etcd was written under another token; the text is the real server's."""
+    """The data in etcd was written with another token. The message matches the real server's."""
 
 
 def reconcile_bootstrap_key(token: str) -> bool:
-    """Leave the token's mark in etcd, or find it there; whether it was there.
+    """Store the token's bootstrap key in etcd if needed, and return whether it already existed.
 
     Raises:
-        WrongTokenError: there is another one.
-        EtcdError: etcd did not answer.
+        WrongTokenError: etcd has the key of another token.
+        EtcdError: etcd is unreachable.
     """
-    own = f"{_BOOTSTRAP_KEY_PREFIX}{hashlib.sha256(token.encode()).hexdigest()[:12]}"
-    found = etcd.run_etcdctl_json("get", _BOOTSTRAP_KEY_PREFIX, "--prefix", "--keys-only").get(
+    key = f"{_BOOTSTRAP_KEY_PREFIX}{hashlib.sha256(token.encode()).hexdigest()[:12]}"
+    entries = etcd.run_etcdctl_json("get", _BOOTSTRAP_KEY_PREFIX, "--prefix", "--keys-only").get(
         "kvs", []
     )
-    names = {base64.b64decode(entry["key"]).decode() for entry in found}
+    names = {base64.b64decode(entry["key"]).decode() for entry in entries}
     if not names:
-        etcd.run_etcdctl_json("put", own, "{}")
+        etcd.run_etcdctl_json("put", key, "{}")
         return False
-    if own not in names:
+    if key not in names:
         raise WrongTokenError(
             "failed to save bootstrap data: bootstrap data already found and encrypted with "
             "different token"

@@ -1,6 +1,6 @@
-"""Pods that the scheduler put on this node: what of them is more than an object here.
+"""The effects of the pods that are scheduled on this node, beyond their API objects.
 
-The first Cilium agent brings the network, so the node becomes Ready. CoreDNS really runs.
+The first Cilium agent makes the node Ready, and CoreDNS really runs.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from .config import Config
 
 CNI_ANNOTATION: Final = "machines-lab/cni"
-"""The annotation that lets kwok's stages say that the node is Ready."""
+"""The annotation that makes kwok's stages report the node as Ready."""
 
 _COREDNS_CONTAINER: Final = "coredns"
 _READINESS_PORT: Final = 8181
@@ -27,7 +27,7 @@ _TOKEN_LIFETIME_SECONDS: Final = 365 * 24 * 3600
 
 
 class ScheduledPods:
-    """This node's pods as the API has them."""
+    """The pods that the API has assigned to this node."""
 
     def __init__(self, api: Api, config: Config) -> None:
         self._api = api
@@ -35,17 +35,20 @@ class ScheduledPods:
         self._has_cni = False
 
     def reconcile(self) -> None:
-        """Bring what really runs in line with the API, and tell it whether that is ready."""
+        """Start or stop containers to match the API, and report their readiness to it."""
         name = self._config.node_name
         try:
-            listed = self._api.request("GET", f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}")
-            pods = [pod for pod in listed["items"] if "deletionTimestamp" not in pod["metadata"]]
+            response = self._api.request(
+                "GET", f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"
+            )
+            pods = [pod for pod in response["items"] if "deletionTimestamp" not in pod["metadata"]]
             self._reconcile_cni(pods)
             self._reconcile_coredns(_find_pod_by_app(pods, "kube-dns"))
-        except unit.API_ERRORS as reason:
-            journal.info(f"Waiting for the pods of this node: {reason}")
+        except unit.API_ERRORS as error:
+            journal.info(f"Waiting for the pods of this node: {error}")
 
     def _reconcile_cni(self, pods: list[Json]) -> None:
+        """Annotate the node as having a network once a Cilium agent is running on it."""
         agent = _find_pod_by_app(pods, "cilium")
         if self._has_cni or agent is None or agent.get("status", {}).get("phase") != "Running":
             return
@@ -66,7 +69,7 @@ class ScheduledPods:
         self._report_readiness(pod, ready=self._is_coredns_ready())
 
     def _write_coredns_config(self, pod: Json) -> None:
-        """Corefile and credential, as ConfigMap and projected volume bring them in a cluster."""
+        """Write the Corefile and credentials that a ConfigMap and a volume would provide."""
         COREDNS.mkdir(parents=True, exist_ok=True)
         COREDNS.chmod(0o700)
         (COREDNS / "kubeconfig").write_text(
@@ -91,7 +94,7 @@ class ScheduledPods:
         return str(self._api.request("POST", path, body)["status"]["token"])
 
     def _is_coredns_ready(self) -> bool:
-        """The pod's readiness probe."""
+        """Return whether CoreDNS passes its readiness probe."""
         url = f"http://{self._config.node_ip}:{_READINESS_PORT}/ready"
         try:
             with urllib.request.urlopen(url, timeout=_PROBE_TIMEOUT_SECONDS):
@@ -100,41 +103,41 @@ class ScheduledPods:
             return False
 
     def _report_readiness(self, pod: Json, *, ready: bool) -> None:
-        status, said = pod.get("status", {}), "True" if ready else "False"
-        told = {one["type"]: one["status"] for one in status.get("conditions", [])}
-        if told.get("Ready", said) == said or not status.get("containerStatuses"):
+        status, expected = pod.get("status", {}), "True" if ready else "False"
+        current = {entry["type"]: entry["status"] for entry in status.get("conditions", [])}
+        if current.get("Ready", expected) == expected or not status.get("containerStatuses"):
             return
         now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         conditions = [
-            {"type": kind, "status": said, "lastTransitionTime": now}
+            {"type": kind, "status": expected, "lastTransitionTime": now}
             for kind in ("Ready", "ContainersReady")
         ]
-        each = [{**one, "ready": ready} for one in status["containerStatuses"]]
+        container_statuses = [{**entry, "ready": ready} for entry in status["containerStatuses"]]
         metadata = pod["metadata"]
         self._api.request(
             "PATCH",
             f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/status",
-            {"status": {"conditions": conditions, "containerStatuses": each}},
+            {"status": {"conditions": conditions, "containerStatuses": container_statuses}},
             patch="strategic-merge",
         )
 
 
 def _find_pod_by_app(pods: list[Json], app: str) -> Json | None:
-    found = (pod for pod in pods if pod["metadata"].get("labels", {}).get("k8s-app") == app)
-    return next(found, None)
+    matches = (pod for pod in pods if pod["metadata"].get("labels", {}).get("k8s-app") == app)
+    return next(matches, None)
 
 
 def _build_coredns_manifest(pod: Json) -> dict[str, Any]:
-    kept = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
+    metadata = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
     command = [str(PROGRAMS / "coredns"), "-conf", str(COREDNS / "Corefile")]
     return {
-        "metadata": kept,
+        "metadata": metadata,
         "spec": {"containers": [{"name": _COREDNS_CONTAINER, "command": command}]},
     }
 
 
 def _render_kubeconfig(api_service: str, token: str) -> str:
-    # The service's own address: what CoreDNS asks goes through kube-proxy.
+    # Use the Service address, so that the requests of CoreDNS go through kube-proxy.
     cluster = {
         "server": f"https://{api_service}:443",
         "certificate-authority": f"{AGENT}/server-ca.crt",
@@ -143,7 +146,7 @@ def _render_kubeconfig(api_service: str, token: str) -> str:
 
 
 def _render_corefile(address: str) -> str:
-    # The second block answers for the Internet, which there is none of: no such name.
+    # The lab has no Internet access, so the second block returns NXDOMAIN for all other names.
     return f"""cluster.local:53 in-addr.arpa:53 ip6.arpa:53 {{
     bind {address}
     errors

@@ -1,4 +1,4 @@
-"""`rke2 certificate check --output json`, of the certificates that this machine has."""
+"""The fake `rke2 certificate check --output json`, which lists this machine's certificates."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ if TYPE_CHECKING:
 
 
 def run_certificate_check(_: Sequence[str]) -> int:
-    """As the real one, it ends with 0 whatever it finds."""
+    """Print each certificate's expiry and return 0 even if one has expired, as RKE2 does."""
     data, rows = Path("/var/lib/rancher/rke2"), []
     for path in (*data.glob("agent/*.crt"), *data.glob("server/tls/**/*.crt")):
-        asked = ["/usr/bin/openssl", "x509", "-noout", "-enddate", "-in", str(path)]
-        said = subprocess.check_output(asked, text=True)
-        end = ssl.cert_time_to_seconds(said.strip().removeprefix("notAfter="))
+        argv = ["/usr/bin/openssl", "x509", "-noout", "-enddate", "-in", str(path)]
+        stdout = subprocess.check_output(argv, text=True)
+        expiry = ssl.cert_time_to_seconds(stdout.strip().removeprefix("notAfter="))
         rows.append(
             {
                 "Filename": path.name,
-                "ExpiryTime": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(end)),
-                "Status": "OK" if end > time.time() else "EXPIRED",
+                "ExpiryTime": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expiry)),
+                "Status": "OK" if expiry > time.time() else "EXPIRED",
             }
         )
     sys.stdout.write(json.dumps({"Certificates": rows}) + "\n")

@@ -1,4 +1,4 @@
-"""A joining node's certificates: it makes the keys, a server certifies them for its token."""
+"""The certificates of a joining node, which creates the keys and has a server sign them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _CERTIFICATE_KINDS: Final = ("serving-kubelet", "client-kubelet", "client-kube-proxy")
 
 KINDS_BY_URL_PATH: Final = {f"/v1-rke2/{kind}.crt": kind for kind in _CERTIFICATE_KINDS}
-"""Where the supervisor issues them -> which."""
+"""The kind of certificate that the supervisor issues at each URL path."""
 
 _VALIDITY_DAYS: Final = "365"
 _NODE_NAME_PATTERN: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
@@ -26,13 +26,13 @@ _IPV4_PATTERN: Final = re.compile(r"(\d{1,3}\.){3}\d{1,3}")
 
 
 def fetch_node_certificates(config: Config, server: str) -> Config:
-    """Get authority, certificates and networks from the supervisor at `server`; what is known then.
+    """Fetch the CA and certificates, and return `config` with the cluster's networks.
 
-    The authority is believed at first sight: a token of 32 digits says nothing of it.
+    The CA is trusted on first use, because a short token of 32 digits does not identify it.
 
     Raises:
-        OSError, http.client.HTTPException: no answer.
-        RefusedError: an answer other than 200; 401 for a wrong token.
+        OSError, http.client.HTTPException: The supervisor is unreachable.
+        SupervisorError: The status was not 200. It is 401 for a wrong token.
     """
     AGENT.mkdir(parents=True, exist_ok=True)
     AGENT.chmod(0o700)
@@ -40,10 +40,10 @@ def fetch_node_certificates(config: Config, server: str) -> Config:
     _write_pem_file(authority, supervisor.fetch_ca_certificate(server))
     for path, kind in KINDS_BY_URL_PATH.items():
         body = {"csr": _create_csr(kind), "node": config.node_name, "address": config.node_ip}
-        answer = supervisor.call_supervisor(
+        response = supervisor.call_supervisor(
             server, "POST", path, config.token, body=body, ca_file=authority
         )
-        _write_pem_file(AGENT / f"{kind}.crt", answer["certificate"])
+        _write_pem_file(AGENT / f"{kind}.crt", response["certificate"])
     networks = supervisor.call_supervisor(
         server, "GET", supervisor.CONFIG_URL_PATH, config.token, ca_file=authority
     )
@@ -53,10 +53,10 @@ def fetch_node_certificates(config: Config, server: str) -> Config:
 
 
 def issue_certificate(kind: str, body: Any) -> dict[str, str]:
-    """The certificate of that kind for a node's key; who it names is for the server to say.
+    """Sign a node's request for a certificate of this kind. The server chooses the subject.
 
     Raises:
-        RuntimeError: the body names no node, or openssl refuses the request.
+        RuntimeError: The body names no valid node, or openssl rejected the request.
     """
     node, address = str(body["node"]), str(body["address"])
     if not _NODE_NAME_PATTERN.fullmatch(node) or not _IPV4_PATTERN.fullmatch(address):
@@ -68,8 +68,8 @@ def issue_certificate(kind: str, body: Any) -> dict[str, str]:
     }[kind]
     usage = "serverAuth" if kind == "serving-kubelet" else "clientAuth"
     names = f"DNS:{node},DNS:localhost,IP:{address},IP:127.0.0.1"
-    with tempfile.TemporaryDirectory() as folder:
-        request, extensions = Path(folder) / "csr", Path(folder) / "extensions"
+    with tempfile.TemporaryDirectory() as directory:
+        request, extensions = Path(directory) / "csr", Path(directory) / "extensions"
         request.write_text(str(body["csr"]))
         extensions.write_text(f"extendedKeyUsage={usage}\nsubjectAltName={names}\n")
         certificate = _run_openssl(
@@ -88,10 +88,10 @@ def _create_csr(kind: str) -> str:
 
 
 def _run_openssl(*arguments: str) -> str:
-    done = subprocess.run(["openssl", *arguments], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise RuntimeError(f"openssl {arguments[0]}: {done.stderr.strip()}")
-    return done.stdout
+    result = subprocess.run(["openssl", *arguments], capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise RuntimeError(f"openssl {arguments[0]}: {result.stderr.strip()}")
+    return result.stdout
 
 
 def _write_pem_file(path: Path, content: str) -> None:

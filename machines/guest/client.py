@@ -1,4 +1,4 @@
-"""The commands that ask the local supervisor: their token, and their words when it fails."""
+"""The client that `rke2` commands use to call the local supervisor, with RKE2's error texts."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from . import journal, supervisor
 from .paths import TOKEN
 
 REQUEST_TIMEOUT_SECONDS: Final = 120.0
-"""Seconds after which the real tool gives up, too."""
+"""The request timeout, which is the same as that of the real command."""
 
 
 class FatalError(Exception):
-    """What the real tool says last, after `Error: `; it ends with rc 1."""
+    """An error that the real command prints after `Error: ` before it exits with status 1."""
 
 
 def call_local_supervisor(method: str, path: str, body: object = None) -> Any:
-    """The supervisor's decoded answer.
+    """Call the local supervisor and return its decoded response.
 
     Raises:
-        FatalError: there is none, in the words of the real tool.
+        FatalError: The request failed. The message matches the real command's.
     """
     token = _read_token()
     url = f"{supervisor.LOCAL_URL}{path}"
@@ -45,12 +45,12 @@ def call_local_supervisor(method: str, path: str, body: object = None) -> Any:
         raise FatalError(
             f"see server log for details: Internal error occurred: {refusal.text}"
         ) from None
-    except (OSError, http.client.HTTPException) as reason:
-        raise FatalError(f'{method.capitalize()} "{url}": {reason}') from None
+    except (OSError, http.client.HTTPException) as error:
+        raise FatalError(f'{method.capitalize()} "{url}": {error}') from None
 
 
 def report_fatal_error(error: FatalError) -> int:
-    """Say it as the real tool does; its exit status."""
+    """Log the error as the real command does and return the exit status 1."""
     journal.fatal(f"Error: {error}")
     return 1
 
@@ -58,6 +58,6 @@ def report_fatal_error(error: FatalError) -> int:
 def _read_token() -> str:
     try:
         return TOKEN.read_text().strip().split(":")[-1]
-    except OSError as reason:
-        why = os.strerror(reason.errno or 0).lower()
-        raise FatalError(f"open {TOKEN}: {why}") from None
+    except OSError as error:
+        description = os.strerror(error.errno or 0).lower()
+        raise FatalError(f"open {TOKEN}: {description}") from None

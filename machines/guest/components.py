@@ -18,7 +18,7 @@ _SERVICE_ACCOUNT_ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 
 
 def build_server_pods(config: Config) -> tuple[StaticPod, ...]:
-    """etcd, API server, controller-manager, scheduler, kube-proxy: in order of start."""
+    """Return the static pods of a control plane in the order in which they start."""
     return (
         StaticPod(
             "etcd",
@@ -35,7 +35,7 @@ def build_server_pods(config: Config) -> tuple[StaticPod, ...]:
 
 
 def build_kube_proxy_pod(config: Config) -> StaticPod:
-    """What every node has, control plane or worker."""
+    """Return the kube-proxy pod, which runs on both control planes and workers."""
     return StaticPod(
         "kube-proxy",
         _KUBERNETES_IMAGE,
@@ -48,7 +48,7 @@ def build_kube_proxy_pod(config: Config) -> StaticPod:
             "--healthz-bind-address=127.0.0.1",
             f"--hostname-override={config.node_name}",
             f"--kubeconfig={KUBE_PROXY_KUBECONFIG}",
-            # RKE2 names iptables, which Debian's image would need as well; the rules do the same.
+            # RKE2 uses iptables, which the image lacks. The nftables rules are equivalent.
             "--proxy-mode=nftables",
         ),
     )

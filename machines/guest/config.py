@@ -1,4 +1,4 @@
-"""This node: its effective `config.yaml`, name and address."""
+"""This node's configuration: its `config.yaml`, name and address."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """The keys of config.yaml that the stand-in acts upon. `server` is None on the first one."""
+    """The keys of config.yaml that the fake uses. `server` is None on the first server."""
 
     token: str
     server: str | None
@@ -29,21 +29,21 @@ class Config:
 
     @property
     def api_service(self) -> str:
-        """The address of the API's own service: the first of the services' network."""
+        """Return the address of the `kubernetes` Service, the first in the service network."""
         return str(IPv4Network(self.service_cidr).network_address + 1)
 
     @property
     def cluster_dns(self) -> str:
-        """The address that answers pods' questions for names: the tenth."""
+        """Return the address of the cluster DNS, the tenth in the service network."""
         return str(IPv4Network(self.service_cidr).network_address + 10)
 
 
 def load_config(path: Path) -> Config:
-    """Read `config.yaml`.
+    """Read `config.yaml` and return the node's configuration.
 
     Raises:
-        ValueError: the file is no mapping, has no token, or a label that is none.
-        OSError: the file cannot be read.
+        ValueError: The file is not a mapping, has no token, or has an invalid label.
+        OSError: The file cannot be read.
     """
     values = yaml.safe_load(path.read_text())
     if not isinstance(values, dict) or not values.get("token"):
@@ -67,10 +67,11 @@ def _parse_label(text: object) -> tuple[str, str]:
 
 
 def list_unknown_flags(path: Path) -> list[str]:
-    """The keys of config.yaml, one for each value: all of them are the server's alone.
+    """Return each key of config.yaml once per value, since only `rke2 server` knows them.
 
     Raises:
-        OSError, ValueError: as `load_config`.
+        OSError: The file cannot be read.
+        ValueError: The file is not a mapping.
     """
     values = yaml.safe_load(path.read_text())
     if not isinstance(values, dict):
@@ -83,10 +84,10 @@ def list_unknown_flags(path: Path) -> list[str]:
 
 
 def get_primary_address(interface: str) -> str:
-    """The interface's first IPv4 address that is not secondary: never the VIP.
+    """Return the interface's first IPv4 address that is not secondary, so never the VIP.
 
     Raises:
-        ValueError: it has none.
+        ValueError: The interface has no such address.
     """
     listing = subprocess.run(
         ["ip", "-j", "-4", "addr", "show", interface], capture_output=True, text=True, check=True

@@ -1,4 +1,4 @@
-"""Inside a container's unit: its output goes where containerd would write it."""
+"""Runs a container's program in its unit and logs its output where containerd would."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 
 def exec_container(arguments: Sequence[str]) -> NoReturn:
-    """Become the program of the one component named.
+    """Replace this process with the program of the component named in `arguments`.
 
     Raises:
-        KeyError: it has no manifest.
-        OSError: there is no such program.
+        KeyError: The component has no manifest.
+        OSError: The program does not exist.
     """
     manifest = (containers.read_static_manifests() | containers.read_scheduled_manifests())[
         arguments[0]
@@ -26,11 +26,11 @@ def exec_container(arguments: Sequence[str]) -> NoReturn:
     if arguments[0] == "kube-proxy":
         _delete_kube_proxy_rules()
     argv = manifest["spec"]["containers"][0]["command"]
-    os.execv(argv[0], argv)  # noqa: S606 no shell is the point: the unit's main process is the program
+    os.execv(argv[0], argv)  # noqa: S606 the program must be the unit's main process
 
 
 def _delete_kube_proxy_rules() -> None:
-    """Remove what an earlier kube-proxy left: with nft 1.0.6 it loses services that it finds."""
+    """Delete the rules of an earlier kube-proxy, which loses Services under nft 1.0.6 otherwise."""
     for family in ("ip", "ip6"):
         argv = ["nft", "delete", "table", family, "kube-proxy"]
         subprocess.run(argv, capture_output=True, check=False)

@@ -1,7 +1,7 @@
-"""Containers that really run: a manifest a pod, a systemd unit a container.
+"""The containers that really run, with a manifest for each pod and a systemd unit for it.
 
-The unit stands for what containerd runs: it outlives `rke2-server`, and only the kubelet (the
-server's loop) or `rke2-killall.sh` starts and stops it.
+The unit replaces containerd. It outlives `rke2-server`, and only the kubelet (the server's loop) or
+`rke2-killall.sh` starts and stops it.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ _UNIT_NAME_TEMPLATE: Final = "rke2-container@{}.service"
 
 @dataclass(frozen=True, slots=True)
 class StaticPod:
-    """One component."""
+    """The static pod of one component."""
 
     component: str
     image: str
     argv: tuple[str, ...]
 
     def build_manifest(self, node: str) -> dict[str, Any]:
-        """The pod as its file under `agent/pod-manifests` has it."""
+        """Return the pod's manifest as it is stored in `agent/pod-manifests`."""
         labels = {"component": self.component, "tier": "control-plane"}
         return {
             "apiVersion": "v1",
@@ -59,40 +59,40 @@ def write_static_manifest(pod: StaticPod, node: str) -> None:
 
 
 def read_static_manifests() -> dict[str, dict[str, Any]]:
-    """Component → manifest, for every file in the folder. JSON is YAML, so the files end so."""
+    """Return the static pod manifests by component. The `.yaml` files contain JSON."""
     return {path.stem: json.loads(path.read_text()) for path in sorted(MANIFESTS.glob("*.yaml"))}
 
 
 def read_scheduled_manifests() -> dict[str, dict[str, Any]]:
-    """The same of pods that the API has put on this node, as far as they really run."""
-    found = {}
+    """Return the manifests of the scheduled pods that really run on this node, by component."""
+    manifests = {}
     for path in sorted(BOUND.glob("*.json")):
-        with contextlib.suppress(FileNotFoundError):  # released while we looked
-            found[path.stem] = json.loads(path.read_text())
-    return found
+        with contextlib.suppress(FileNotFoundError):  # It was removed in the meantime.
+            manifests[path.stem] = json.loads(path.read_text())
+    return manifests
 
 
 def add_scheduled_pod(component: str, manifest: dict[str, Any]) -> None:
-    """Run a pod of the API; what ran under that name ends."""
+    """Store a scheduled pod's manifest and stop any old container, so that it restarts."""
     _write_atomically(BOUND / f"{component}.json", json.dumps(manifest))
     _run_systemctl("stop", component)
 
 
 def remove_scheduled_pod(component: str) -> None:
-    """End a pod of the API."""
+    """Remove a scheduled pod's manifest and stop its container."""
     (BOUND / f"{component}.json").unlink(missing_ok=True)
     _run_systemctl("stop", component)
 
 
 def get_pod_uid(manifest: dict[str, Any]) -> str:
-    """The UID a kubelet knows a pod by: for a static one the hash of its manifest."""
-    if known := manifest.get("metadata", {}).get("uid"):
-        return str(known)
+    """Return the pod's UID, which for a static pod is the hash of its manifest."""
+    if uid := manifest.get("metadata", {}).get("uid"):
+        return str(uid)
     return hashlib.md5(json.dumps(manifest).encode(), usedforsecurity=False).hexdigest()
 
 
 def start_stopped_containers() -> list[str]:
-    """Start each container that has a manifest and is not running; their components."""
+    """Start each stopped container that has a manifest, and return their component names."""
     dead = [
         component
         for component, state in get_container_states().items()
@@ -107,9 +107,9 @@ def start_stopped_containers() -> list[str]:
 
 
 def get_container_states() -> dict[str, str]:
-    """Component → its unit's ActiveState, for every manifest, static or not."""
+    """Return the ActiveState of the unit of each static or scheduled component."""
     components = [*read_static_manifests(), *read_scheduled_manifests()]
-    answer = subprocess.run(
+    result = subprocess.run(
         [
             "systemctl",
             "show",
@@ -122,11 +122,11 @@ def get_container_states() -> dict[str, str]:
         text=True,
         check=False,
     )
-    return dict(zip(components, answer.stdout.split(), strict=False))
+    return dict(zip(components, result.stdout.split(), strict=False))
 
 
 def _write_atomically(path: Path, content: str) -> None:
-    # Whole or not at all: what keeps the containers running reads the folder meanwhile.
+    # The thread that restarts containers may read the directory at any time.
     path.parent.mkdir(parents=True, exist_ok=True)
     partial = path.with_name(f".{path.name}.new")
     partial.write_text(content)

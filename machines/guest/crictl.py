@@ -1,4 +1,4 @@
-"""A stand-in for `crictl`: it lists the static pods and containers, and runs etcdctl in etcd's."""
+"""A fake `crictl` that lists static pods and containers, and runs etcdctl in the etcd one."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _CONTAINERD_SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
 
 def run_crictl(arguments: Sequence[str]) -> int:
     """Run one command and return its exit status. Without any container, containerd is down."""
-    endpoint, words = list(arguments[:2]), list(arguments[2:])
+    endpoint, argv = list(arguments[:2]), list(arguments[2:])
     if endpoint != ["--runtime-endpoint", _CONTAINERD_SOCKET]:
         return _print_usage_error()
     states = containers.get_container_states()
@@ -40,7 +40,7 @@ def run_crictl(arguments: Sequence[str]) -> int:
         for component, manifest in containers.read_static_manifests().items()
         if states[component] == "active"
     }
-    match words:
+    match argv:
         case ["pods", "-o", "json"]:
             return _list_pods(states)
         case ["ps", "-q", "--name", pattern, "--label", label]:

@@ -25,16 +25,16 @@ _KEY_TYPE_NAMES: Final = {"aescbc": "AES-CBC", "secretbox": "XSalsa20-POLY1305"}
 
 
 def compute_hash_annotation() -> str:
-    """What this node says of its configuration: `start-<SHA-256>`."""
+    """Return the node's annotation for its encryption configuration, `start-<SHA-256>`."""
     return f"start-{hashlib.sha256((CREDENTIALS / _CONFIG_FILE_NAME).read_bytes()).hexdigest()}"
 
 
 def get_encryption_status(api: Api, node: str) -> Json:
-    """What the real server answers, in the shape of `-o json`.
+    """Return the encryption status as the real server does, in the format of `-o json`.
 
     Raises:
-        RuntimeError: this node is not registered.
-        ApiError, OSError, http.client.HTTPException: the API did not answer.
+        RuntimeError: This node is not registered.
+        ApiError, OSError, http.client.HTTPException: The API request failed.
     """
     path = CREDENTIALS / _CONFIG_FILE_NAME
     if not path.exists():
@@ -51,42 +51,42 @@ def get_encryption_status(api: Api, node: str) -> Json:
         item["metadata"]["name"]: item["metadata"].get("annotations", {}).get(HASH_ANNOTATION)
         for item in api.request("GET", _SERVER_NODES_URL_PATH)["items"]
     }
-    own = hashes.get(node)
-    if own is None:
+    local_hash = hashes.get(node)
+    if local_hash is None:
         raise RuntimeError(f'nodes "{node}" not found')
-    answer: Json = {"stage": own.rpartition("-")[0], "activekey": keys[0] if keys else ""}
+    status: Json = {"stage": local_hash.rpartition("-")[0], "activekey": keys[0] if keys else ""}
     if "identity" not in providers[0]:
-        answer["enable"] = True
-    # As the real server does: one without the annotation is left out.
-    other = next((name for name, value in hashes.items() if value and value != own), None)
+        status["enable"] = True
+    # Like the real server, ignore nodes that lack the annotation.
+    other = next((name for name, value in hashes.items() if value and value != local_hash), None)
     if other is None:
-        answer["hashmatch"] = True
+        status["hashmatch"] = True
     else:
-        answer["hasherror"] = f"hash does not match between {node} and {other}"
+        status["hasherror"] = f"hash does not match between {node} and {other}"
     if keys[1:]:
-        answer["inactivekeys"] = keys[1:]
-    return answer
+        status["inactivekeys"] = keys[1:]
+    return status
 
 
 def run_secrets_encrypt(arguments: Sequence[str]) -> int:
-    """`rke2 secrets-encrypt status [-o json]`; its exit status."""
+    """Run `rke2 secrets-encrypt status [-o json]` and return its exit status."""
     if not arguments or arguments[0] != "status":
         sys.stderr.write(f"No help topic for '{arguments[0] if arguments else ''}'\n")
         return 3
     try:
-        answer = client.call_local_supervisor("GET", STATUS_URL_PATH)
-    except client.FatalError as reason:
-        return client.report_fatal_error(reason)
+        status = client.call_local_supervisor("GET", STATUS_URL_PATH)
+    except client.FatalError as error:
+        return client.report_fatal_error(error)
     # Any other format gives the text, as with the real tool.
     as_json = list(arguments[1:]) in (["-o", "json"], ["-o=json"])
     sys.stdout.write(
-        json.dumps(answer, indent="\t") + "\n" if as_json else format_encryption_status(answer)
+        json.dumps(status, indent="\t") + "\n" if as_json else format_encryption_status(status)
     )
     return 0
 
 
 def format_encryption_status(status: Any) -> str:
-    """The answer as the real tool prints it without `-o json`."""
+    """Return the status as the real command prints it without `-o json`."""
     if not status["activekey"]:
         return "Encryption Status: Disabled, no configuration file found\n"
     hashes = "All hashes match" if status.get("hashmatch") else status["hasherror"]

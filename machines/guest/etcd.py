@@ -22,48 +22,48 @@ _RETRY_INTERVAL_SECONDS: Final = 0.5
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """This node's member. `name` is `<node>-<8 hex>`, drawn once and kept in `db/etcd/name`."""
+    """This node's etcd member. `name` is `<node>-<8 hex digits>` and is kept in `db/etcd/name`."""
 
     name: str
     address: str
 
     @property
     def peer_url(self) -> str:
-        """Where the other members reach it."""
+        """Return the URL at which the other members reach this one."""
         return f"https://{self.address}:2380"
 
 
 class EtcdError(RuntimeError):
-    """etcdctl said no; the text is its stderr."""
+    """etcdctl failed. The message is the last line of its stderr."""
 
 
 class DuplicateNameError(Exception):
-    """A member of this node is in the cluster that it would join."""
+    """The cluster that this node wants to join already has a member for it."""
 
 
 def run_etcdctl_json(*arguments: str, endpoints: str = _LOCAL_ENDPOINT) -> dict[str, Any]:
-    """Run etcdctl with the node's client certificate and decode its JSON.
+    """Run etcdctl with the node's client certificate and return its decoded JSON output.
 
     Raises:
-        EtcdError: rc other than 0.
+        EtcdError: etcdctl exited with a non-zero status.
     """
     text = _run_etcdctl("--command-timeout=2s", *arguments, "-w", "json", endpoints=endpoints)
-    answer: dict[str, Any] = json.loads(text)
-    return answer
+    response: dict[str, Any] = json.loads(text)
+    return response
 
 
 def save_snapshot(path: Path) -> None:
     """Save a snapshot of the local member to `path`.
 
     Raises:
-        EtcdError: it was not saved.
+        EtcdError: The snapshot could not be saved.
     """
     _run_etcdctl("snapshot", "save", str(path))
 
 
 def _run_etcdctl(*arguments: str, endpoints: str = _LOCAL_ENDPOINT) -> str:
     tls = TLS / "etcd"
-    done = subprocess.run(
+    result = subprocess.run(
         [
             str(PROGRAMS / "etcdctl"),
             f"--endpoints={endpoints}",
@@ -76,30 +76,30 @@ def _run_etcdctl(*arguments: str, endpoints: str = _LOCAL_ENDPOINT) -> str:
         text=True,
         check=False,
     )
-    if done.returncode != 0:
-        said = done.stderr.strip().splitlines()
-        raise EtcdError(said[-1].removeprefix("Error: ") if said else "no text")
-    return done.stdout
+    if result.returncode != 0:
+        stderr_lines = result.stderr.strip().splitlines()
+        raise EtcdError(stderr_lines[-1].removeprefix("Error: ") if stderr_lines else "no text")
+    return result.stdout
 
 
 def list_members() -> list[dict[str, Any]]:
-    """The member list as the local member sees it (`name`, `ID`, `peerURLs`, `isLearner`…)."""
-    listed: list[dict[str, Any]] = run_etcdctl_json("member", "list")["members"]
-    return listed
+    """Return the etcd member list as the local member sees it."""
+    members: list[dict[str, Any]] = run_etcdctl_json("member", "list")["members"]
+    return members
 
 
 def prepare_member(node: str, address: str, *, server: str | None, token: str) -> Member:
-    """Write the member's configuration; a new member of an existing cluster is added first.
+    """Write the member's configuration, after adding it to the cluster if it is new.
 
-    With `server` None the first start makes a new cluster of one. Waits for `server` without
-    limit, as RKE2 does.
+    If `server` is None, the first start creates a cluster of one. Otherwise this waits for `server`
+    without a timeout, as RKE2 does.
 
     Raises:
-        DuplicateNameError: the cluster has another member of this node.
+        DuplicateNameError: The cluster already has another member for this node.
     """
-    known = ETCD / "name"
-    if known.exists():
-        member = Member(known.read_text().strip(), address)
+    name_file = ETCD / "name"
+    if name_file.exists():
+        member = Member(name_file.read_text().strip(), address)
         _write_member_config(
             member, cluster_state="existing", initial_cluster=f"{member.name}={member.peer_url}"
         )
@@ -110,12 +110,12 @@ def prepare_member(node: str, address: str, *, server: str | None, token: str) -
     _write_member_config(
         member, cluster_state="existing" if others else "new", initial_cluster=initial
     )
-    known.write_text(member.name)
+    name_file.write_text(member.name)
     return member
 
 
 def generate_member(node: str, address: str) -> Member:
-    """A member of this node under a name it never had."""
+    """Return a member for this node with a new random name."""
     return Member(f"{node}-{secrets.token_hex(4)}", address)
 
 
@@ -131,29 +131,30 @@ def configure_for_reset(member: Member) -> None:
 
 
 def promote_to_voter(member: Member, *, server: str | None, token: str) -> None:
-    """Wait until the local member is a voter, promoting it once the leader finds it in sync.
+    """Wait until the local member is a voter, promoting it once it has caught up.
 
-    A learner answers no member list, so it is the supervisor at `server` that is asked.
+    A learner does not serve the member list, so the list comes from the supervisor at `server`.
     """
     while True:
         try:
-            listed = list_members() if server is None else _list_members_via_voter(server, token)
-            own = next(entry for entry in listed if entry.get("name") == member.name)
-            if not own.get("isLearner"):
+            members = list_members() if server is None else _list_members_via_voter(server, token)
+            local = next(entry for entry in members if entry.get("name") == member.name)
+            if not local.get("isLearner"):
                 return
-            voters = [entry for entry in listed if not entry.get("isLearner")]
+            voters = [entry for entry in members if not entry.get("isLearner")]
             run_etcdctl_json(
-                "member", "promote", f"{own['ID']:x}", endpoints=_format_client_urls(voters)
+                "member", "promote", f"{local['ID']:x}", endpoints=_format_client_urls(voters)
             )
             journal.info(f"Promoted etcd member {member.name}")
         except StopIteration:
             journal.info(f"Waiting for etcd member {member.name} to publish its name")
-        except (OSError, http.client.HTTPException, RuntimeError) as reason:
-            journal.info(f"Waiting for etcd: {reason}")
+        except (OSError, http.client.HTTPException, RuntimeError) as error:
+            journal.info(f"Waiting for etcd: {error}")
         time.sleep(_RETRY_INTERVAL_SECONDS)
 
 
 def _list_members_via_voter(server: str, token: str) -> list[dict[str, Any]]:
+    """Return the member list from the local member or, if that fails, from `server`."""
     try:
         return list_members()
     except EtcdError:
@@ -165,12 +166,13 @@ def _format_client_urls(members: list[dict[str, Any]]) -> str:
 
 
 def _join_as_learner(member: Member, node: str, server: str, token: str) -> list[str]:
+    """Add the member to the cluster as a learner and return `name=URL` for each other member."""
     while True:
         try:
             existing = supervisor.fetch_etcd_members(server, token)
             if any(entry.get("name", "").rpartition("-")[0] == node for entry in existing):
                 raise DuplicateNameError
-            # One without a name at our address is ours: added, and never started.
+            # A nameless member at this address was added earlier by this node but never started.
             if not any(member.peer_url in entry["peerURLs"] for entry in existing):
                 run_etcdctl_json(
                     "member",
@@ -180,8 +182,8 @@ def _join_as_learner(member: Member, node: str, server: str, token: str) -> list
                     f"--peer-urls={member.peer_url}",
                     endpoints=_format_client_urls(existing),
                 )
-        except (OSError, http.client.HTTPException, RuntimeError) as reason:
-            journal.info(f"Waiting to retrieve etcd members from {server}: {reason}")
+        except (OSError, http.client.HTTPException, RuntimeError) as error:
+            journal.info(f"Waiting to retrieve etcd members from {server}: {error}")
             time.sleep(4 * _RETRY_INTERVAL_SECONDS)
         else:
             journal.info(f"Adding member {member.name} to etcd cluster {server}")
@@ -234,8 +236,8 @@ def _write_member_config(
             "election-timeout": 1000,
         }
     ETCD.mkdir(parents=True, exist_ok=True)
-    for folder in (DATA / "server/db", ETCD):
-        folder.chmod(0o700)
+    for directory in (DATA / "server/db", ETCD):
+        directory.chmod(0o700)
     # JSON is YAML; etcd reads its --config-file as YAML.
     config = ETCD / "config"
     config.write_text(json.dumps(values, indent=2) + "\n")

@@ -1,6 +1,6 @@
-"""What kwok runs for an exec in a pod that is only an object: the program, on this machine.
+"""Runs an exec on this machine for a pod that exists only as an API object.
 
-Programs that the image would have are the machine's own, and the pod's resolver asks CoreDNS.
+The machine's own programs replace those of the image, and the pod's resolver uses CoreDNS.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from .paths import AGENT, CLUSTER_DNS, KUBELET_KUBECONFIG, RUN
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-# Part of an image's name -> what its programs are called through.
+# The command prefix for an image whose name contains the key.
 _COMMAND_PREFIX_BY_IMAGE: Final[dict[str, tuple[str, ...]]] = {
     "busybox": ("busybox",),
     "dnsutils": (),
@@ -27,17 +27,20 @@ _MOUNT_RESOLV_CONF_SCRIPT: Final = 'mount --bind "$0" /etc/resolv.conf && exec "
 
 
 def exec_in_container(arguments: Sequence[str]) -> NoReturn:
-    """Become the program: NAMESPACE POD CONTAINER COMMAND…; 127 if the image would not have it.
+    """Replace this process with the command in `NAMESPACE POD CONTAINER COMMAND...`.
+
+    The exit status is 127 if the image would not contain the command.
 
     Raises:
-        ApiError, OSError, http.client.HTTPException: the API does not tell the image.
+        ApiError, OSError, http.client.HTTPException: The pod's image could not be looked up.
     """
     namespace, pod, container, *argv = arguments
     image = _get_container_image(namespace, pod, container)
-    through = next(
-        (found for part, found in _COMMAND_PREFIX_BY_IMAGE.items() if part in image), None
+    image_prefix = next(
+        (candidate for part, candidate in _COMMAND_PREFIX_BY_IMAGE.items() if part in image),
+        None,
     )
-    if through is None:
+    if image_prefix is None:
         sys.stderr.write(f'exec: "{argv[0]}": executable file not found in $PATH\n')
         raise SystemExit(_NOT_FOUND_EXIT_CODE)
     prefix = [
@@ -48,22 +51,22 @@ def exec_in_container(arguments: Sequence[str]) -> NoReturn:
         _MOUNT_RESOLV_CONF_SCRIPT,
         _write_resolv_conf(namespace),
     ]
-    os.execvp("unshare", [*prefix, *through, *argv])  # noqa: S606 kwok waits for this process
+    os.execvp("unshare", [*prefix, *image_prefix, *argv])  # noqa: S606 kwok waits for this process
 
 
 def _get_container_image(namespace: str, pod: str, container: str) -> str:
     cluster = json.loads(KUBELET_KUBECONFIG.read_text())["clusters"][0]["cluster"]
     host = str(urlsplit(cluster["server"]).hostname)
     api = ApiClient(host, folder=AGENT, client="client-kubelet")
-    found = api.request("GET", f"/api/v1/namespaces/{namespace}/pods/{pod}")
-    images = {one["name"]: one["image"] for one in found["spec"]["containers"]}
+    response = api.request("GET", f"/api/v1/namespaces/{namespace}/pods/{pod}")
+    images = {entry["name"]: entry["image"] for entry in response["spec"]["containers"]}
     return str(images[container])
 
 
 def _write_resolv_conf(namespace: str) -> str:
-    folder = RUN / "resolvers"
-    folder.mkdir(exist_ok=True)
-    path = folder / namespace
+    directory = RUN / "resolvers"
+    directory.mkdir(exist_ok=True)
+    path = directory / namespace
     suffixes = f"{namespace}.svc.cluster.local svc.cluster.local cluster.local"
     path.write_text(
         f"search {suffixes}\nnameserver {CLUSTER_DNS.read_text().strip()}\noptions ndots:5\n"

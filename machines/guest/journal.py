@@ -9,27 +9,27 @@ import socket
 import sys
 from typing import Final
 
-# Taken out of the environment at once: systemctl and kwok would report their own readiness to it.
+# Remove it from the environment, or systemctl and kwok would report their own readiness to it.
 _NOTIFY_SOCKET: Final = os.environ.pop("NOTIFY_SOCKET", "")
 
 
 def info(text: str) -> None:
-    """One `level=info` line."""
+    """Log one line with `level=info`."""
     _write_log_line("info", text)
 
 
 def warning(text: str) -> None:
-    """One `level=warning` line."""
+    """Log one line with `level=warning`."""
     _write_log_line("warning", text)
 
 
 def error(text: str) -> None:
-    """One `level=error` line; success of a reset is one, too."""
+    """Log one line with `level=error`. RKE2 also logs a successful reset at this level."""
     _write_log_line("error", text)
 
 
 def fatal(text: str) -> None:
-    """One `level=fatal` line; the caller ends the program."""
+    """Log one line with `level=fatal`. The caller must exit."""
     _write_log_line("fatal", text)
 
 

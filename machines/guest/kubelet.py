@@ -1,7 +1,7 @@
-"""kwok in the kubelet's place.
+"""Runs kwok in place of the kubelet.
 
-What is exec'd, it runs through `in-container`, in a mount namespace that holds what RKE2's etcd
-container holds as well: etcdctl and the mounted certificates, no `env`, no shell, no `client.crt`.
+kwok runs each exec through `in-container`, in a mount namespace with the same content as RKE2's
+etcd container: etcdctl and the mounted certificates, but no `env`, shell or `client.crt`.
 """
 
 from __future__ import annotations
@@ -50,11 +50,11 @@ _RBAC_URL_PATH: Final = "/apis/rbac.authorization.k8s.io/v1"
 
 
 def write_kubelet_config(server: str, cluster_dns: str) -> None:
-    """Write the kubeconfigs of kubelet and kube-proxy, 0600, and where pods ask for names.
+    """Write the private kubeconfigs of the kubelet and kube-proxy, and the DNS address.
 
     Args:
-        server: the host of the API.
-        cluster_dns: the address of the service that answers pods.
+        server: The host of the API server.
+        cluster_dns: The address of the DNS Service that pods use.
     """
     CLUSTER_DNS.write_text(f"{cluster_dns}\n")
     for path, client in (
@@ -74,7 +74,7 @@ def write_kubelet_config(server: str, cluster_dns: str) -> None:
 
 
 def render_kubeconfig(cluster: dict[str, str], user: dict[str, str]) -> str:
-    """A kubeconfig of one user of one cluster. JSON is YAML."""
+    """Return a kubeconfig for one user and one cluster as JSON, which is valid YAML."""
     content = {
         "apiVersion": "v1",
         "kind": "Config",
@@ -87,10 +87,10 @@ def render_kubeconfig(cluster: dict[str, str], user: dict[str, str]) -> str:
 
 
 def grant_kwok_permissions(api: Api) -> None:
-    """Let every node list nodes and leases: kwok does, where a kubelet asks for its own alone.
+    """Allow every node to list all nodes and leases, which kwok needs but a kubelet does not.
 
     Raises:
-        ApiError, OSError, http.client.HTTPException: the API did not take it.
+        ApiError, OSError, http.client.HTTPException: The API request failed.
     """
     group = "rbac.authorization.k8s.io"
     verbs = ["get", "list", "watch"]
@@ -109,16 +109,16 @@ def grant_kwok_permissions(api: Api) -> None:
     for kind, body in (("clusterroles", role), ("clusterrolebindings", binding)):
         try:
             api.request("POST", f"{_RBAC_URL_PATH}/{kind}", body)
-        except ApiError as refusal:
-            if refusal.status != http.client.CONFLICT:
+        except ApiError as error:
+            if error.status != http.client.CONFLICT:
                 raise
 
 
 def start_kubelet(config: Config) -> subprocess.Popen[bytes]:
-    """Start kwok for this node; its pid is in `KUBELET_PID` for the unit's ExecStopPost.
+    """Start kwok for this node and write its pid to `KUBELET_PID` for ExecStopPost.
 
     Raises:
-        OSError: a file is missing.
+        OSError: A file is missing.
     """
     stop_kubelet()
     mounts = " && ".join(_prepare_etcd_root()) or "true"
@@ -145,7 +145,7 @@ def start_kubelet(config: Config) -> subprocess.Popen[bytes]:
 
 
 def stop_kubelet() -> None:
-    """End the kwok that `start_kubelet` left running, if any, and wait for it."""
+    """Stop the kwok process that `start_kubelet` started, if any, and wait for it."""
     if not KUBELET_PID.exists():
         return
     pid = int(KUBELET_PID.read_text())
@@ -162,13 +162,13 @@ def stop_kubelet() -> None:
 
 
 def _prepare_etcd_root() -> list[str]:
-    """Make the root of the etcd container, on a control plane; the mounts it still needs."""
+    """Create the etcd container's root on a control plane and return its mount commands."""
     shutil.rmtree(_ETCD_ROOT, ignore_errors=True)
     if not (TLS / "etcd").is_dir():
         return []
     certificates = _ETCD_ROOT / TLS.relative_to("/") / "etcd"
-    for folder in (certificates, _ETCD_ROOT / "tmp"):
-        folder.mkdir(parents=True)
+    for directory in (certificates, _ETCD_ROOT / "tmp"):
+        directory.mkdir(parents=True)
     for name in _ETCD_MOUNTED_FILES:
         _copy_private_file(TLS / "etcd" / name, certificates)
     binds = {

@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 _PODS_URL_PATH: Final = "/api/v1/namespaces/kube-system/pods"
 _KUBELET_PORT: Final = 10250
 _MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
-# systemd-nspawn gives every boot of a machine one of its own, as a kernel does.
+# systemd-nspawn gives every boot of a machine a new boot ID, as a kernel does.
 _BOOT_ID_PATH: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
 class Node:
-    """The API's view of this node."""
+    """This node's objects in the Kubernetes API."""
 
     def __init__(self, api: Api, config: Config) -> None:
         self._api = api
@@ -34,10 +34,10 @@ class Node:
         self._path = f"/api/v1/nodes/{config.node_name}"
 
     def register(self, labels: Mapping[str, str], annotations: Mapping[str, str]) -> None:
-        """Make or refresh the Node object: these beside a kubelet's own, addresses, node info.
+        """Create or update the Node with its status and these extra labels and annotations.
 
         Raises:
-            ApiError, OSError, http.client.HTTPException: the API did not take it.
+            ApiError, OSError, http.client.HTTPException: The API request failed.
         """
         name = self._config.node_name
         metadata: Json = {
@@ -60,8 +60,8 @@ class Node:
         }
         try:
             self._api.request("PATCH", self._path, {"metadata": metadata})
-        except ApiError as refusal:
-            if refusal.status != http.client.NOT_FOUND:
+        except ApiError as error:
+            if error.status != http.client.NOT_FOUND:
                 raise
             journal.info(f"Attempting to register node {name}")
             spec = {"providerID": f"rke2://{name}"}
@@ -73,12 +73,12 @@ class Node:
         """Set the condition `EtcdIsVoter`, as the server's etcd controller does.
 
         Raises:
-            ApiError, OSError, http.client.HTTPException: the API did not take it.
+            ApiError, OSError, http.client.HTTPException: The API request failed.
         """
         status, reason = ("True", "MemberNotLearner") if is_voter else ("False", "MemberIsLearner")
         now = _format_current_time()
         current = self._api.request("GET", self._path).get("status", {}).get("conditions", [])
-        before: Json = next((one for one in current if one["type"] == "EtcdIsVoter"), {})
+        previous: Json = next((entry for entry in current if entry["type"] == "EtcdIsVoter"), {})
         condition = {
             "type": "EtcdIsVoter",
             "status": status,
@@ -87,41 +87,43 @@ class Node:
             if is_voter
             else "Node is a learner",
             "lastHeartbeatTime": now,
-            "lastTransitionTime": before.get("lastTransitionTime", now)
-            if before.get("status") == status
+            "lastTransitionTime": previous.get("lastTransitionTime", now)
+            if previous.get("status") == status
             else now,
         }
         self._patch_status({"conditions": [condition]})
 
     def sync_mirror_pods(self) -> None:
-        """Make the mirror pods the API lacks, and remove those of a manifest that is no more.
+        """Create missing mirror pods, and delete those whose manifest changed or was removed.
 
         Raises:
-            ApiError, OSError, http.client.HTTPException: the API did not take it.
+            ApiError, OSError, http.client.HTTPException: The API request failed.
         """
-        wanted = {
+        manifests = {
             manifest["metadata"]["name"]: manifest
             for manifest in containers.read_static_manifests().values()
         }
         uid = self._api.request("GET", self._path)["metadata"]["uid"]
-        listed = self._api.request(
+        response = self._api.request(
             "GET", f"{_PODS_URL_PATH}?fieldSelector=spec.nodeName%3D{self._config.node_name}"
         )
         present = {
             pod["metadata"]["name"]: pod["metadata"]["annotations"][_MIRROR_ANNOTATION]
-            for pod in listed["items"]
+            for pod in response["items"]
             if _MIRROR_ANNOTATION in pod["metadata"].get("annotations", {})
         }
-        same = {
+        unchanged = {
             name
-            for name, manifest in wanted.items()
+            for name, manifest in manifests.items()
             if present.get(name) == containers.get_pod_uid(manifest)
         }
-        for name in present.keys() - same:
+        for name in present.keys() - unchanged:
             self._api.request("DELETE", f"{_PODS_URL_PATH}/{name}?gracePeriodSeconds=0")
-        for name in wanted.keys() - same:
+        for name in manifests.keys() - unchanged:
             self._api.request(
-                "POST", _PODS_URL_PATH, _build_mirror_pod(wanted[name], self._config.node_name, uid)
+                "POST",
+                _PODS_URL_PATH,
+                _build_mirror_pod(manifests[name], self._config.node_name, uid),
             )
 
     def _patch_status(self, status: Json) -> None:

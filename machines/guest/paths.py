@@ -1,4 +1,4 @@
-"""RKE2's places on a node, and the stand-in's own."""
+"""The paths that RKE2 uses on a node, and those of the fake."""
 
 from __future__ import annotations
 

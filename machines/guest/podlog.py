@@ -17,23 +17,26 @@ _MAX_LINE_BYTES: Final = 16 * 1024
 
 
 def get_log_path(manifest: dict[str, Any]) -> Path:
-    """Where the log of a pod's only container is."""
+    """Return the path of the log of a pod's only container."""
     metadata = manifest["metadata"]
     pod = f"{metadata['namespace']}_{metadata['name']}_{get_pod_uid(manifest)}"
     return LOGS / pod / str(manifest["spec"]["containers"][0]["name"]) / "0.log"
 
 
 def redirect_output_to_log(manifest: dict[str, Any]) -> None:
-    """Let a child write what this process says from here on; it ends when all of it is written."""
+    """Redirect stdout and stderr to the container's log, through a child process.
+
+    The child exits once it has written all the output.
+    """
     path = get_log_path(manifest)
     path.parent.mkdir(parents=True, exist_ok=True)
     reading, writing = os.pipe()
     if os.fork() == 0:
-        # A stop signals the whole unit: the last words are still to come then.
+        # Stopping the unit signals all its processes, but the final output must still be logged.
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         os.close(writing)
-        with os.fdopen(reading, "rb") as said, path.open("ab") as log:
-            copy_log_lines(said, log)
+        with os.fdopen(reading, "rb") as output, path.open("ab") as log:
+            copy_log_lines(output, log)
         os._exit(0)
     os.close(reading)
     for stream in (1, 2):
@@ -42,7 +45,10 @@ def redirect_output_to_log(manifest: dict[str, Any]) -> None:
 
 
 def copy_log_lines(source: IO[bytes], log: IO[bytes]) -> None:
-    """Each line with its time; one that is too long in parts, all but the last marked `P`."""
+    """Copy each line to the log with a timestamp.
+
+    A long line is split, and every part except the last is marked `P`.
+    """
     while line := source.readline(_MAX_LINE_BYTES):
         part = "F" if line.endswith(b"\n") else "P"
         seconds, rest = divmod(time.time_ns(), 10**9)

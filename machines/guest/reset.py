@@ -1,4 +1,4 @@
-"""`rke2 server --cluster-reset`: restores with real etcdutl and starts a real etcd of one."""
+"""The fake `rke2 server --cluster-reset`, which uses the real etcdutl and etcd."""
 
 from __future__ import annotations
 
@@ -29,13 +29,14 @@ _RESET_SUCCESS_MESSAGE: Final = (
 
 
 class ResetError(Exception):
-    """The managed database did not start; the text is the real server's, without its prefix."""
+    """The managed database did not start. The message is the real server's, without its prefix."""
 
 
 def run_cluster_reset(config: Config, snapshot_path: str) -> int:
-    """Reset this node's etcd to a cluster of one, from the snapshot at `snapshot_path` if not empty.
+    """Reset this node's etcd to a cluster of one, restoring `snapshot_path` if it is given.
 
-    The exit status: 0 only behind the sentence that the real server writes at level=error.
+    Returns:
+        The exit status. It is 0 only after the success message, which RKE2 logs at level=error.
     """
     journal.info(f"Starting rke2 {VERSION}")
     if config.server is not None:
@@ -48,11 +49,11 @@ def run_cluster_reset(config: Config, snapshot_path: str) -> int:
             f"{TOKEN} does not exist, please pass --token to complete the restoration"
         )
     try:
-        balancing = balancer.bind_load_balancer_port()
-    except balancer.PortInUseError as taken:
-        journal.warning(f"Error starting load balancer: {taken}")
-        return _report_fatal(str(taken))
-    with balancing:
+        listener = balancer.bind_load_balancer_port()
+    except balancer.PortInUseError as error:
+        journal.warning(f"Error starting load balancer: {error}")
+        return _report_fatal(str(error))
+    with listener:
         try:
             return _reset_etcd(config, snapshot_path)
         except ResetError as reason:
@@ -104,8 +105,8 @@ def _finish_reset(config: Config) -> int:
     try:
         if bootstrap.reconcile_bootstrap_key(config.token):
             journal.warning("Bootstrap key already exists")
-    except bootstrap.WrongTokenError as wrong:
-        journal.error(f'Shutdown request received: "{wrong}"')
+    except bootstrap.WrongTokenError as error:
+        journal.error(f'Shutdown request received: "{error}"')
         journal.fatal("context canceled")
         return 1
     journal.info("Reconciling bootstrap data between datastore and disk")
@@ -118,10 +119,10 @@ def _finish_reset(config: Config) -> int:
 
 
 def _require_snapshot_file(path: str) -> None:
-    place = Path(path)
-    if not place.exists():
+    snapshot = Path(path)
+    if not snapshot.exists():
         raise ResetError(f"etcd: snapshot path does not exist: {path}")
-    if place.is_dir():
+    if snapshot.is_dir():
         raise ResetError(f"etcd: snapshot path must be a file, not a directory: {path}")
     if path.endswith(".zip"):
         journal.info(f"Decompressing etcd snapshot file: {path}")
@@ -129,23 +130,23 @@ def _require_snapshot_file(path: str) -> None:
 
 
 def _stop_etcd_container() -> None:
-    """The container that a stop of the unit left running has the database open."""
+    """Stop the etcd container, which outlives `rke2-server` and keeps the database open."""
     subprocess.run(
         ["systemctl", "stop", "rke2-container@etcd.service"], capture_output=True, check=False
     )
 
 
 def _move_old_database() -> None:
-    aside = ETCD.with_name(f"etcd-old-{int(time.time())}")
+    backup = ETCD.with_name(f"etcd-old-{int(time.time())}")
     try:
-        ETCD.rename(aside)
+        ETCD.rename(backup)
     except FileNotFoundError:
-        raise ResetError(f"rename {ETCD} {aside}: no such file or directory") from None
-    journal.info(f"Pre-restore etcd database moved to {aside}")
+        raise ResetError(f"rename {ETCD} {backup}: no such file or directory") from None
+    journal.info(f"Pre-restore etcd database moved to {backup}")
 
 
 def _restore_snapshot(member: Member, snapshot_path: str) -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         [
             *(str(PROGRAMS / "etcdutl"), "snapshot", "restore", snapshot_path),
             *("--name", member.name, "--data-dir", str(ETCD)),
@@ -157,41 +158,41 @@ def _restore_snapshot(member: Member, snapshot_path: str) -> None:
         errors="replace",
         check=False,
     )
-    lines = done.stderr.splitlines()
-    failed = [line.removeprefix("Error: ") for line in lines if line.startswith("Error: ")]
+    lines = result.stderr.splitlines()
+    errors = [line.removeprefix("Error: ") for line in lines if line.startswith("Error: ")]
     sys.stderr.writelines(f"{line}\n" for line in map(_convert_log_line_to_json, lines) if line)
     sys.stderr.flush()
-    if done.returncode != 0:
-        raise ResetError(failed[-1] if failed else f"etcdutl ended with {done.returncode}")
+    if result.returncode != 0:
+        raise ResetError(errors[-1] if errors else f"etcdutl ended with {result.returncode}")
 
 
 def _convert_log_line_to_json(line: str) -> str:
-    """A line of etcdutl's console form as the server logs it; empty for any other line.
+    """Convert a console log line of etcdutl to the server's JSON, or any other line to "".
 
-    Time, level, sometimes the logger's name, caller, message, sometimes details as JSON.
+    The fields are the time, level, optional logger name, caller, message and optional JSON details.
     """
-    at, *rest = line.split("\t")
+    timestamp, *rest = line.split("\t")
     details = json.loads(rest.pop()) if rest and rest[-1].startswith("{") else {}
     match rest:
         case [level, caller, message] | [level, _, caller, message]:
-            told = {
+            fields = {
                 "level": level,
-                "ts": at,
+                "ts": timestamp,
                 "logger": _LOGGER_NAME,
                 "caller": caller,
                 "msg": message,
             }
-            return json.dumps({**told, **details})
+            return json.dumps({**fields, **details})
     return ""
 
 
 def _wait_for_etcd(etcd_process: subprocess.Popen[bytes]) -> None:
-    """Without limit, as the real server."""
+    """Wait until etcd is healthy or has exited, without a timeout, as the real server does."""
     while etcd_process.poll() is None:
         try:
             etcd.run_etcdctl_json("endpoint", "health")
-        except etcd.EtcdError as reason:
-            journal.info(f"Failed to test etcd connection: {reason}")
+        except etcd.EtcdError as error:
+            journal.info(f"Failed to test etcd connection: {error}")
             time.sleep(_POLL_INTERVAL_SECONDS)
         else:
             journal.info("Connection to etcd is ready")

@@ -1,4 +1,4 @@
-"""`rke2 server`: brings this control plane up, says READY, and keeps it until it is stopped."""
+"""The fake `rke2 server`, which starts this control plane and runs until it is stopped."""
 
 from __future__ import annotations
 
@@ -45,15 +45,18 @@ _SERVER_LABELS: Final = {
 
 
 def run_server(config: Config) -> int:
-    """Serve until SIGTERM; the exit status. Containers go on without us, the kubelet does not."""
+    """Run the server until SIGTERM and return the exit status.
+
+    The kubelet stops with the server, but the containers keep running.
+    """
     unit.install_exit_handlers()
     journal.info(f"Starting rke2 server on {config.node_name} ({config.node_ip})")
     try:
-        balancing = balancer.bind_load_balancer_port()
-    except balancer.PortInUseError as taken:
-        journal.fatal(f"Error: {taken}")
+        listener = balancer.bind_load_balancer_port()
+    except balancer.PortInUseError as error:
+        journal.fatal(f"Error: {error}")
         return 1
-    with balancing:
+    with listener:
         return _run_control_plane(config)
 
 
@@ -86,7 +89,7 @@ def _run_control_plane(config: Config) -> int:
 
 
 def _register_and_run_node(config: Config, member: Member, api: ApiClient) -> int:
-    node, bound = Node(api, config), ScheduledPods(api, config)
+    node, scheduled_pods = Node(api, config), ScheduledPods(api, config)
     annotations = _build_node_annotations(config, member)
     unit.retry_until_success(
         "register the node", lambda: node.register(_SERVER_LABELS, annotations)
@@ -98,13 +101,13 @@ def _register_and_run_node(config: Config, member: Member, api: ApiClient) -> in
     try:
         journal.notify_ready()
         journal.info("rke2 is up and running")
-        forget = threading.Timer(
+        flag_timer = threading.Timer(
             _RESET_FLAG_LIFETIME_SECONDS, RESET_FLAG.unlink, kwargs={"missing_ok": True}
         )
-        forget.daemon = True
-        forget.start()
+        flag_timer.daemon = True
+        flag_timer.start()
         return unit.run_sync_loop(
-            process, bound.reconcile, lambda: _refresh_node_status(node, member)
+            process, scheduled_pods.reconcile, lambda: _refresh_node_status(node, member)
         )
     finally:
         kubelet.stop_kubelet()
@@ -119,7 +122,7 @@ def _build_node_annotations(config: Config, member: Member) -> dict[str, str]:
 
 
 def build_supervisor_routes(api: Api, config: Config) -> Routes:
-    """What the supervisor answers."""
+    """Return the supervisor's handlers by HTTP method and path."""
     node = config.node_name
     networks = {"cluster-cidr": config.cluster_cidr, "service-cidr": config.service_cidr}
     return {
@@ -140,21 +143,21 @@ def build_supervisor_routes(api: Api, config: Config) -> Routes:
 
 
 def _call_with_error_id(kind: str, handler: Callable[[], object]) -> object:
-    """The client is told only a number, the journal what it stands for."""
+    """Call the handler. On failure, log the cause and give the client only an error ID."""
     try:
         return handler()
-    except (ApiError, OSError, RuntimeError, http.client.HTTPException) as reason:
-        number = f"{kind} error ID {secrets.randbelow(90000) + 10000}"
-        journal.error(f"{number}: {reason}")
-        raise RuntimeError(number) from None
+    except (ApiError, OSError, RuntimeError, http.client.HTTPException) as error:
+        error_id = f"{kind} error ID {secrets.randbelow(90000) + 10000}"
+        journal.error(f"{error_id}: {error}")
+        raise RuntimeError(error_id) from None
 
 
 def _ensure_bootstrap_key(token: str) -> None:
     while True:
         try:
             bootstrap.reconcile_bootstrap_key(token)
-        except etcd.EtcdError as reason:
-            journal.info(f"Failed to test etcd connection: {reason}")
+        except etcd.EtcdError as error:
+            journal.info(f"Failed to test etcd connection: {error}")
             time.sleep(unit.SYNC_INTERVAL_SECONDS / 4)
         except bootstrap.WrongTokenError as wrong:
             journal.fatal(str(wrong))
@@ -166,7 +169,9 @@ def _ensure_bootstrap_key(token: str) -> None:
 def _refresh_node_status(node: Node, member: Member) -> None:
     try:
         node.sync_mirror_pods()
-        own = next((one for one in etcd.list_members() if one.get("name") == member.name), None)
-        node.set_voter_condition(is_voter=own is not None and not own.get("isLearner"))
-    except (ApiError, etcd.EtcdError, OSError, http.client.HTTPException) as reason:
-        journal.warning(f"Failed to update the node's state: {reason}")
+        local = next(
+            (entry for entry in etcd.list_members() if entry.get("name") == member.name), None
+        )
+        node.set_voter_condition(is_voter=local is not None and not local.get("isLearner"))
+    except (ApiError, etcd.EtcdError, OSError, http.client.HTTPException) as error:
+        journal.warning(f"Failed to update the node's state: {error}")

@@ -1,4 +1,4 @@
-"""`rke2 etcd-snapshot`: the server's side on real etcd, and the command's words."""
+"""The fake `rke2 etcd-snapshot`: the command, and the server side that uses the real etcd."""
 
 from __future__ import annotations
 
@@ -29,12 +29,13 @@ _save_lock = threading.Lock()
 
 
 def handle_save_request(node: str, request: Json) -> Json:
-    """Save `<name>-<node>-<unix seconds>`; the answer's `saved` is empty if that went wrong.
+    """Save a snapshot named `<name>-<node>-<unix seconds>` and return the response.
 
-    The real server answers so as well: its client then says nothing and ends with rc 0.
+    If saving fails, `saved` is empty. The real server behaves the same way, and its client then
+    prints nothing and exits with status 0.
 
     Raises:
-        RuntimeError: another save is under way, or etcd has no quorum.
+        RuntimeError: Another save is in progress, or etcd has no quorum.
     """
     if not _save_lock.acquire(blocking=False):
         raise RuntimeError("snapshot save already in progress")
@@ -47,8 +48,8 @@ def handle_save_request(node: str, request: Json) -> Json:
             SNAPSHOTS.mkdir(mode=0o700, parents=True, exist_ok=True)
             etcd.save_snapshot(path)
             path.chmod(0o600)
-        except (etcd.EtcdError, OSError) as reason:
-            journal.error(f"Failed to take etcd snapshot: {reason}")
+        except (etcd.EtcdError, OSError) as error:
+            journal.error(f"Failed to take etcd snapshot: {error}")
             return {"saved": []}
         return {"saved": [name]}
     finally:
@@ -60,16 +61,16 @@ def _wait_for_quorum() -> None:
     while True:
         try:
             etcd.run_etcdctl_json("endpoint", "health")
-        except etcd.EtcdError as reason:
+        except etcd.EtcdError as error:
             if time.monotonic() > deadline:
-                raise RuntimeError(f"failed to check etcd status for snapshot: {reason}") from None
+                raise RuntimeError(f"failed to check etcd status for snapshot: {error}") from None
             time.sleep(1)
         else:
             return
 
 
 def list_snapshots(node: str) -> list[Json]:
-    """Whatever lies in this node's folder, oldest first: empty and half-written files, too."""
+    """Return every file in the snapshot directory, oldest first, even empty or partial ones."""
     rows = [
         {
             "name": path.name,
@@ -87,7 +88,7 @@ def list_snapshots(node: str) -> list[Json]:
 
 
 def run_etcd_snapshot(arguments: Sequence[str]) -> int:
-    """`rke2 etcd-snapshot …`; its exit status."""
+    """Run `rke2 etcd-snapshot` and return its exit status."""
     verb, rest = (arguments[0], arguments[1:]) if arguments else ("", [])
     if verb not in {"save", "ls", "list", "l"}:
         sys.stderr.write(f"No help topic for '{verb}'\n")
@@ -99,8 +100,8 @@ def run_etcd_snapshot(arguments: Sequence[str]) -> int:
             _request_save(_parse_options(rest, {"--name": "on-demand"})["--name"])
         else:
             _print_snapshot_list(_parse_options(rest, {"-o": "table"})["-o"])
-    except client.FatalError as reason:
-        return client.report_fatal_error(reason)
+    except client.FatalError as error:
+        return client.report_fatal_error(error)
     return 0
 
 
@@ -122,7 +123,7 @@ def _print_snapshot_list(output_format: str) -> None:
 
 
 def _parse_options(arguments: Sequence[str], defaults: dict[str, str]) -> dict[str, str]:
-    found = dict(defaults)
+    options = dict(defaults)
     remaining = list(arguments)
     while remaining:
         name, equals, value = remaining.pop(0).partition("=")
@@ -130,8 +131,8 @@ def _parse_options(arguments: Sequence[str], defaults: dict[str, str]) -> dict[s
             raise client.FatalError(f"flag provided but not defined: {name}")
         if not equals and not remaining:
             raise client.FatalError(f"flag needs an argument: {name}")
-        found[name] = value if equals else remaining.pop(0)
-    return found
+        options[name] = value if equals else remaining.pop(0)
+    return options
 
 
 def _build_snapshot_file_list(rows: Iterable[Any]) -> Json:

@@ -1,4 +1,4 @@
-"""The supervisor port 9345: TLS, `/ping`, and what joining servers and `rke2`'s commands ask."""
+"""The supervisor on port 9345, which serves `/ping`, joining nodes and `rke2` commands."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ CONFIG_URL_PATH: Final = "/v1-rke2/config"
 _SOCKET_TIMEOUT_SECONDS: Final = 10.0
 
 Routes: TypeAlias = "Mapping[tuple[str, str], Callable[[Any], object]]"
-"""Method and path -> what answers, given the decoded body; both are JSON."""
+"""The handler for each method and path. It takes the decoded JSON body and returns the response."""
 
 
 class SupervisorError(RuntimeError):
-    """The supervisor answered with something else than 200."""
+    """The supervisor returned a status other than 200."""
 
     def __init__(self, url: str, status: int, text: str) -> None:
         super().__init__(f"{url}: HTTP {status} {text[:200]!r}")
@@ -39,7 +39,7 @@ class SupervisorError(RuntimeError):
 
 
 class Supervisor:
-    """Listens from `start` until the process ends, so a stop of the unit closes the port."""
+    """A TLS server that listens until the process exits, so stopping the unit closes the port."""
 
     def __init__(self, token: str, routes: Routes, port: int = PORT) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -48,16 +48,16 @@ class Supervisor:
         )
         # RKE2 listens on every address as well: the VIP may arrive at any moment.
         self._server = _Server(
-            ("0.0.0.0", port),
+            ("0.0.0.0", port),  # noqa: S104
             _Handler,
             context,
             _build_basic_auth_header(token),
-            routes,  # noqa: S104
+            routes,
         )
 
     @property
     def port(self) -> int:
-        """The port it listens on."""
+        """Return the port that the supervisor listens on."""
         return int(self._server.server_address[1])
 
     def start(self) -> None:
@@ -90,7 +90,7 @@ class _Server(ThreadingHTTPServer):
         ), client
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Say nothing: keepalived's TCP probe hangs up before the handshake, every two seconds."""
+        """Ignore errors, since keepalived's TCP probe disconnects early every two seconds."""
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -115,19 +115,19 @@ class _Handler(BaseHTTPRequestHandler):
         if action is None:
             self._send_body(http.client.NOT_FOUND, "text/plain", b"404 page not found\n")
             return
-        sent = self.headers.get("Authorization", "")
-        if not hmac.compare_digest(sent, self.server.authorization):
+        authorization = self.headers.get("Authorization", "")
+        if not hmac.compare_digest(authorization, self.server.authorization):
             self._send_body(http.client.UNAUTHORIZED, "text/plain", b"Unauthorized\n")
             return
         try:
-            answer = json.dumps(action(json.loads(body) if body else None)).encode()
-        except (OSError, RuntimeError, http.client.HTTPException) as reason:
-            self._send_body(http.client.INTERNAL_SERVER_ERROR, "text/plain", f"{reason}\n".encode())
+            response = json.dumps(action(json.loads(body) if body else None)).encode()
+        except (OSError, RuntimeError, http.client.HTTPException) as error:
+            self._send_body(http.client.INTERNAL_SERVER_ERROR, "text/plain", f"{error}\n".encode())
         else:
-            self._send_body(http.client.OK, "application/json", answer)
+            self._send_body(http.client.OK, "application/json", response)
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002 the base class's name
-        """Keep the journal for what RKE2 itself would say."""
+        """Log nothing, so that the journal has only the lines that RKE2 would write."""
 
     def _send_body(self, status: int, content_type: str, body: bytes) -> None:
         self.send_response(status)
@@ -147,35 +147,35 @@ def call_supervisor(
     timeout: float = _SOCKET_TIMEOUT_SECONDS,
     ca_file: Path | None = None,
 ) -> Any:
-    """The decoded answer of the supervisor at `server`, an https URL.
+    """Call the supervisor at the HTTPS URL `server` and return its decoded response.
 
-    `ca_file` is the file that certifies it; without one, this server's own.
+    `ca_file` verifies its certificate, and defaults to this server's own CA.
 
     Raises:
-        OSError, http.client.HTTPException: no answer.
-        SupervisorError: an answer other than 200.
+        OSError, http.client.HTTPException: The supervisor is unreachable.
+        SupervisorError: The status was not 200.
     """
     context = ssl.create_default_context(cafile=str(ca_file or TLS / "server-ca.crt"))
     connection = _create_connection(server, context, timeout)
     try:
-        sent = None if body is None else json.dumps(body)
+        payload = None if body is None else json.dumps(body)
         connection.request(
-            method, path, body=sent, headers={"Authorization": _build_basic_auth_header(token)}
+            method, path, body=payload, headers={"Authorization": _build_basic_auth_header(token)}
         )
-        answer = connection.getresponse()
-        text = answer.read().decode()
-        if answer.status != http.client.OK:
-            raise SupervisorError(f"{server}{path}", answer.status, text.strip())
+        response = connection.getresponse()
+        text = response.read().decode()
+        if response.status != http.client.OK:
+            raise SupervisorError(f"{server}{path}", response.status, text.strip())
         return json.loads(text)
     finally:
         connection.close()
 
 
 def fetch_ca_certificate(server: str) -> str:
-    """The certificate of the authority that the supervisor at `server` stands on, unverified.
+    """Return the CA certificate of the supervisor at `server`, without verifying it.
 
     Raises:
-        OSError, http.client.HTTPException: no answer.
+        OSError, http.client.HTTPException: The supervisor is unreachable.
     """
     context = ssl.create_default_context()
     context.check_hostname = False
@@ -189,10 +189,10 @@ def fetch_ca_certificate(server: str) -> str:
 
 
 def fetch_etcd_members(server: str, token: str) -> list[dict[str, Any]]:
-    """The etcd members, as the supervisor at `server` lists them.
+    """Return the etcd members as the supervisor at `server` lists them.
 
     Raises:
-        OSError, http.client.HTTPException, RefusedError: as `call_supervisor`.
+        OSError, http.client.HTTPException, SupervisorError: See `call_supervisor`.
     """
     members: list[dict[str, Any]] = call_supervisor(server, "GET", MEMBERS_URL_PATH, token)
     return members

@@ -1,4 +1,4 @@
-"""What `rke2 server` and `rke2 agent` share: their end, their patience, their rounds."""
+"""The signal handling, retries and sync loop that `rke2 server` and `rke2 agent` share."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ if TYPE_CHECKING:
     from types import FrameType
 
 SYNC_INTERVAL_SECONDS: Final = 2.0
-"""Seconds between two looks at what should run."""
+"""The interval between two checks of what should be running."""
 
 API_ERRORS: Final = (ApiError, OSError, http.client.HTTPException)
-"""What a question to the API raises when it is not answered as it should."""
+"""The exceptions that a failed API request raises."""
 
 _FULL_SYNC_EVERY_ROUNDS: Final = 5
 
 
 def install_exit_handlers() -> None:
-    """SIGTERM and SIGINT end the process with rc 0; containers go on, the kubelet does not."""
+    """Make SIGTERM and SIGINT exit with status 0, which stops the kubelet but no container."""
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, _exit_on_signal)
 
 
 def retry_until_success(description: str, action: Callable[[], None]) -> None:
-    """Try it until the API takes it."""
+    """Call `action` repeatedly until it no longer raises an API error."""
     while True:
         try:
             action()
-        except API_ERRORS as reason:
-            journal.info(f"Waiting to {description}: {reason}")
+        except API_ERRORS as error:
+            journal.info(f"Waiting to {description}: {error}")
             time.sleep(SYNC_INTERVAL_SECONDS / 2)
         else:
             return
@@ -47,7 +47,10 @@ def retry_until_success(description: str, action: Callable[[], None]) -> None:
 def run_sync_loop(
     kubelet: subprocess.Popen[bytes], sync: Callable[[], None], full_sync: Callable[[], None]
 ) -> int:
-    """Look after the node, every fifth time thoroughly, until its kubelet ends; our exit status."""
+    """Call `sync` in a loop until the kubelet exits, and then return the exit status 1.
+
+    Every fifth round also calls `full_sync`.
+    """
     rounds = 0
     while kubelet.poll() is None:
         sync()
@@ -61,7 +64,7 @@ def run_sync_loop(
 
 @contextlib.contextmanager
 def keep_containers_running() -> Iterator[None]:
-    """Inside, a container that has a manifest and does not run is started."""
+    """Restart any stopped container that has a manifest, for the duration of the block."""
     stopping = threading.Event()
     threading.Thread(target=_restart_containers_loop, args=(stopping,), daemon=True).start()
     try:

@@ -1,7 +1,8 @@
-"""Asks `/readyz` many times a second over new connections and tells how each ended.
+"""Probes `/readyz` many times a second over new connections and prints each result.
 
-Runs on the bastion beside a drill, as a second opinion about its outage: one JSON line on stdin
-says whom to ask and with which certificates; each request is a line of stdout; it ends with stdin.
+It runs on the bastion during a drill to measure the outage independently. One JSON line on stdin
+gives the address and certificates. It prints one line for each request, and exits when stdin is
+closed.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _stdout_lock = threading.Lock()
 
 
 def build_ssl_context(settings: dict[str, Any], folder: Path) -> ssl.SSLContext:
-    """TLS with the certificates that stdin gave; `folder` is for as long as this takes."""
+    """Return a TLS context with the certificates in `settings`, using `folder` as scratch space."""
     context = ssl.create_default_context(cadata=settings["ca"])
     pair = folder / "pair.pem"
     pair.touch(mode=0o600)
@@ -32,45 +33,45 @@ def build_ssl_context(settings: dict[str, Any], folder: Path) -> ssl.SSLContext:
 
 
 def probe_readyz(address: str, port: int, context: ssl.SSLContext) -> bool:
-    """Whether `/readyz` is 200 and `ok`, connecting included, within a second."""
-    end = time.monotonic() + _PROBE_TIMEOUT_SECONDS
+    """Return whether `/readyz` responds with 200 and `ok` within a second, connecting included."""
+    deadline = time.monotonic() + _PROBE_TIMEOUT_SECONDS
     connection = http.client.HTTPSConnection(
         address, port, timeout=_PROBE_TIMEOUT_SECONDS, context=context
     )
     try:
         connection.request("GET", "/readyz")
-        answer = connection.getresponse()
-        ready = answer.status == http.client.OK and answer.read() == b"ok"
+        response = connection.getresponse()
+        ready = response.status == http.client.OK and response.read() == b"ok"
     except (OSError, http.client.HTTPException):
         return False
     finally:
         connection.close()
-    return ready and time.monotonic() <= end
+    return ready and time.monotonic() <= deadline
 
 
 def _probe_and_print(settings: dict[str, Any], context: ssl.SSLContext) -> None:
-    at = time.time()
+    started = time.time()
     ready = probe_readyz(settings["address"], settings["port"], context)
     with _stdout_lock:
-        sys.stdout.write(json.dumps({"at": at, "ready": ready}) + "\n")
+        sys.stdout.write(json.dumps({"at": started, "ready": ready}) + "\n")
         sys.stdout.flush()
 
 
 def main() -> None:
-    """Ask until stdin ends."""
-    told = json.loads(sys.stdin.readline())
-    with tempfile.TemporaryDirectory() as folder:
-        context = build_ssl_context(told, Path(folder))
-    over = threading.Event()
+    """Probe the API until stdin is closed."""
+    settings = json.loads(sys.stdin.readline())
+    with tempfile.TemporaryDirectory() as directory:
+        context = build_ssl_context(settings, Path(directory))
+    stopped = threading.Event()
 
     def wait_for_end() -> None:
         sys.stdin.read()
-        over.set()
+        stopped.set()
 
     threading.Thread(target=wait_for_end, daemon=True).start()
     due = time.monotonic()
-    while not over.wait(max(0.0, due - time.monotonic())):
-        threading.Thread(target=_probe_and_print, args=(told, context), daemon=True).start()
+    while not stopped.wait(max(0.0, due - time.monotonic())):
+        threading.Thread(target=_probe_and_print, args=(settings, context), daemon=True).start()
         due += _PROBE_INTERVAL_SECONDS
 
 

@@ -1,6 +1,7 @@
-"""Every test has a lab state, a cache and control groups of its own, and never the machine's.
+"""Gives every test its own lab state, cache and control groups instead of the host's.
 
-A lab that runs here is found by its control group alone: no test may see it, or end it.
+A lab that is running on this host is found only through its control group, and no test may see or
+stop it.
 """
 
 import pytest
@@ -12,20 +13,20 @@ from rke2_acceptance.inventory import loader as inventory_file
 
 @pytest.fixture(autouse=True)
 def state(tmp_path, monkeypatch):
-    """The folder that stands for the lab's state."""
-    folder = tmp_path / "state"
-    monkeypatch.setenv("RKE2_LAB_STATE", str(folder))
+    """Return the temporary directory that serves as the lab's state directory."""
+    directory = tmp_path / "state"
+    monkeypatch.setenv("RKE2_LAB_STATE", str(directory))
     monkeypatch.setenv("RKE2_LAB_CACHE", str(tmp_path / "cache"))
     empty = tmp_path / "control-groups"
     for name in ("systemd", "unified"):
         (empty / name).mkdir(parents=True)
     monkeypatch.setattr(cgroups, "_CGROUP_MOUNT", empty)
-    return folder
+    return directory
 
 
 @pytest.fixture
 def inventory_text():
-    """The lab's inventory, as it is written."""
+    """Return the lab's inventory as YAML."""
     return lab_inventory.render_inventory(
         key="keys/id_ed25519",
         known_hosts="known_hosts",
@@ -38,7 +39,7 @@ def inventory_text():
 
 @pytest.fixture
 def inventory(tmp_path, inventory_text):
-    """The lab's inventory, as the suite itself reads it."""
+    """Return the lab's inventory as the suite loads it."""
     path = tmp_path / "inventory.yaml"
     path.write_text(inventory_text)
     return inventory_file.load_inventory(path)

@@ -1,4 +1,4 @@
-"""A control plane's folders in a temporary place, for the stand-in's modules."""
+"""Creates a control plane's directories in a temporary location for the fake `rke2`."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ _MODULES: Final = (
 )
 
 
-def furnish(place, monkeypatch):
-    """Certificates, configuration, token and database below `place`; RKE2's data folder."""
-    data = place / "rke2"
+def create_control_plane_files(root, monkeypatch):
+    """Create certificates, configuration, token and database, and return the data directory."""
+    data = root / "rke2"
     files = ClusterPki().build_pem_files(FIRST)
     for path, content in files.items():
         (data / path).parent.mkdir(parents=True, exist_ok=True)
@@ -49,9 +49,9 @@ def furnish(place, monkeypatch):
     (data / "server/db/etcd/member").mkdir(parents=True)
     token = render.render_node_token(files["server/tls/server-ca.crt"], CONFIG.token)
     (data / "server/token").write_text(token)
-    (place / "config.yaml").write_text(render.render_server_config(FIRST, CONFIG.token))
-    places = {
-        "CONFIG": place / "config.yaml",
+    (root / "config.yaml").write_text(render.render_server_config(FIRST, CONFIG.token))
+    paths = {
+        "CONFIG": root / "config.yaml",
         "DATA": data,
         "ETCD": data / "server/db/etcd",
         "SNAPSHOTS": data / "server/db/snapshots",
@@ -59,12 +59,12 @@ def furnish(place, monkeypatch):
         "TOKEN": data / "server/token",
         "TLS": data / "server/tls",
         "CREDENTIALS": data / "server/cred",
-        "PROGRAMS": place / "bin",
-        "MANIFESTS": place / "pod-manifests",
-        "LOGS": place / "pods",
+        "PROGRAMS": root / "bin",
+        "MANIFESTS": root / "pod-manifests",
+        "LOGS": root / "pods",
     }
     for module in _MODULES:
-        for name, where in places.items():
+        for name, location in paths.items():
             if hasattr(module, name):
-                monkeypatch.setattr(module, name, where)
+                monkeypatch.setattr(module, name, location)
     return data

@@ -1,10 +1,10 @@
-"""A Kubernetes API that answers from a table."""
+"""A fake Kubernetes API that serves responses from a dictionary."""
 
 from machines.guest.api import ApiError
 
 
 class FakeApi:
-    """Answers GET from a table, notes everything else."""
+    """A fake API that serves GET requests from a dictionary and records all other requests."""
 
     def __init__(self, answers):
         self.answers = answers

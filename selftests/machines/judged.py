@@ -1,7 +1,7 @@
-"""Judges the plans that `machines/tofu_verification.py` made, by the suite's own code and real commands.
+"""Evaluates the plans from `machines/tofu_verification.py` with the suite's own code.
 
-`python -m selftests.machines.judged FOLDER LAYER [--record]` prints a list of what is wrong with
-the verdicts, and with the recordings of the selftests; or writes those.
+`python -m selftests.machines.judged DIRECTORY LAYER` prints a JSON list of unexpected verdicts and
+outdated recordings. With `--record`, it rewrites the recordings.
 """
 
 import json
@@ -14,44 +14,45 @@ from machines.tofu_cases import CASES
 from rke2_acceptance.transport import workstation
 from selftests.components.ceph import real_plans
 
-_CAP = 1 << 24
+_MAX_OUTPUT_BYTES = 1 << 24
 
 
-def judged(case, folder, layer, *, record):
-    """What is wrong with one plan's verdict or recording."""
+def check_plan(case, folder, layer, *, record):
+    """Return the problems with one plan's verdict and recording."""
     workspace = tofu.Workspace.on_host(folder / case.name, layer)
-    about = real_plans.cluster(case, workspace.production_dir, workspace.tofu_path)
+    inventory = real_plans.cluster(case, workspace.production_dir, workspace.tofu_path)
     outputs = {}
 
     def run(request):
-        outputs[request] = workstation.run_local_command(request, _CAP)
+        outputs[request] = workstation.run_local_command(request, _MAX_OUTPUT_BYTES)
         return outputs[request]
 
-    verdict, said = real_plans.decided(about, run)
-    found = []
-    if verdict != case.verdict or case.expected_text not in said:
-        found.append(
-            f"{case.name} is {verdict}, expected {case.verdict} with {case.expected_text!r}: {said}"
+    verdict, output = real_plans.decided(inventory, run)
+    problems = []
+    if verdict != case.verdict or case.expected_text not in output:
+        problems.append(
+            f"{case.name} is {verdict}, expected {case.verdict} with "
+            f"{case.expected_text!r}: {output}"
         )
-    if tofu.HYPERVISOR_PASSWORD in said:
-        found.append(f"{case.name}: the password of the hypervisor is shown")
+    if tofu.HYPERVISOR_PASSWORD in output:
+        problems.append(f"{case.name}: the password of the hypervisor is shown")
     path = real_plans.FOLDER / f"{case.name}.json"
     text = real_plans.recorded(list(outputs.values()), workspace.production_dir)
     if record:
         path.write_text(text)
     elif not path.exists() or path.read_text() != text:
-        found.append(f"{case.name}: what OpenTofu tells is not what {path.name} has")
-    return found
+        problems.append(f"{case.name}: OpenTofu's output differs from {path.name}")
+    return problems
 
 
 def main(folder, layer, *, record):
-    """Judge all of them, two at once."""
+    """Check all plans, two at a time, and print the problems."""
     if record:
         for path in real_plans.FOLDER.glob("*.json"):
             path.unlink()
     with ThreadPoolExecutor(2) as pool:
-        every = pool.map(lambda case: judged(case, folder, layer, record=record), CASES)
-        print(json.dumps([line for found in every for line in found]))
+        results = pool.map(lambda case: check_plan(case, folder, layer, record=record), CASES)
+        print(json.dumps([line for problems in results for line in problems]))
 
 
 if __name__ == "__main__":

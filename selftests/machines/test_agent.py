@@ -1,4 +1,4 @@
-"""The stand-in for `rke2 agent`, and what of a node's pods really runs, without a machine."""
+"""Tests of the fake `rke2 agent` and of the pods that really run, without a machine."""
 
 import dataclasses
 import json
@@ -20,7 +20,7 @@ from machines.guest import (
     supervisor,
 )
 from machines.guest.api import ApiError
-from selftests.machines.control_plane import CONFIG, furnish
+from selftests.machines.control_plane import CONFIG, create_control_plane_files
 from selftests.machines.fake_api import FakeApi
 
 _PODS = "/api/v1/pods"
@@ -34,28 +34,28 @@ _WORKER = config.Config(
 )
 
 
-class EndedError(Exception):
-    """Ends what waits for ever."""
+class StopLoopError(Exception):
+    """Raised by a fake to break out of an endless loop."""
 
 
 @pytest.fixture
 def openssl(monkeypatch):
-    """Stands for the program: what it was asked for; it prints which command that was."""
-    asked = []
+    """Replace openssl with a fake that echoes its subcommand, and return its recorded calls."""
+    calls = []
 
     def run(*arguments):
-        asked.append(arguments)
+        calls.append(arguments)
         return f"{arguments[0]} output"
 
     monkeypatch.setattr(certificates, "_run_openssl", run)
-    return asked
+    return calls
 
 
 @pytest.fixture
 def url(tmp_path, monkeypatch, openssl):
-    """A supervisor of a first control plane; the agent's folder is a temporary one."""
+    """Start a supervisor, give the agent a temporary directory, and return the URL."""
     del openssl
-    data = furnish(tmp_path, monkeypatch)
+    data = create_control_plane_files(tmp_path, monkeypatch)
     monkeypatch.setattr(certificates, "TLS", data / "server/tls")
     monkeypatch.setattr(certificates, "AGENT", tmp_path / "agent")
     started = supervisor.Supervisor(
@@ -66,16 +66,16 @@ def url(tmp_path, monkeypatch, openssl):
 
 
 def test_an_agent_gets_its_certificates_and_the_cluster_s_networks(url, tmp_path, openssl):
-    known = certificates.fetch_node_certificates(_WORKER, url)
-    assert (known.cluster_cidr, known.service_cidr) == ("10.64.0.0/14", "10.68.0.0/16")
-    assert (known.api_service, known.cluster_dns) == ("10.68.0.1", "10.68.0.10")
-    folder = tmp_path / "agent"
-    assert (folder / "server-ca.crt").read_text() == (
+    joined = certificates.fetch_node_certificates(_WORKER, url)
+    assert (joined.cluster_cidr, joined.service_cidr) == ("10.64.0.0/14", "10.68.0.0/16")
+    assert (joined.api_service, joined.cluster_dns) == ("10.68.0.1", "10.68.0.10")
+    directory = tmp_path / "agent"
+    assert (directory / "server-ca.crt").read_text() == (
         tmp_path / "rke2/server/tls/server-ca.crt"
     ).read_text()
     for kind in ("serving-kubelet", "client-kubelet", "client-kube-proxy"):
-        assert (folder / f"{kind}.crt").read_text() == "x509 output"
-        assert stat.S_IMODE((folder / f"{kind}.key").stat().st_mode) == 0o600
+        assert (directory / f"{kind}.crt").read_text() == "x509 output"
+        assert stat.S_IMODE((directory / f"{kind}.key").stat().st_mode) == 0o600
     subjects = [call[call.index("-subj") + 1] for call in openssl if call[0] == "x509"]
     assert subjects == [
         "/CN=rke-platform01",
@@ -88,13 +88,13 @@ def test_an_agent_gets_its_certificates_and_the_cluster_s_networks(url, tmp_path
     ("token", "reason"),
     [("wrong", "token is not valid: .*HTTP 401"), ("right", "failed to get CA")],
 )
-def test_a_refused_agent_says_why_and_asks_again(token, reason, url, monkeypatch, capsys):
+def test_a_rejected_agent_logs_the_reason_and_retries(token, reason, url, monkeypatch, capsys):
     def sleep(_):
-        raise EndedError
+        raise StopLoopError
 
     monkeypatch.setattr(agent.time, "sleep", sleep)
     joining = dataclasses.replace(_WORKER, token=token)
-    with pytest.raises(EndedError):
+    with pytest.raises(StopLoopError):
         agent._join_cluster(joining, url if token == "wrong" else "https://127.0.0.1:1")
     with pytest.raises(AssertionError, match=reason):
         raise AssertionError(capsys.readouterr().err)
@@ -102,7 +102,7 @@ def test_a_refused_agent_says_why_and_asks_again(token, reason, url, monkeypatch
 
 @pytest.mark.parametrize("node", ["", "rke-cp01/CN=admin", "../x", "UPPER"])
 @pytest.mark.usefixtures("openssl")
-def test_no_certificate_is_issued_for_what_is_no_node(node):
+def test_no_certificate_is_issued_for_an_invalid_node_name(node):
     body = {"csr": "", "node": node, "address": "10.72.0.41"}
     with pytest.raises(RuntimeError, match="not a node"):
         certificates.issue_certificate("client-kubelet", body)
@@ -118,7 +118,7 @@ def test_the_worker_s_labels_are_read(tmp_path, monkeypatch):
         config.load_config(path)
 
 
-def test_the_kubeconfigs_are_private_and_speak_for_the_node(tmp_path, monkeypatch):
+def test_the_kubeconfigs_are_private_and_use_the_node_certificate(tmp_path, monkeypatch):
     for name in ("KUBELET_KUBECONFIG", "KUBE_PROXY_KUBECONFIG", "CLUSTER_DNS"):
         monkeypatch.setattr(kubelet, name, tmp_path / name)
     kubelet.write_kubelet_config("10.72.0.20", "10.68.0.10")
@@ -130,13 +130,13 @@ def test_the_kubeconfigs_are_private_and_speak_for_the_node(tmp_path, monkeypatc
     assert (tmp_path / "CLUSTER_DNS").read_text() == "10.68.0.10\n"
 
 
-def test_what_kwok_may_is_granted_once():
-    class There(FakeApi):
+def test_existing_kwok_permissions_are_not_an_error():
+    class ConflictingApi(FakeApi):
         def request(self, method, path, *_, **__):
             self.changes.append((method, path, None))
             raise ApiError(409, "already exists")
 
-    api = There({})
+    api = ConflictingApi({})
     kubelet.grant_kwok_permissions(api)
     assert [path.rpartition("/")[2] for _, path, _ in api.changes] == [
         "clusterroles",
@@ -164,32 +164,34 @@ def _pod(app, *, ready="True", uid="u", **metadata):
 
 @pytest.fixture
 def units(tmp_path, monkeypatch):
-    """What systemd was told of containers; their folders are temporary ones."""
-    told = []
+    """Use temporary container directories and return the recorded systemctl calls."""
+    calls = []
     monkeypatch.setattr(containers, "BOUND", tmp_path / "pods")
     monkeypatch.setattr(bound, "COREDNS", tmp_path / "coredns")
     monkeypatch.setattr(
-        containers, "_run_systemctl", lambda verb, component, *_: told.append(f"{verb} {component}")
+        containers,
+        "_run_systemctl",
+        lambda verb, component, *_: calls.append(f"{verb} {component}"),
     )
-    return told
+    return calls
 
 
-class Tokens(FakeApi):
-    """Issues a token for whatever asks for one."""
+class TokenIssuingApi(FakeApi):
+    """A fake API that issues a token for every token request."""
 
     def request(self, method, path, *rest, **more):
-        answer = super().request(method, path, *rest, **more)
-        return {"status": {"token": "secret"}} if path.endswith("/token") else answer
+        response = super().request(method, path, *rest, **more)
+        return {"status": {"token": "secret"}} if path.endswith("/token") else response
 
 
-def _bound(api, monkeypatch, *, answers=True):
-    monkeypatch.setattr(bound.ScheduledPods, "_is_coredns_ready", lambda _: answers)
+def _build_scheduled_pods(api, monkeypatch, *, responds=True):
+    monkeypatch.setattr(bound.ScheduledPods, "_is_coredns_ready", lambda _: responds)
     return bound.ScheduledPods(api, _WORKER)
 
 
 def test_the_first_cilium_agent_brings_the_network(monkeypatch):
     api = FakeApi({_PODS: {"items": [_pod("cilium")]}})
-    node = _bound(api, monkeypatch)
+    node = _build_scheduled_pods(api, monkeypatch)
     node.reconcile()
     node.reconcile()
     annotations = {"metadata": {"annotations": {"machines-lab/cni": "cilium"}}}
@@ -197,8 +199,8 @@ def test_the_first_cilium_agent_brings_the_network(monkeypatch):
 
 
 def test_coredns_runs_while_its_pod_is_here(units, tmp_path, monkeypatch):
-    api = Tokens({_PODS: {"items": [_pod("kube-dns")]}})
-    node = _bound(api, monkeypatch)
+    api = TokenIssuingApi({_PODS: {"items": [_pod("kube-dns")]}})
+    node = _build_scheduled_pods(api, monkeypatch)
     node.reconcile()
     node.reconcile()
     assert units == ["stop coredns"]
@@ -211,18 +213,18 @@ def test_coredns_runs_while_its_pod_is_here(units, tmp_path, monkeypatch):
     assert containers.read_scheduled_manifests() == {}
 
 
-@pytest.mark.parametrize("answers", [True, False])
+@pytest.mark.parametrize("responds", [True, False])
 @pytest.mark.usefixtures("units")
-def test_the_pod_of_coredns_is_ready_as_far_as_it_answers(monkeypatch, *, answers):
-    api = Tokens({_PODS: {"items": [_pod("kube-dns", ready=str(not answers))]}})
-    _bound(api, monkeypatch, answers=answers).reconcile()
+def test_the_coredns_pod_is_ready_only_if_its_probe_succeeds(monkeypatch, *, responds):
+    api = TokenIssuingApi({_PODS: {"items": [_pod("kube-dns", ready=str(not responds))]}})
+    _build_scheduled_pods(api, monkeypatch, responds=responds).reconcile()
     (_, path, body) = api.changes[-1]
     assert path == "/api/v1/namespaces/kube-system/pods/kube-dns-x/status"
-    assert {one["status"] for one in body["status"]["conditions"]} == {str(answers)}
-    assert body["status"]["containerStatuses"] == [{"name": "kube-dns", "ready": answers}]
-    api.answers[_PODS] = {"items": [_pod("kube-dns", ready=str(answers))]}
+    assert {condition["status"] for condition in body["status"]["conditions"]} == {str(responds)}
+    assert body["status"]["containerStatuses"] == [{"name": "kube-dns", "ready": responds}]
+    api.answers[_PODS] = {"items": [_pod("kube-dns", ready=str(responds))]}
     before = len(api.changes)
-    _bound(api, monkeypatch, answers=answers).reconcile()
+    _build_scheduled_pods(api, monkeypatch, responds=responds).reconcile()
     assert len(api.changes) == before
 
 
@@ -235,24 +237,24 @@ def test_the_pod_of_coredns_is_ready_as_far_as_it_answers(monkeypatch, *, answer
     ],
 )
 def test_a_program_runs_if_the_image_has_it(image, program, tmp_path, monkeypatch, capsys):
-    ran = []
+    commands = []
 
     def become(_, argv):
-        ran.append(argv)
-        raise EndedError
+        commands.append(argv)
+        raise StopLoopError
 
     monkeypatch.setattr(in_container, "_get_container_image", lambda *_: image)
     monkeypatch.setattr(in_container, "RUN", tmp_path)
     monkeypatch.setattr(in_container, "CLUSTER_DNS", tmp_path / "dns")
     monkeypatch.setattr(in_container.os, "execvp", become)
     (tmp_path / "dns").write_text("10.68.0.10\n")
-    with pytest.raises((EndedError, SystemExit)) as ended:
+    with pytest.raises((StopLoopError, SystemExit)) as raised:
         in_container.exec_in_container(["d2", "pod", "trial", "nslookup", "x"])
     if program is None:
-        assert ended.value.args == (127,)
+        assert raised.value.args == (127,)
         assert 'exec: "nslookup"' in capsys.readouterr().err
         return
-    assert ran[0][-len(program) :] == program
+    assert commands[0][-len(program) :] == program
     assert (tmp_path / "resolvers/d2").read_text() == (
         "search d2.svc.cluster.local svc.cluster.local cluster.local\n"
         "nameserver 10.68.0.10\noptions ndots:5\n"
@@ -263,7 +265,7 @@ def test_an_edit_of_a_published_source_is_made_once_or_not_at_all():
     edit = gobuild.Edit("module", "file.go", "old", "new")
     assert edit.apply_to("an old line") == "an new line"
     for text in ("nothing", "old and old"):
-        with pytest.raises(LabError, match="not once"):
+        with pytest.raises(LabError, match="exactly one occurrence"):
             edit.apply_to(text)
 
 

@@ -1,4 +1,4 @@
-"""What is built is pinned, and built anew when its recipe changes."""
+"""Tests that builds are pinned, and are repeated when their inputs change."""
 
 import dataclasses
 import os
@@ -27,7 +27,7 @@ def test_the_modules_pin_what_rke2_ships():
 def test_opentofu_is_built_as_its_release_is():
     go_mod = _go_mod("tofu")
     assert "github.com/opentofu/opentofu v1.10.6" in go_mod
-    # Its own replacement; without it the build ends with "undefined: dynblock.WalkFunctions".
+    # Without OpenTofu's own fork, the build fails with "undefined: dynblock.WalkFunctions".
     assert "replace github.com/hashicorp/hcl/v2 v2.20.1 => github.com/opentofu/hcl/v2" in go_mod
     assert "version.dev=no" in _BY_NAME["tofu"].ldflags
 
@@ -52,7 +52,7 @@ def test_the_version_is_rke2_s():
     assert "gitVersion=v1.36.3+rke2r1" in _BY_NAME["kubernetes"].ldflags
 
 
-def test_other_flags_are_another_build():
+def test_changed_flags_change_the_cache_key():
     module = MODULES[0]
     other = dataclasses.replace(module, ldflags="-s")
     assert module.compute_cache_key() == dataclasses.replace(module).compute_cache_key()
@@ -60,7 +60,7 @@ def test_other_flags_are_another_build():
     assert module.get_output_dir() != other.get_output_dir()
 
 
-def test_another_source_is_another_build(tmp_path, monkeypatch):
+def test_changed_source_changes_the_cache_key(tmp_path, monkeypatch):
     module = _BY_NAME[gobuild.PROXMOX_PROVIDER]
     copy = tmp_path / "machines" / "go" / module.name
     shutil.copytree(module.folder, copy)
@@ -71,13 +71,13 @@ def test_another_source_is_another_build(tmp_path, monkeypatch):
     assert module.compute_cache_key() != before
 
 
-def test_another_recipe_is_another_image(monkeypatch):
+def test_changed_packages_change_the_image_key(monkeypatch):
     before = image.compute_cache_key()
     monkeypatch.setattr(image, "PACKAGES", (*image.PACKAGES, "tcpdump"))
     assert image.compute_cache_key() != before
 
 
-def test_another_program_is_another_layer(monkeypatch):
+def test_a_changed_program_changes_the_layer_key(monkeypatch):
     before = layer.compute_cache_key()
     changed = (dataclasses.replace(MODULES[0], ldflags="-s"), *MODULES[1:])
     monkeypatch.setattr(gobuild, "MODULES", changed)
@@ -97,33 +97,33 @@ def test_the_units_stop_as_rke2_s_do():
 
 
 @pytest.mark.parametrize("raced", [False, True], ids=["alone", "another one drops them, too"])
-def test_what_another_checkout_used_of_late_stays_in_the_cache(tmp_path, monkeypatch, raced):
+def test_recently_used_entries_of_other_checkouts_stay_cached(tmp_path, monkeypatch, raced):
     drop = shutil.rmtree
 
-    def dropped(folder):
-        drop(folder)
+    def dropped(directory):
+        drop(directory)
         if raced:
-            raise FileNotFoundError(folder)
+            raise FileNotFoundError(directory)
 
     monkeypatch.setattr(build.shutil, "rmtree", dropped)
     monkeypatch.setenv("RKE2_LAB_CACHE", str(tmp_path))
     monkeypatch.setenv("RKE2_LAB_STATE", str(tmp_path / "none"))
     monkeypatch.setattr(build, "require_root", lambda: None)
     monkeypatch.setattr(build, "_require_tools", lambda: None)
-    mine = build.Layers(tmp_path / "image-mine", tmp_path / "layer-mine")
-    monkeypatch.setattr(image, "build_image", lambda: mine.image)
-    monkeypatch.setattr(layer, "build_rke2_layer", lambda: mine.rke2)
+    layers = build.Layers(tmp_path / "image-mine", tmp_path / "layer-mine")
+    monkeypatch.setattr(image, "build_image", lambda: layers.image)
+    monkeypatch.setattr(layer, "build_rke2_layer", lambda: layers.rke2)
     others = [tmp_path / name for name in ("image-theirs", "layer-theirs", "go/theirs-1")]
     old = [tmp_path / name for name in ("image-old", "layer-old", "go/old-1")]
     built = [module.get_output_dir() for module in MODULES]
-    for folder in (mine.image, mine.rke2, *built, *others, *old):
-        folder.mkdir(parents=True)
+    for directory in (layers.image, layers.rke2, *built, *others, *old):
+        directory.mkdir(parents=True)
     week = 7 * 24 * 3600
-    for folder in (mine.image, mine.rke2, *built, *old):
-        os.utime(folder, (0, time.time() - week - 60))
-    for folder in others:
-        os.utime(folder, (0, time.time() - week + 60))
-    assert build.build_layers() == mine
-    assert [folder for folder in old if folder.exists()] == []
-    assert all(folder.exists() for folder in (mine.image, mine.rke2, *built, *others))
-    assert mine.image.stat().st_mtime > time.time() - 60, "used now"
+    for directory in (layers.image, layers.rke2, *built, *old):
+        os.utime(directory, (0, time.time() - week - 60))
+    for directory in others:
+        os.utime(directory, (0, time.time() - week + 60))
+    assert build.build_layers() == layers
+    assert [directory for directory in old if directory.exists()] == []
+    assert all(directory.exists() for directory in (layers.image, layers.rke2, *built, *others))
+    assert layers.image.stat().st_mtime > time.time() - 60, "used now"

@@ -8,7 +8,7 @@ from selftests.components.ceph.real_plans import FOLDER, decided, replayed
 
 
 @pytest.mark.parametrize(
-    ("facts", "right"),
+    ("settings", "expected"),
     [
         (
             (tofu_builtin.GATEWAY_RESOURCE, tofu_builtin.NICS_ATTRIBUTE_PATH),
@@ -30,15 +30,17 @@ from selftests.components.ceph.real_plans import FOLDER, decided, replayed
         (("terraform_data.rendered", tofu_builtin.NICS_ATTRIBUTE_PATH), ("FAIL", "also changes")),
     ],
 )
-def test_an_inventory_may_say_that_the_gateway_is_of_the_built_in_provider(
-    tmp_path, inventory_text, facts, right
+def test_the_gateway_can_be_a_resource_of_the_built_in_provider(
+    tmp_path, inventory_text, settings, expected
 ):
-    resource, nics = facts
-    said_of_it = {**tofu.INVENTORY_VALUES, "resource": resource, "nics": nics}
-    del said_of_it["ip_config"]
+    resource, nics = settings
+    tofu_section = {**tofu.INVENTORY_VALUES, "resource": resource, "nics": nics}
+    del tofu_section["ip_config"]
     lines = [line for line in inventory_text.splitlines() if not line.startswith("tofu: ")]
     assert len(lines) == len(inventory_text.splitlines()) - 1
     path = tmp_path / "builtin.yaml"
-    path.write_text("\n".join([*lines, f"tofu: {said_of_it}", ""]))
-    verdict, said = decided(inventory_file.load_inventory(path), replayed(FOLDER / "builtin.json"))
-    assert (verdict, right[1] in said) == (right[0], True), said
+    path.write_text("\n".join([*lines, f"tofu: {tofu_section}", ""]))
+    verdict, output = decided(
+        inventory_file.load_inventory(path), replayed(FOLDER / "builtin.json")
+    )
+    assert (verdict, expected[1] in output) == (expected[0], True), output

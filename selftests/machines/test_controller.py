@@ -1,4 +1,4 @@
-"""The controller's side of the lab, judged by the suite's own gates on real commands."""
+"""Tests of the lab's workstation, using the suite's own checks and real commands."""
 
 import json
 import stat
@@ -30,7 +30,7 @@ from rke2_acceptance.transport import workstation as commands
 from selftests.components.ceph.real_plans import Commands
 
 TOKEN = "5ea1" * 8
-ON_CONTROLLER = [
+WORKSTATION_FAULTS = [
     fault for fault in precondition_faults.FAULTS if fault.phase is topology.Phase.ZERO
 ]
 
@@ -41,7 +41,7 @@ def _run(request):
 
 @pytest.fixture
 def cluster(state):
-    """The laid-out controller of a lab without RKE2, as its inventory tells of it."""
+    """Create the workstation of a lab without RKE2 and return its inventory."""
     dirs.make_private_dir(state)
     commits = workstation.create_workstation(TOKEN)
     lab.LabState(topology.Phase.ZERO, "layers").save()
@@ -59,7 +59,7 @@ def cluster(state):
 
 @pytest.fixture
 def gates(cluster):
-    """What speaks against each gate of phase 0 that is asked of the controller alone."""
+    """Return a function for each workstation-only gate of phase 0 that returns its findings."""
     client = Commands(_run)
     checkouts = Checkouts(cluster, client)
     return {
@@ -78,19 +78,19 @@ def gates(cluster):
     }
 
 
-def test_nothing_speaks_against_it(gates):
-    assert {gate: ask() for gate, ask in gates.items()} == dict.fromkeys(gates, ())
+def test_a_healthy_workstation_has_no_findings(gates):
+    assert {gate: check() for gate, check in gates.items()} == dict.fromkeys(gates, ())
 
 
-@pytest.mark.parametrize("fault", ON_CONTROLLER, ids=lambda fault: fault.name)
-def test_each_fault_is_found_by_its_gate_alone_and_mended(fault, gates):
+@pytest.mark.parametrize("fault", WORKSTATION_FAULTS, ids=lambda fault: fault.name)
+def test_each_fault_fails_only_its_gate_and_can_be_undone(fault, gates):
     fault.activate()
-    found = {gate: "; ".join(ask()) for gate, ask in gates.items()}
-    ((gate, says),) = [(gate, said) for gate, said in found.items() if said]
-    assert (gate, says) == (BY_FAULT[fault.name][0], says)
-    assert BY_FAULT[fault.name][1] in says
+    messages = {gate: "; ".join(check()) for gate, check in gates.items()}
+    ((gate, message),) = [(gate, text) for gate, text in messages.items() if text]
+    assert (gate, message) == (BY_FAULT[fault.name][0], message)
+    assert BY_FAULT[fault.name][1] in message
     fault.deactivate()
-    assert not any(ask() for ask in gates.values())
+    assert not any(check() for check in gates.values())
 
 
 BY_FAULT = {
@@ -100,12 +100,12 @@ BY_FAULT = {
 }
 
 
-def test_the_faults_named_here_are_all_there_are():
-    assert [fault.name for fault in ON_CONTROLLER] == list(BY_FAULT)
+def test_every_workstation_fault_is_covered():
+    assert [fault.name for fault in WORKSTATION_FAULTS] == list(BY_FAULT)
 
 
 @pytest.mark.usefixtures("cluster")
-def test_what_is_private_is_private_from_the_start(state):
+def test_secret_files_are_private_and_not_committed(state):
     modes = {
         name: stat.S_IMODE((state / path).stat().st_mode)
         for name, path in {
@@ -118,20 +118,20 @@ def test_what_is_private_is_private_from_the_start(state):
     assert TOKEN not in workstation.run_git("log", "--all", "--patch")
 
 
-def test_ansible_tells_the_pinned_version_and_no_more(cluster):
-    text = commands.run_local_command(_asked(cluster, "--version"), 1 << 20).text
+def test_the_fake_ansible_only_prints_the_pinned_version(cluster):
+    text = commands.run_local_command(_build_ansible_command(cluster, "--version"), 1 << 20).text
     assert tools.parse_tool_version(text, "ansible-core") == "2.21.3"
-    refused = commands.run_local_command(_asked(cluster, "site.yml"), 1 << 20)
+    refused = commands.run_local_command(_build_ansible_command(cluster, "site.yml"), 1 << 20)
     assert refused.rc == 2
-    assert "only tells its version" in refused.stderr_text
+    assert "only prints its version" in refused.stderr_text
 
 
-def _asked(cluster, argument):
+def _build_ansible_command(cluster, argument):
     path = cluster.controller["ansible_playbook"]
     return HostCommand(WORKSTATION, f"{path} {argument}", 5.0)
 
 
-def test_git_heeds_no_setting_of_the_operator(state, tmp_path, monkeypatch):
+def test_git_ignores_the_user_configuration(state, tmp_path, monkeypatch):
     settings = tmp_path / "gitconfig"
     settings.write_text("[commit]\n\tgpgSign = true\n[init]\n\tdefaultBranch = other\n")
     monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(settings))

@@ -1,4 +1,4 @@
-"""Faults and what is expected of the suite under each."""
+"""Tests of the faults and of the results that are expected under each."""
 
 import dataclasses
 
@@ -21,18 +21,18 @@ from machines.pki import CertificatePair
 from rke2_acceptance.gates import Phase, list_phase_gates
 
 
-def _fault(done, *, fails=False):
+def _fault(calls, *, fails=False):
     def inject():
-        done.append("broken")
+        calls.append("broken")
         if fails:
             raise LabError("half way")
 
-    return Fault("sample", "for the tests", inject, done.append, lambda: "before")
+    return Fault("sample", "for the tests", inject, calls.append, lambda: "before")
 
 
 @pytest.fixture
 def up(state):
-    """A lab that counts as up at phase c."""
+    """Save the state of a lab that is up at phase C."""
     dirs.make_private_dir(state)
     lab.LabState(topology.Phase.C, "layers", CertificatePair("certificate", "key")).save()
 
@@ -43,31 +43,35 @@ def test_names_are_unique_and_every_fault_has_an_expectation():
     assert set(names) == set(EXPECTATIONS_BY_FAULT)
 
 
-def test_every_expectation_names_what_is_not_green():
+def test_every_fault_expects_a_failure():
     for name, expectations in EXPECTATIONS_BY_FAULT.items():
         for expectation in expectations:
             green = {"PASS", "ATTESTED"}
             red = [gate for gate, allowed in expectation.gates.items() if not green & allowed]
-            # Where tools are missing, others tell the same.
+            # When tools are missing, the suite falls back to others and still passes.
             assert bool(red or expectation.expected_texts) is (name != "tools-missing")
             assert (0 in expectation.exit_codes) is (name == "tools-missing")
-            assert all(not green & seen or seen <= green for seen in expectation.gates.values())
+            assert all(
+                not green & verdicts or verdicts <= green for verdicts in expectation.gates.values()
+            )
 
 
-def test_what_is_stated_is_what_the_runs_state():
+def test_attested_gates_match_the_attest_options():
     arguments = (
         *EXPECTED_WHEN_HEALTHY.selection,
         *CEPH_ROUTING_SELECTION,
         *build_f0_expectation("ab" * 32).selection,
     )
-    stated = [each.split("=")[1] for each in arguments if each.startswith("--attest=")]
-    assert sorted(stated) == sorted(ATTESTED_GATES)
+    attested = [
+        argument.split("=")[1] for argument in arguments if argument.startswith("--attest=")
+    ]
+    assert sorted(attested) == sorted(ATTESTED_GATES)
 
 
 @pytest.mark.usefixtures("up")
-def test_a_fault_is_in_force_until_mended_with_what_was_remembered():
-    done = []
-    fault = _fault(done)
+def test_a_fault_is_active_until_undone_with_its_saved_state():
+    calls = []
+    fault = _fault(calls)
     assert not fault.is_active
     fault.activate()
     assert fault.is_active
@@ -75,24 +79,24 @@ def test_a_fault_is_in_force_until_mended_with_what_was_remembered():
         fault.activate()
     fault.deactivate()
     fault.deactivate()
-    assert done == ["broken", "before"]
+    assert calls == ["broken", "before"]
 
 
 @pytest.mark.usefixtures("up")
-def test_a_fault_that_broke_half_way_can_be_mended():
-    done = []
-    fault = _fault(done, fails=True)
+def test_a_partly_injected_fault_can_be_undone():
+    calls = []
+    fault = _fault(calls, fails=True)
     with pytest.raises(LabError, match="half way"):
         fault.activate()
     fault.deactivate()
-    assert done == ["broken", "before"]
+    assert calls == ["broken", "before"]
 
 
 def test_nothing_is_broken_without_a_lab():
-    done = []
+    calls = []
     with pytest.raises(LabError, match="not up"):
-        _fault(done).activate()
-    assert done == []
+        _fault(calls).activate()
+    assert calls == []
 
 
 def test_nothing_is_broken_before_phase_c(state):
@@ -104,16 +108,16 @@ def test_nothing_is_broken_before_phase_c(state):
 
 @pytest.mark.usefixtures("up")
 def test_a_fault_of_workers_needs_workers():
-    done = []
-    fault = dataclasses.replace(_fault(done), phase=topology.Phase.D)
+    calls = []
+    fault = dataclasses.replace(_fault(calls), phase=topology.Phase.D)
     with pytest.raises(LabError, match="--phase d"):
         fault.activate()
     dataclasses.replace(lab.LabState.load(), phase=topology.Phase.D).save()
     fault.activate()
-    assert done == ["broken"]
+    assert calls == ["broken"]
 
 
-def test_an_unknown_fault_is_answered_with_the_known_ones():
+def test_an_unknown_fault_name_lists_the_known_ones():
     with pytest.raises(LabError, match="keepalived-killed"):
         faults.get_fault("nonsense")
 
@@ -127,41 +131,41 @@ _SAMPLE = Expectation(
 _GOOD = {"C.1": "UNKNOWN", "C.3[rke-cp01]": "FAIL", "C.3[rke-cp02]": "FAIL", "C.4": "PASS"}
 
 
-def test_an_expectation_met_has_no_complaint():
+def test_a_matching_run_has_no_problems():
     assert _SAMPLE.check_run_matches(1, _GOOD, "key SHA256:abc") == []
 
 
 @pytest.mark.parametrize(
-    ("status", "verdicts", "output", "complaint"),
+    ("status", "verdicts", "output", "expected_problem"),
     [
         (0, _GOOD, "SHA256:", "exit 0"),
         (1, {**_GOOD, "C.3[rke-cp02]": "PASS"}, "SHA256:", r"C\.3\[rke-cp02\] is PASS"),
         (1, {"C.1": "FAIL"}, "SHA256:", r"C\.3 has no verdict"),
-        (1, _GOOD, "", "nothing says"),
+        (1, _GOOD, "", "the output lacks"),
         (1, _GOOD, "SHA256: Traceback (most recent call last):", "traceback"),
     ],
 )
-def test_whatever_is_not_as_expected_is_said(status, verdicts, output, complaint):
-    found = _SAMPLE.check_run_matches(status, verdicts, output)
-    assert len(found) == 1
-    with pytest.raises(AssertionError, match=complaint):
-        raise AssertionError(found[0])
+def test_each_mismatch_is_reported(status, verdicts, output, expected_problem):
+    problems = _SAMPLE.check_run_matches(status, verdicts, output)
+    assert len(problems) == 1
+    with pytest.raises(AssertionError, match=expected_problem):
+        raise AssertionError(problems[0])
 
 
-def test_a_phase_can_be_meant():
+def test_an_expectation_can_name_a_phase():
     expectation = Expectation("all", ("-m", "gate_b"), {"B": frozenset({"PASS"})})
-    seen = {"B.1": "PASS", "B.2": "FAIL", "C.1": "FAIL"}
-    assert expectation.check_run_matches(1, seen, "") == ["B.2 is FAIL, expected PASS"]
+    verdicts = {"B.1": "PASS", "B.2": "FAIL", "C.1": "FAIL"}
+    assert expectation.check_run_matches(1, verdicts, "") == ["B.2 is FAIL, expected PASS"]
 
 
-def test_what_is_healthy_leaves_no_gate_of_phase_0_out():
+def test_healthy_expectations_cover_every_gate_of_phase_0():
     for expectation in (EXPECTED_BEFORE_PHASE_B, EXPECTED_WHEN_HEALTHY):
         ids = {gate.id for gate in list_phase_gates(Phase.ZERO)}
         assert ids == {gate for gate in expectation.gates if gate.startswith("0.")}
         assert expectation.exit_codes == {0}
 
 
-def test_every_gate_can_be_meant():
+def test_an_expectation_can_name_all_gates():
     expectation = Expectation("all", ("-m", "gate_b"), {ALL_GATES: frozenset({"UNKNOWN"})})
     assert expectation.check_run_matches(1, {"B.1": "UNKNOWN", "B.2": "UNKNOWN"}, "") == []
     assert expectation.check_run_matches(1, {"B.1": "UNKNOWN", "B.2": "PASS"}, "") == [

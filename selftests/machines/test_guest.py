@@ -1,4 +1,4 @@
-"""The stand-in for `rke2` inside a machine, without a machine."""
+"""Tests of the fake `rke2` that run without a machine."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _CONFIG = config.Config(
 
 
 @pytest.fixture
-def places(tmp_path, monkeypatch):
+def node_dirs(tmp_path, monkeypatch):
     """The node's folders, in a temporary place."""
     monkeypatch.setattr(etcd, "DATA", tmp_path)
     monkeypatch.setattr(etcd, "ETCD", tmp_path / "server/db/etcd")
@@ -33,7 +33,7 @@ def places(tmp_path, monkeypatch):
     return tmp_path
 
 
-def test_the_configuration_that_up_writes_is_understood(tmp_path, monkeypatch):
+def test_the_rendered_server_configuration_can_be_loaded(tmp_path, monkeypatch):
     monkeypatch.setattr(config, "get_primary_address", lambda _: "10.72.0.22")
     path = tmp_path / "config.yaml"
     path.write_text(render.render_server_config(topology.CONTROL_PLANES[1], "f" * 32))
@@ -72,18 +72,18 @@ def test_the_vip_is_never_the_node_s_own_address(monkeypatch):
     assert config.get_primary_address("eth0") == "10.72.0.21"
 
 
-def test_the_first_member_makes_a_cluster_of_one_and_keeps_its_name(places):
+def test_the_first_member_makes_a_cluster_of_one_and_keeps_its_name(node_dirs):
     member = etcd.prepare_member("rke-cp01", "10.72.0.21", server=None, token="t")
     node_name, _, suffix = member.name.rpartition("-")
     assert node_name == "rke-cp01"
     assert len(bytes.fromhex(suffix)) == 4
-    written = yaml.safe_load((places / "server/db/etcd/config").read_text())
+    written = yaml.safe_load((node_dirs / "server/db/etcd/config").read_text())
     assert written["initial-cluster"] == f"{member.name}=https://10.72.0.21:2380"
     assert written["initial-cluster-state"] == "new"
     assert written["client-transport-security"]["client-cert-auth"] is True
-    again = etcd.prepare_member("rke-cp01", "10.72.0.21", server=None, token="t")
-    assert again == member
-    written = yaml.safe_load((places / "server/db/etcd/config").read_text())
+    restarted = etcd.prepare_member("rke-cp01", "10.72.0.21", server=None, token="t")
+    assert restarted == member
+    written = yaml.safe_load((node_dirs / "server/db/etcd/config").read_text())
     assert written["initial-cluster-state"] == "existing"
 
 
@@ -96,12 +96,12 @@ _FIRST = {
 
 
 @pytest.mark.parametrize("leftover", [True, False])
-def test_a_joining_member_comes_as_a_learner_once(places, monkeypatch, *, leftover):
-    asked = []
+def test_a_joining_member_comes_as_a_learner_once(node_dirs, monkeypatch, *, leftover):
+    calls = []
     unstarted = [{"ID": 254, "peerURLs": ["https://10.72.0.22:2380"]}] if leftover else []
 
     def ctl(*arguments, endpoints):
-        asked.append((*arguments, endpoints))
+        calls.append((*arguments, endpoints))
         return {}
 
     monkeypatch.setattr(etcd, "run_etcdctl_json", ctl)
@@ -113,42 +113,42 @@ def test_a_joining_member_comes_as_a_learner_once(places, monkeypatch, *, leftov
         *("member", "add", member.name, "--learner"),
         *("--peer-urls=https://10.72.0.22:2380", "https://10.72.0.21:2379"),
     )
-    assert asked == ([] if leftover else [adding])
-    written = yaml.safe_load((places / "server/db/etcd/config").read_text())
+    assert calls == ([] if leftover else [adding])
+    written = yaml.safe_load((node_dirs / "server/db/etcd/config").read_text())
     assert written["initial-cluster"].split(",") == [
         "rke-cp01-0=https://10.72.0.21:2380",
         f"{member.name}=https://10.72.0.22:2380",
     ]
 
 
-def test_a_node_whose_old_member_is_in_the_cluster_does_not_join(places, monkeypatch):
+def test_a_node_whose_old_member_is_in_the_cluster_does_not_join(node_dirs, monkeypatch):
     old = {"ID": 1, "name": "rke-cp02-1", "peerURLs": ["https://10.72.0.22:2380"]}
     monkeypatch.setattr(etcd.supervisor, "fetch_etcd_members", lambda *_: [_FIRST, old])
     with pytest.raises(etcd.DuplicateNameError):
         etcd.prepare_member("rke-cp02", "10.72.0.22", server="https://10.72.0.20:9345", token="t")
-    assert not (places / "server/db/etcd/name").exists()
+    assert not (node_dirs / "server/db/etcd/name").exists()
 
 
-@pytest.mark.usefixtures("places")
+@pytest.mark.usefixtures("node_dirs")
 def test_a_learner_is_promoted_by_the_voters_and_waited_for(monkeypatch):
     member = etcd.Member("rke-cp02-1", "10.72.0.22")
     voter = {"ID": 1, "name": "rke-cp01-0", "clientURLs": ["https://10.72.0.21:2379"]}
-    own = {"ID": 16, "name": member.name, "isLearner": True, "clientURLs": ["own"]}
-    asked = []
+    learner = {"ID": 16, "name": member.name, "isLearner": True, "clientURLs": ["own"]}
+    calls = []
 
     def ctl(*arguments, endpoints="local"):
         if arguments == ("member", "list"):
-            if own.get("isLearner"):
+            if learner.get("isLearner"):
                 raise etcd.EtcdError("rpc not supported for learner")
-            return {"members": [voter, own]}
-        asked.append((arguments, endpoints))
-        own.pop("isLearner")
+            return {"members": [voter, learner]}
+        calls.append((arguments, endpoints))
+        learner.pop("isLearner")
         return {}
 
     monkeypatch.setattr(etcd, "run_etcdctl_json", ctl)
-    monkeypatch.setattr(etcd.supervisor, "fetch_etcd_members", lambda *_: [voter, own])
+    monkeypatch.setattr(etcd.supervisor, "fetch_etcd_members", lambda *_: [voter, learner])
     etcd.promote_to_voter(member, server="https://10.72.0.20:9345", token="t")
-    assert asked == [(("member", "promote", "10"), "https://10.72.0.21:2379")]
+    assert calls == [(("member", "promote", "10"), "https://10.72.0.21:2379")]
 
 
 def test_the_api_server_is_started_as_rke2_starts_it():
@@ -171,7 +171,7 @@ def _mirrored(name, uid="x"):
     return {"metadata": {"name": name, "annotations": annotations}}
 
 
-@pytest.mark.usefixtures("places")
+@pytest.mark.usefixtures("node_dirs")
 def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched():
     for pod in components.build_server_pods(_CONFIG)[:2]:
         containers.write_static_manifest(pod, "rke-cp02")
@@ -193,8 +193,8 @@ def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched():
     )
     node.Node(api, _CONFIG).sync_mirror_pods()
     pods = "/api/v1/namespaces/kube-system/pods"
-    *deleted, (created, where, body) = api.changes
-    assert (created, where) == ("POST", pods)
+    *deleted, (created, url_path, body) = api.changes
+    assert (created, url_path) == ("POST", pods)
     assert body["metadata"]["name"] == "kube-apiserver-rke-cp02"
     assert body["metadata"]["labels"]["component"] == "kube-apiserver"
     assert body["metadata"]["annotations"]["kubernetes.io/config.source"] == "file"
@@ -206,10 +206,10 @@ def test_mirror_pods_follow_the_manifests_and_nothing_else_is_touched():
     ]
 
 
-def test_only_dead_containers_are_started(places, monkeypatch):
+def test_only_dead_containers_are_started(node_dirs, monkeypatch):
     for pod in components.build_server_pods(_CONFIG)[:3]:
         containers.write_static_manifest(pod, "rke-cp02")
-    assert sorted(path.name for path in (places / "pod-manifests").iterdir()) == [
+    assert sorted(path.name for path in (node_dirs / "pod-manifests").iterdir()) == [
         "etcd.yaml",
         "kube-apiserver.yaml",
         "kube-controller-manager.yaml",
@@ -232,7 +232,7 @@ def test_only_dead_containers_are_started(places, monkeypatch):
 
 @pytest.fixture
 def listening(tmp_path, monkeypatch):
-    """Starts a supervisor on a free port of loopback and gives its URL."""
+    """Return a function that starts a supervisor on a free port and returns its URL."""
     pki = ClusterPki()
     for path, content in pki.build_pem_files(topology.CONTROL_PLANES[0]).items():
         if path.startswith("server/tls/") and path.count("/") == 2:
@@ -248,14 +248,14 @@ def listening(tmp_path, monkeypatch):
     return start
 
 
-def test_the_supervisor_lists_members_to_who_has_the_token(listening):
+def test_the_supervisor_requires_the_token_to_list_members(listening):
     url = listening(lambda: [{"name": "rke-cp01-0"}])
     assert supervisor.fetch_etcd_members(url, "right") == [{"name": "rke-cp01-0"}]
     with pytest.raises(RuntimeError, match="401"):
         supervisor.fetch_etcd_members(url, "wrong")
 
 
-def test_the_supervisor_says_that_etcd_cannot_answer(listening):
+def test_the_supervisor_reports_etcd_errors(listening):
     def broken():
         raise etcd.EtcdError("no leader")
 

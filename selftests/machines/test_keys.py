@@ -1,4 +1,4 @@
-"""Certificates and SSH keys verify as their users verify them."""
+"""Tests that the certificates and SSH keys pass the checks that their consumers make."""
 
 import ipaddress
 
@@ -14,13 +14,13 @@ from machines.pki import CertificateAuthority, CertificatePair, ClusterPki
 
 @pytest.fixture(scope="module")
 def pki():
-    """One cluster's authorities."""
+    """Return the CAs of one cluster."""
     return ClusterPki()
 
 
 @pytest.fixture(scope="module")
 def files(pki):
-    """The files of the second control plane."""
+    """Return the PEM files of the second control plane."""
     return pki.build_pem_files(topology.CONTROL_PLANES[1])
 
 
@@ -34,14 +34,14 @@ def _addresses(pem):
 
 
 def test_the_api_s_certificate_is_for_the_vip_every_control_plane_and_loopback(files):
-    wanted = {*topology.TLS_SAN, ipaddress.IPv4Address("127.0.0.1")}
-    assert wanted <= _addresses(files["server/tls/serving-kube-apiserver.crt"])
+    expected = {*topology.TLS_SAN, ipaddress.IPv4Address("127.0.0.1")}
+    assert expected <= _addresses(files["server/tls/serving-kube-apiserver.crt"])
 
 
 def test_a_member_s_certificates_are_for_its_own_node_alone(files):
-    own = {ipaddress.IPv4Address("10.72.0.22"), ipaddress.IPv4Address("127.0.0.1")}
-    assert _addresses(files["server/tls/etcd/server-client.crt"]) == own
-    assert _addresses(files["server/tls/etcd/peer-server-client.crt"]) == own
+    expected = {ipaddress.IPv4Address("10.72.0.22"), ipaddress.IPv4Address("127.0.0.1")}
+    assert _addresses(files["server/tls/etcd/server-client.crt"]) == expected
+    assert _addresses(files["server/tls/etcd/peer-server-client.crt"]) == expected
 
 
 @pytest.mark.parametrize(
@@ -68,15 +68,15 @@ def test_every_certificate_has_its_key(files):
             authority = CertificateAuthority.from_pair(
                 CertificatePair(content, files[path.removesuffix("crt") + "key"])
             )
-            own = authority.certificate.public_key()
-            assert isinstance(own, ec.EllipticCurvePublicKey)
-            assert own.public_numbers() == authority.key.public_key().public_numbers()
+            public_key = authority.certificate.public_key()
+            assert isinstance(public_key, ec.EllipticCurvePublicKey)
+            assert public_key.public_numbers() == authority.key.public_key().public_numbers()
 
 
 def test_the_admin_is_cluster_admin_and_can_be_expired(pki):
     good, expired = (
-        _certificate(pki.issue_admin_certificate(expired=late).certificate)
-        for late in (False, True)
+        _certificate(pki.issue_admin_certificate(expired=is_expired).certificate)
+        for is_expired in (False, True)
     )
     for certificate in (good, expired):
         groups = certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
@@ -86,8 +86,8 @@ def test_the_admin_is_cluster_admin_and_can_be_expired(pki):
 
 
 def test_an_authority_read_back_signs_for_the_same_chain(pki):
-    again = CertificateAuthority.from_pair(pki.client_ca.pair)
-    leaf = _certificate(again.issue("someone").certificate)
+    reloaded = CertificateAuthority.from_pair(pki.client_ca.pair)
+    leaf = _certificate(reloaded.issue("someone").certificate)
     leaf.verify_directly_issued_by(pki.client_ca.certificate)
 
 

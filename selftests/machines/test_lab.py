@@ -1,4 +1,4 @@
-"""Folders, names, control groups and the command line, without starting anything."""
+"""Tests of directories, names, control groups and the command line that start nothing."""
 
 import errno
 import os
@@ -21,7 +21,7 @@ def _mode(path):
 
 @pytest.fixture
 def hierarchy(tmp_path, monkeypatch):
-    """A hybrid host's control group mount with both trees."""
+    """Return a fake cgroup mount with both hierarchies of a hybrid host."""
     mount = tmp_path / "cgroup"
     for name in ("systemd", "unified"):
         (mount / name).mkdir(parents=True)
@@ -30,12 +30,12 @@ def hierarchy(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("name", ["rke-cp01", "cp01", "ops01", "wetopi-ops01", "platform03"])
-def test_a_machine_is_found_by_an_unambiguous_ending(name):
+def test_a_machine_is_found_by_an_unambiguous_suffix(name):
     assert topology.get_machine(name).name.endswith(name)
 
 
 @pytest.mark.parametrize("name", ["", "01", "cp04", "rke-cp"])
-def test_another_name_is_answered_with_the_machines(name):
+def test_an_unknown_name_lists_the_machines(name):
     with pytest.raises(LabError, match="rke-platform03"):
         topology.get_machine(name)
 
@@ -47,19 +47,19 @@ def test_phase_b_applies_the_first_control_plane_alone():
 
 
 def test_private_files_are_private_from_the_start(state):
-    folder = dirs.make_private_dir(state)
-    path = folder / "secret"
+    directory = dirs.make_private_dir(state)
+    path = directory / "secret"
     path.write_text("old")
     path.chmod(0o644)
     dirs.write_private_file(path, "new")
-    assert (_mode(folder), _mode(path), path.read_text()) == (0o700, 0o600, "new")
+    assert (_mode(directory), _mode(path), path.read_text()) == (0o700, 0o600, "new")
 
 
-def test_facts_are_read_back_as_written(state):
+def test_the_state_is_read_back_as_written(state):
     dirs.make_private_dir(state)
-    facts = lab.LabState(topology.Phase.C, "upper:lower", CertificatePair("certificate", "key"))
-    facts.save()
-    assert lab.LabState.load() == facts
+    lab_state = lab.LabState(topology.Phase.C, "upper:lower", CertificatePair("certificate", "key"))
+    lab_state.save()
+    assert lab.LabState.load() == lab_state
     assert _mode(state / "lab.json") == 0o600
 
 
@@ -72,7 +72,7 @@ def test_machines_without_rke2_have_no_authority(state):
 
 
 @pytest.mark.parametrize("content", ["", "{}", "[]", '{"phase": "z"}'])
-def test_damaged_facts_ask_for_down(state, content):
+def test_a_corrupt_state_file_suggests_down(state, content):
     dirs.make_private_dir(state)
     (state / "lab.json").write_text(content)
     with pytest.raises(LabError, match="machines down"):
@@ -113,16 +113,16 @@ def test_processes_of_a_machine_are_all_below_its_groups():
     assert cgroups.list_units() == ["rke-cp01", "rke-cp02"]
 
 
-def test_a_group_that_goes_away_while_we_look_is_passed_over(hierarchy, monkeypatch):
+def test_a_cgroup_removed_during_the_scan_is_skipped(hierarchy, monkeypatch):
     first, _ = cgroups.create_cgroups("rke-cp01")
     (first / "cgroup.procs").write_text("11\n")
     (first / "payload/going.service").mkdir(parents=True)
     scandir = os.scandir
 
-    def gone(folder):
-        if str(folder).endswith("going.service"):
-            raise FileNotFoundError(folder)
-        return scandir(folder)
+    def gone(directory):
+        if str(directory).endswith("going.service"):
+            raise FileNotFoundError(directory)
+        return scandir(directory)
 
     monkeypatch.setattr(os, "scandir", gone)
     assert hierarchy in first.parents
@@ -131,7 +131,7 @@ def test_a_group_that_goes_away_while_we_look_is_passed_over(hierarchy, monkeypa
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.ENODEV, errno.EACCES])
 @pytest.mark.usefixtures("hierarchy")
-def test_a_group_that_goes_away_under_the_reader_is_empty(number, monkeypatch):
+def test_a_cgroup_removed_during_the_read_is_empty(number, monkeypatch):
     cgroups.create_cgroups("rke-cp01")
 
     def gone(_):
@@ -171,12 +171,12 @@ def test_mount_points_with_spaces_are_found(tmp_path, monkeypatch):
     assert unmounted == ["/lab state/tiny", "/lab state"]
 
 
-def test_a_failing_command_says_its_last_words():
-    with pytest.raises(LabError, match=r"rc 3:\n\s+the reason"):
+def test_a_failed_command_reports_the_end_of_its_output():
+    with pytest.raises(LabError, match=r"status 3:\n\s+the reason"):
         run_command(["sh", "-c", "echo the reason >&2; exit 3"])
     with pytest.raises(LabError, match="not installed"):
         run_command(["no-such-program-anywhere"])
-    with pytest.raises(LabError, match="did not end"):
+    with pytest.raises(LabError, match="timed out"):
         run_command(["sleep", "5"], timeout=0.05)
 
 
@@ -190,7 +190,7 @@ def test_the_lab_wants_linux_and_root(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "pattern"),
     [
         (["exec", "nobody", "true"], "no machine is called"),
         (["status"], "not up|root"),
@@ -199,9 +199,9 @@ def test_the_lab_wants_linux_and_root(monkeypatch):
     ],
 )
 @pytest.mark.usefixtures("hierarchy")
-def test_a_mistake_is_one_sentence(arguments, sentence, capsys):
+def test_a_usage_error_prints_a_message_and_exits_with_1(arguments, pattern, capsys):
     assert cli.main(arguments) == 1
-    with pytest.raises(AssertionError, match=sentence):
+    with pytest.raises(AssertionError, match=pattern):
         raise AssertionError(capsys.readouterr().err)
 
 
@@ -210,13 +210,13 @@ def test_the_faults_are_listed_without_a_lab(capsys):
     assert "keepalived-killed" in capsys.readouterr().out
 
 
-def test_a_step_is_counted_and_told(capsys):
-    score = acceptance.StepCounter()
-    with score.step("good"):
+def test_a_step_is_counted_and_printed(capsys):
+    counter = acceptance.StepCounter()
+    with counter.step("good"):
         pass
-    with score.step("bad"):
+    with counter.step("bad"):
         raise acceptance.UnexpectedResultError("C.1 is PASS")
-    assert (score.passed, score.failed) == (1, 1)
+    assert (counter.passed, counter.failed) == (1, 1)
     printed = capsys.readouterr().out
     assert "passed  good" in printed
     assert "FAILED  bad" in printed

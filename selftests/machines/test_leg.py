@@ -1,4 +1,4 @@
-"""The saved plan on the bastion, without OpenTofu."""
+"""Tests of the saved plan on the bastion that run without OpenTofu."""
 
 import hashlib
 
@@ -12,19 +12,19 @@ from selftests.components.ceph.real_plans import FOLDER, decided, replayed
 
 @pytest.fixture
 def planned(tmp_path, monkeypatch):
-    """What each plan was made of: the variables at that time."""
-    place = Workspace.on_host(tmp_path / "tofu", tmp_path / "layer")
-    place.write_configuration()
-    made = []
+    """Fake OpenTofu's planning and return the variables file that each plan was made from."""
+    workspace = Workspace.on_host(tmp_path / "tofu", tmp_path / "layer")
+    workspace.write_configuration()
+    plans = []
 
     def plan(self):
         variables = (self.folder / VARIABLES_FILE).read_text()
-        made.append(variables)
+        plans.append(variables)
         (self.folder / PRODUCTION_DIR / PLAN_FILE).write_text(variables)
 
-    monkeypatch.setattr(gateway_plan, "get_bastion_workspace", lambda: place)
+    monkeypatch.setattr(gateway_plan, "get_bastion_workspace", lambda: workspace)
     monkeypatch.setattr(Workspace, "plan", plan)
-    return made
+    return plans
 
 
 def test_each_plan_begins_with_the_reviewed_change_alone(planned):
@@ -32,13 +32,13 @@ def test_each_plan_begins_with_the_reviewed_change_alone(planned):
     replaced = gateway_plan_faults.FAULTS[0]
     replaced.inject()
     replaced.undo("")
-    healthy, other, again = planned
-    assert healthy == again != other
+    healthy, other, restored = planned
+    assert healthy == restored != other
     assert '\n      { bridge = "vmbr2"' in healthy
-    assert gateway_plan.get_plan_sha256() == hashlib.sha256(again.encode()).hexdigest()
+    assert gateway_plan.get_plan_sha256() == hashlib.sha256(restored.encode()).hexdigest()
 
 
-def test_a_plan_that_is_cut_off_is_saved_anew(planned, tmp_path):
+def test_undoing_a_truncated_plan_saves_it_again(planned, tmp_path):
     gateway_plan.save_gateway_plan()
     saved = tmp_path / "tofu" / tofu.PRODUCTION_DIR / tofu.PLAN_FILE
     saved.write_bytes(b"x" * 5000)
@@ -56,6 +56,6 @@ def test_without_a_saved_plan_there_is_no_digest(planned):
     assert gateway_plan.get_plan_sha256() == hashlib.sha256(planned[0].encode()).hexdigest()
 
 
-def test_the_lab_s_inventory_says_what_is_in_its_plan(inventory):
-    verdict, said = decided(inventory, replayed(FOLDER / "leg.json"))
-    assert verdict == "PASS", said
+def test_the_lab_inventory_matches_its_plan(inventory):
+    verdict, output = decided(inventory, replayed(FOLDER / "leg.json"))
+    assert verdict == "PASS", output

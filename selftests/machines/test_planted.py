@@ -1,4 +1,4 @@
-"""What the lab planted is found in whatever form it is shown."""
+"""Tests that planted secrets are detected in every form in which they can leak."""
 
 import base64
 
@@ -17,14 +17,14 @@ VALUE = "planted-key-of-the-ceph-user"
         f"k8s\x00\xff{VALUE}\x1a",
     ],
 )
-def test_a_value_that_is_shown_is_found(tmp_path, text):
+def test_a_leaked_value_is_detected(tmp_path, text):
     (tmp_path / "reports").mkdir()
     (tmp_path / "reports" / "run.html").write_text(text, encoding="latin-1")
     (tmp_path / "run.txt").write_text("PASS")
-    (found,) = planted_secrets.check_no_secrets_leaked(tmp_path, {"the key": VALUE})
-    assert found == f"the key is in {tmp_path}/reports/run.html"
+    (leak,) = planted_secrets.check_no_secrets_leaked(tmp_path, {"the key": VALUE})
+    assert leak == f"the key is in {tmp_path}/reports/run.html"
 
 
-def test_what_is_not_shown_is_not_found(tmp_path):
+def test_a_partial_value_is_not_a_leak(tmp_path):
     (tmp_path / "run.txt").write_text("planted-key-of-the-ceph")
     assert planted_secrets.check_no_secrets_leaked(tmp_path, {"the key": VALUE}) == []

@@ -1,4 +1,4 @@
-"""The machines' configuration is the runbook's."""
+"""Tests that the machines' configuration matches the runbook."""
 
 import base64
 import dataclasses
@@ -17,7 +17,7 @@ from rke2_acceptance.inventory import loader as inventory_file
 
 @pytest.fixture
 def real():
-    """The inventory of the real cluster."""
+    """Return the inventory of the real cluster."""
     return inventory_file.load_inventory(PROJECT_ROOT / "inventories" / "wetopi.yaml")
 
 
@@ -29,8 +29,8 @@ def test_the_inventory_has_the_real_cluster_s_facts(inventory, real):
     assert inventory.network.services == real.network.services
     assert inventory.network.tls_san == real.network.tls_san
     assert inventory.keepalived == real.keepalived
-    waits = {name: getattr(real.limits, name) for name in lab_inventory.LIMITS}
-    assert dataclasses.replace(inventory.limits, **waits) == real.limits
+    real_limits = {name: getattr(real.limits, name) for name in lab_inventory.LIMITS}
+    assert dataclasses.replace(inventory.limits, **real_limits) == real.limits
     assert inventory.stop_method == real.stop_method
     assert real.gateway is not None
     assert dataclasses.replace(real.gateway, vm=None) == dataclasses.replace(
@@ -40,10 +40,10 @@ def test_the_inventory_has_the_real_cluster_s_facts(inventory, real):
     assert inventory.ceph == real.ceph
     assert inventory.worker_label == real.worker_label
     assert inventory.control_plane_taint == real.control_plane_taint
-    wanted = [(node.name, node.address, node.role, node.vip_priority) for node in real.nodes]
+    expected = [(node.name, node.address, node.role, node.vip_priority) for node in real.nodes]
     assert [
         (node.name, node.address, node.role, node.vip_priority) for node in inventory.nodes
-    ] == wanted
+    ] == expected
 
 
 def test_the_bastion_listens_on_documentation_addresses_only(inventory, real):
@@ -58,7 +58,7 @@ def test_keepalived_is_configured_as_designed(machine):
     peers = re.search(r"unicast_peer \{([^}]*)\}", text)
     assert peers is not None
     assert peers[1].split() == [
-        str(one.address) for one in topology.CONTROL_PLANES if one is not machine
+        str(host.address) for host in topology.CONTROL_PLANES if host is not machine
     ]
     assert f"unicast_src_ip {machine.address}\n" in text
     assert f"priority {machine.vip_priority}\n" in text
@@ -69,7 +69,7 @@ def test_keepalived_is_configured_as_designed(machine):
     assert "weight" not in text
 
 
-def test_the_check_asks_the_local_api_with_certificates_and_the_supervisor():
+def test_the_check_script_probes_the_local_api_and_the_supervisor():
     script = render.render_check_script()
     assert "https://127.0.0.1:6443/readyz" in script
     assert "--cert " in script
@@ -110,6 +110,6 @@ def test_secrets_are_encrypted_with_the_key_s_runbook_name():
     assert last == {"identity": {}}
 
 
-def test_only_bastion_and_gateway_have_a_leg_on_the_wan():
-    with_wan = [one.name for one in topology.MACHINES if "eth1" in render.render_interfaces(one)]
+def test_only_bastion_and_gateway_have_a_wan_interface():
+    with_wan = [host.name for host in topology.MACHINES if "eth1" in render.render_interfaces(host)]
     assert with_wan == ["wetopi-ops01", "wetopi-natgw01"]

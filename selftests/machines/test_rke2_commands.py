@@ -1,4 +1,4 @@
-"""The commands of the stand-in answer in the real tool's words, as the suite reads them."""
+"""Tests that the suite can parse the output of the fake commands, which imitates RKE2's."""
 
 import hashlib
 import io
@@ -31,13 +31,13 @@ from rke2_acceptance.components.restore.snapshot.snapshots import (
 from rke2_acceptance.components.secrets.encryption import parse_encryption_status
 from rke2_acceptance.queries.log_lines import parse_log_line
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
-from selftests.machines.control_plane import CONFIG, FIRST, furnish
+from selftests.machines.control_plane import CONFIG, FIRST, create_control_plane_files
 
 _SNAPSHOT = b"a page" + b"\0" * 506
 
 
 class FakeApi:
-    """Nodes by name, with their annotation or none."""
+    """A fake API that lists nodes, each with its encryption hash annotation or without one."""
 
     def __init__(self, hashes):
         self.hashes = hashes
@@ -55,13 +55,13 @@ class FakeApi:
 
 @pytest.fixture
 def node(tmp_path, monkeypatch):
-    """A control plane's data folder."""
-    return furnish(tmp_path, monkeypatch)
+    """Return a control plane's data directory."""
+    return create_control_plane_files(tmp_path, monkeypatch)
 
 
 @pytest.fixture
 def serving(node, monkeypatch):
-    """A supervisor on a free port whose etcd saves; the nodes' annotations, to be changed."""
+    """Start a supervisor with a fake etcd and return the nodes' mutable hash annotations."""
 
     def save(path):
         path.write_bytes(_SNAPSHOT + hashlib.sha256(_SNAPSHOT).digest())
@@ -71,8 +71,8 @@ def serving(node, monkeypatch):
     hashes = {
         machine.name: encryption.compute_hash_annotation() for machine in topology.CONTROL_PLANES
     }
-    answers = server.build_supervisor_routes(FakeApi(hashes), CONFIG)
-    started = supervisor.Supervisor("right", answers, port=0)
+    routes = server.build_supervisor_routes(FakeApi(hashes), CONFIG)
+    started = supervisor.Supervisor("right", routes, port=0)
     started.start()
     monkeypatch.setattr(supervisor, "LOCAL_URL", f"https://127.0.0.1:{started.port}")
     return hashes
@@ -124,7 +124,7 @@ def test_a_save_that_fails_on_the_server_is_silent(monkeypatch, capsys):
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("argv", "message"),
     [
         (["etcd-snapshot", "ls"], "connect: connection refused"),
         (["secrets-encrypt", "status"], "connect: connection refused"),
@@ -132,25 +132,27 @@ def test_a_save_that_fails_on_the_server_is_silent(monkeypatch, capsys):
     ],
 )
 @pytest.mark.usefixtures("node")
-def test_a_stopped_server_is_told_as_the_real_tool_does(words, said, monkeypatch, capsys):
+def test_a_stopped_server_is_reported_as_rke2_reports_it(argv, message, monkeypatch, capsys):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     monkeypatch.setattr(supervisor, "LOCAL_URL", f"https://127.0.0.1:{port}")
-    assert commands.main(words) == 1
+    assert commands.main(argv) == 1
     last = parse_log_line(capsys.readouterr().err.splitlines()[-1])
     assert last.level is not None
     assert last.level.value == "fatal"
     assert last.message.startswith("Error: ")
-    assert said in last.message
+    assert message in last.message
 
 
-def test_the_tool_s_own_failures(serving, node, capsys):
+def test_command_errors_match_those_of_rke2(serving, node, capsys):
     assert commands.main(["etcd-snapshot", "restore"]) == 3
     assert "No help topic for 'restore'" in capsys.readouterr().err
     del serving[FIRST.name]
     assert commands.main(["secrets-encrypt", "status"]) == 1
-    said = capsys.readouterr().err
-    assert re.search(r"see server log for details: Internal error .*secret-encrypt error ID", said)
+    message = capsys.readouterr().err
+    assert re.search(
+        r"see server log for details: Internal error .*secret-encrypt error ID", message
+    )
     (node / "server/token").write_text("wrong\n")
     assert commands.main(["secrets-encrypt", "status"]) == 1
     assert "see server log for details: not authorized" in capsys.readouterr().err
@@ -174,19 +176,19 @@ def test_the_encryption_status_is_the_node_s_own(serving, form, capsys):
 
 def test_crictl_knows_the_static_pods_by_their_manifests(node, monkeypatch, capsys):
     del node
-    words = ["--runtime-endpoint", crictl._CONTAINERD_SOCKET, "pods", "-o", "json"]
+    argv = ["--runtime-endpoint", crictl._CONTAINERD_SOCKET, "pods", "-o", "json"]
     for pod in components.build_server_pods(CONFIG)[:2]:
         containers.write_static_manifest(pod, FIRST.name)
     monkeypatch.setattr(
         containers, "get_container_states", lambda: {"etcd": "active", "kube-apiserver": "failed"}
     )
-    assert commands.main(["crictl", *words]) == 0
+    assert commands.main(["crictl", *argv]) == 0
     etcd_pod, api_pod = parse_pod_sandboxes(capsys.readouterr().out)
     assert (str(etcd_pod), etcd_pod.ready) == ("kube-system/etcd-rke-cp01", True)
     assert etcd_pod.uid == containers.get_pod_uid(containers.read_static_manifests()["etcd"])
     assert not api_pod.ready
     monkeypatch.setattr(containers, "get_container_states", lambda: {"etcd": "inactive"})
-    assert commands.main(["crictl", *words]) == 1
+    assert commands.main(["crictl", *argv]) == 1
     assert "containerd.sock: connect: connection refused" in capsys.readouterr().err
 
 
@@ -215,8 +217,8 @@ def test_crictl_finds_the_etcd_container_and_runs_only_etcdctl_in_it(
 def test_a_container_s_log_is_in_containerd_s_form(node):
     containers.write_static_manifest(components.build_server_pods(CONFIG)[0], FIRST.name)
     manifest = containers.read_static_manifests()["etcd"]
-    where = podlog.get_log_path(manifest).relative_to(node.parent / "pods")
-    assert re.fullmatch(r"kube-system_etcd-rke-cp01_[0-9a-f]{32}/etcd/0\.log", str(where))
+    log_path = podlog.get_log_path(manifest).relative_to(node.parent / "pods")
+    assert re.fullmatch(r"kube-system_etcd-rke-cp01_[0-9a-f]{32}/etcd/0\.log", str(log_path))
     log = io.BytesIO()
     podlog.copy_log_lines(io.BytesIO(b"short\n" + b"x" * 20_000 + b"\n"), log)
     first, second = parse_pod_log(log.getvalue().decode())

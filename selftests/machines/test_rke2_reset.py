@@ -1,4 +1,4 @@
-"""The stand-in's cluster reset, on programs that only say what the real ones would."""
+"""Tests of the fake cluster reset, with scripts that imitate the output of etcd's tools."""
 
 import base64
 import dataclasses
@@ -21,10 +21,10 @@ from rke2_acceptance.components.restore.reset import (
 )
 from rke2_acceptance.drills.units import TransientUnit
 from rke2_acceptance.queries.log_lines import parse_log_line
-from selftests.machines.control_plane import CONFIG, FIRST, furnish
+from selftests.machines.control_plane import CONFIG, FIRST, create_control_plane_files
 
 _MISSING_HASH = "snapshot missing hash but --skip-hash-check=false"
-# Restores whatever is not called `cut`, and names the member's folder as etcdutl does.
+# This restores any snapshot not named `cut`, and creates the member directory as etcdutl does.
 _ETCDUTL = f"""#!/bin/sh
 printf '2026-11-30T16:20:01Z\\tinfo\\tv3.go:305\\trestoring snapshot\\t{{"path": "x"}}\\n' >&2
 printf '2026-11-30T16:20:01Z\\tinfo\\tbbolt\\tdb.go:322\\tOpening db\\n' >&2
@@ -36,19 +36,19 @@ mkdir -p "$2/member"
 
 @pytest.fixture
 def data(tmp_path, monkeypatch):
-    """RKE2's data folder, with a snapshot that is good and one that was cut."""
-    place = furnish(tmp_path, monkeypatch)
-    (place / "server/db/etcd/name").write_text("rke-cp01-00000000")
-    folder = place / "server/db/snapshots"
-    folder.mkdir()
+    """Return RKE2's data directory with a good, a truncated and a compressed snapshot."""
+    data_dir = create_control_plane_files(tmp_path, monkeypatch)
+    (data_dir / "server/db/etcd/name").write_text("rke-cp01-00000000")
+    directory = data_dir / "server/db/snapshots"
+    directory.mkdir()
     for name in ("good", "cut", "good.zip"):
-        (folder / name).write_text("content")
-    return place
+        (directory / name).write_text("content")
+    return data_dir
 
 
 @pytest.fixture
 def resetting(data, monkeypatch, capfd):
-    """Runs one reset; what the suite reads of it."""
+    """Return a function that runs one reset and returns it as the suite would read it."""
     programs = data.parent / "bin"
     programs.mkdir()
     for name, script in {"etcdutl": _ETCDUTL, "etcd": "#!/bin/sh\nexec sleep 60\n"}.items():
@@ -56,12 +56,12 @@ def resetting(data, monkeypatch, capfd):
         (programs / name).chmod(0o755)
     with socket.create_server(("127.0.0.1", 0)) as free:
         monkeypatch.setattr(balancer, "PORT", free.getsockname()[1])
-    marks = set()
+    keys = set()
 
-    def ctl(*words, **_):
-        if words[0] == "put":
-            marks.add(words[1])
-        return {"kvs": [{"key": base64.b64encode(mark.encode()).decode()} for mark in marks]}
+    def ctl(*argv, **_):
+        if argv[0] == "put":
+            keys.add(argv[1])
+        return {"kvs": [{"key": base64.b64encode(key.encode()).decode()} for key in keys]}
 
     monkeypatch.setattr(etcd, "run_etcdctl_json", ctl)
     monkeypatch.setattr(reset, "_stop_etcd_container", lambda: None)
@@ -79,14 +79,14 @@ def resetting(data, monkeypatch, capfd):
     return run
 
 
-def test_a_restore_ends_as_the_real_one(data, resetting):
+def test_a_restore_has_the_same_effects_as_a_real_one(data, resetting):
     db = data / "server/db"
     path = f"--cluster-reset-restore-path={db}/snapshots/good"
-    (db / "reset-flag").touch()  # of an earlier reset: a restore path ignores it
+    (db / "reset-flag").touch()  # A restore ignores the flag of an earlier reset.
     run = resetting("--cluster-reset", path)
     assert evaluate_reset(run).state is ResetState.SUCCEEDED
-    said = [line.message for line in run.lines]
-    assert {"restoring snapshot", "Opening db"} <= set(said)
+    messages = [line.message for line in run.lines]
+    assert {"restoring snapshot", "Opening db"} <= set(messages)
     assert (db / "reset-flag").exists()
     name = (db / "etcd/name").read_text()
     assert re.fullmatch(r"rke-cp01-[0-9a-f]{8}", name)
@@ -106,20 +106,20 @@ def test_a_bare_reset_keeps_the_database(data, resetting):
 
 
 @pytest.mark.parametrize(
-    ("name", "why", "database"),
+    ("name", "reason", "database"),
     [
         ("nope", "the snapshot is not at that path", DB_UNTOUCHED),
-        ("", "the path is a folder", DB_UNTOUCHED),
+        ("", "the path is a directory", DB_UNTOUCHED),
         ("good.zip", "a compressed snapshot cannot be restored", DB_UNTOUCHED),
-        ("cut", "the snapshot was cut", DB_MOVED_ASIDE),
+        ("cut", "the snapshot is truncated", DB_MOVED_ASIDE),
     ],
 )
-def test_a_failed_restore_says_why(data, resetting, name, why, database):
+def test_a_failed_restore_reports_the_reason(data, resetting, name, reason, database):
     db = data / "server/db"
     run = resetting("--cluster-reset", f"--cluster-reset-restore-path={db}/snapshots/{name}")
     verdict = evaluate_reset(run)
     assert verdict.state is ResetState.FAILED
-    assert why in verdict.reason
+    assert reason in verdict.reason
     assert database in verdict.reason
     assert (db / "etcd").exists() is (database == DB_UNTOUCHED)
     assert run.lines[-1].message.startswith(
@@ -136,10 +136,10 @@ def test_another_token_fails_after_the_restore(data, resetting):
     assert (data / "server/db/reset-flag").exists()
 
 
-def test_what_runs_or_joins_is_not_reset(resetting, monkeypatch):
+def test_a_running_or_joining_server_is_not_reset(resetting, monkeypatch):
     assert "--cluster-reset required" in resetting("--cluster-reset-restore-path=x").lines[-1].text
     with balancer.bind_load_balancer_port():
-        assert "still runs" in evaluate_reset(resetting("--cluster-reset")).reason
+        assert "still running" in evaluate_reset(resetting("--cluster-reset")).reason
     joining = dataclasses.replace(CONFIG, server="https://10.72.0.20:9345")
     monkeypatch.setattr(commands, "load_config", lambda _: joining)
     assert "this server joins another one" in evaluate_reset(resetting("--cluster-reset")).reason

@@ -1,4 +1,4 @@
-"""The cases of plans, without OpenTofu."""
+"""Tests of the plan cases that run without OpenTofu."""
 
 import shutil
 
@@ -19,35 +19,35 @@ from machines.tofu_cases import CASES
 
 @pytest.fixture
 def workspace(tmp_path):
-    made = Workspace.on_host(tmp_path / "tofu", tmp_path / "layer")
-    made.write_configuration()
-    return made
+    created = Workspace.on_host(tmp_path / "tofu", tmp_path / "layer")
+    created.write_configuration()
+    return created
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
-def test_every_change_of_the_configuration_fits(case, workspace):
-    changes = [each for each in case.changes if not each.file.startswith(HYPERVISOR_DIR)]
+def test_every_configuration_change_applies(case, workspace):
+    changes = [change for change in case.changes if not change.file.startswith(HYPERVISOR_DIR)]
     tofu.apply_changes(workspace.folder, (*case.initial_changes, *changes))
 
 
-def test_no_two_cases_have_a_name_or_do_the_same():
+def test_cases_have_unique_names_and_changes():
     assert len({case.name for case in CASES}) == len(CASES)
-    made = [(case.changes, case.initial_changes, case.arguments, case.damage) for case in CASES]
-    assert len(set(made)) == len(made)
+    recipes = [(case.changes, case.initial_changes, case.arguments, case.damage) for case in CASES]
+    assert len(set(recipes)) == len(recipes)
 
 
-def test_the_leg_is_the_comment_of_the_example(workspace):
+def test_the_reviewed_change_uncomments_the_ceph_nic(workspace):
     ADD_CEPH_NIC.apply(workspace.folder)
     assert '\n      { bridge = "vmbr2"' in (workspace.folder / VARIABLES_FILE).read_text()
 
 
-def test_a_text_that_is_not_there_once_is_said(workspace):
+def test_the_old_text_must_occur_exactly_once(workspace):
     for text in ("no such text", "nics"):
-        with pytest.raises(LabError, match="not once"):
+        with pytest.raises(LabError, match="exactly one occurrence"):
             FileChange(VARIABLES_FILE, text, "").apply(workspace.folder)
 
 
-def test_without_a_new_text_the_file_goes(workspace):
+def test_a_change_without_new_text_removes_the_file(workspace):
     FileChange(VARIABLES_FILE, "hypervisor =", None).apply(workspace.folder)
     assert not (workspace.folder / VARIABLES_FILE).exists()
 

@@ -1,4 +1,4 @@
-"""The gateway, the monitor and the reviewed line, as the runbook has them."""
+"""Tests that the gateway, the monitor and the routing variables match the runbook."""
 
 import pytest
 
@@ -19,7 +19,7 @@ from rke2_acceptance.inventory.loader import load_inventory
 REAL = load_inventory(PROJECT_ROOT / "inventories" / "wetopi.yaml")
 
 
-def test_nodes_leave_through_the_gateway_and_ceph_answers_through_it():
+def test_nodes_and_ceph_route_through_the_gateway():
     nodes = (*topology.CONTROL_PLANES, *topology.WORKERS)
     assert all(" default@10.72.0.2\n" in render.render_interfaces(node) for node in nodes)
     assert render.render_interfaces(topology.GATEWAY) == (
@@ -31,7 +31,7 @@ def test_nodes_leave_through_the_gateway_and_ceph_answers_through_it():
     assert "default" not in render.render_interfaces(topology.BASTION)
 
 
-def test_each_machine_hangs_on_its_network_s_bridge():
+def test_each_machine_is_attached_to_the_bridge_of_its_network():
     assert (
         network.get_bridge(topology.GATEWAY)
         == network.get_bridge(topology.BASTION)
@@ -41,7 +41,7 @@ def test_each_machine_hangs_on_its_network_s_bridge():
 
 
 @pytest.mark.parametrize("ceph", [False, True])
-def test_addresses_are_changed_towards_the_wan_alone(ceph):
+def test_only_wan_traffic_is_masqueraded(ceph):
     rules = gateway.render_ruleset(route_to_ceph=ceph)
     assert [line.strip() for line in rules.splitlines() if "masquerade" in line] == [
         'ip saddr 10.72.0.0/23 oifname "eth1" masquerade'
@@ -72,7 +72,7 @@ def test_the_monitor_speaks_both_messengers():
 
 
 @pytest.mark.parametrize(
-    ("greetings", "complaints"),
+    ("banners", "problem_count"),
     [
         (("ceph v2", "ceph v0"), 0),
         (("ceph v2", ""), 1),
@@ -80,37 +80,39 @@ def test_the_monitor_speaks_both_messengers():
         (("", ""), 2),
     ],
 )
-def test_a_monitor_is_known_by_its_greetings(greetings, complaints, monkeypatch):
-    by_port = dict(zip(topology.CEPH_PORTS, greetings, strict=True))
+def test_the_monitor_is_checked_by_its_banners(banners, problem_count, monkeypatch):
+    by_port = dict(zip(topology.CEPH_PORTS, banners, strict=True))
     monkeypatch.setattr(monitors, "_read_banner", by_port.get)
     monkeypatch.setattr(container.Container, "is_running", property(lambda _: True))
-    assert len(monitors.check_monitor_healthy()) == complaints
+    assert len(monitors.check_monitor_healthy()) == problem_count
 
 
-def test_the_reviewed_line_is_read_as_it_is_meant():
+def test_the_suite_parses_the_routing_variables():
     before, after = (
-        parse_routing_variables(_of_role(ceph_routing.render_group_vars(routing_enabled=on)))
+        parse_routing_variables(
+            _grep_ceph_variables(ceph_routing.render_group_vars(routing_enabled=on))
+        )
         for on in (False, True)
     )
     assert (before.enabled, before.address) == (False, None)
     assert (after.enabled, after.address) == (True, topology.CEPH_GATEWAY.ip)
 
 
-def _of_role(text):
-    """What the suite's `git grep` prints of it."""
+def _grep_ceph_variables(text):
+    """Return the lines that the suite's `git grep` would print for this file."""
     lines = text.splitlines(keepends=True)
     return "".join(line for line in lines if line.startswith("natgw_ceph_"))
 
 
-def test_what_is_stated_names_the_address():
+def test_the_attestation_names_the_gateway_address():
     texts = [
         option.partition("=")[2].partition("=")
         for option in CEPH_ROUTING_SELECTION
         if "--attest" in option
     ]
-    stated = {gate: text for gate, _, text in texts}
-    assert set(stated) == {"F1.a", "F1.b"}
-    statement = Attestation("F1.a", stated["F1.a"], "Lab", "2026-12-01T00:00:00Z")
+    attestations = {gate: text for gate, _, text in texts}
+    assert set(attestations) == {"F1.a", "F1.b"}
+    statement = Attestation("F1.a", attestations["F1.a"], "Lab", "2026-12-01T00:00:00Z")
     assert get_attested_address(statement, REAL) == topology.CEPH_GATEWAY.ip
 
 

@@ -1,4 +1,4 @@
-"""The second opinion about a drill's outage, and a suite run judged."""
+"""Tests of the independent outage measurement and of how a suite run is evaluated."""
 
 import json
 import ssl
@@ -12,18 +12,18 @@ from machines.outage_probe import ProbeSample
 from machines.pki import ClusterPki
 
 
-def _requests(answers, *, begin=100.0):
+def _requests(outcomes, *, begin=100.0):
     return [
-        ProbeSample(begin + number / 10, answer == "+") for number, answer in enumerate(answers)
+        ProbeSample(begin + number / 10, outcome == "+") for number, outcome in enumerate(outcomes)
     ]
 
 
 @pytest.mark.parametrize(
-    ("answers", "longest"),
+    ("outcomes", "longest"),
     [("++++", 0.0), ("+--+", 0.2), ("+-++---+", 0.3), ("-+---++-+", 0.3)],
 )
-def test_an_outage_lasts_until_the_next_request_that_is_answered(answers, longest):
-    assert outage_probe.measure_longest_outage(_requests(answers), 100.0, 200.0) == pytest.approx(
+def test_an_outage_lasts_until_the_next_successful_request(outcomes, longest):
+    assert outage_probe.measure_longest_outage(_requests(outcomes), 100.0, 200.0) == pytest.approx(
         longest
     )
 
@@ -33,10 +33,10 @@ def test_only_the_drill_s_own_time_counts():
     assert outage_probe.measure_longest_outage(requests, 100.65, 101.0) == pytest.approx(0.1)
 
 
-@pytest.mark.parametrize(("answers", "start"), [("", 100.0), ("++", 300.0), ("+-", 100.0)])
-def test_requests_that_do_not_cover_the_drill_prove_nothing(answers, start):
+@pytest.mark.parametrize(("outcomes", "start"), [("", 100.0), ("++", 300.0), ("+-", 100.0)])
+def test_requests_that_do_not_cover_the_drill_prove_nothing(outcomes, start):
     with pytest.raises(LabError, match="do not cover"):
-        outage_probe.measure_longest_outage(_requests(answers), start, start + 100)
+        outage_probe.measure_longest_outage(_requests(outcomes), start, start + 100)
 
 
 def test_a_record_may_end_in_mid_line(tmp_path):
@@ -61,28 +61,28 @@ def test_a_drill_is_read_from_the_apply_log():
     lines = [*_drill("C.5", "10.000", "40.500", 0.75), *_drill("C.6", "41.000", "50.000", 9.0)]
     start, end, longest = outage_probe.get_drill_timing(lines, "C.5")
     assert (end - start, longest) == (30.5, 0.75)
-    with pytest.raises(LabError, match=r"no whole drill of F6-2"):
+    with pytest.raises(LabError, match=r"no complete drill of F6-2"):
         outage_probe.get_drill_timing(lines, "F6-2")
 
 
-def test_the_bastion_asks_with_certificates_and_tells_ready_from_not(tmp_path, monkeypatch):
+def test_the_probe_verifies_certificates_and_detects_an_unready_server(tmp_path, monkeypatch):
     pki = ClusterPki()
     for path, content in pki.build_pem_files(topology.CONTROL_PLANES[0]).items():
         if path.startswith("server/tls/") and path.count("/") == 2:
             (tmp_path / path.removeprefix("server/tls/")).write_text(content)
     monkeypatch.setattr(supervisor, "TLS", tmp_path)
-    answering = supervisor.Supervisor("token", {}, port=0)
-    answering.start()
+    server = supervisor.Supervisor("token", {}, port=0)
+    server.start()
     admin = pki.issue_admin_certificate()
-    told = {
+    settings = {
         "ca": pki.server_ca.pair.certificate,
         "certificate": admin.certificate,
         "key": admin.key,
     }
-    context = watch_api.build_ssl_context(told, tmp_path)
+    context = watch_api.build_ssl_context(settings, tmp_path)
     assert context.verify_mode is ssl.CERT_REQUIRED
-    # It listens and answers 404: that is no `ok`.
-    assert not watch_api.probe_readyz("127.0.0.1", answering.port, context)
+    # The server is listening but returns 404, which does not count as ready.
+    assert not watch_api.probe_readyz("127.0.0.1", server.port, context)
 
 
 def test_a_run_is_green_only_with_exit_0_and_every_verdict_allowed():

@@ -1,4 +1,4 @@
-"""What the operator's part brings to the workers, and what of it is asked."""
+"""Tests of the workers' setup and of the gates that the lab runs on them."""
 
 from __future__ import annotations
 
@@ -63,26 +63,26 @@ def _objects(name):
     ],
     ids=lambda component: component.name,
 )
-def test_every_component_of_d2_is_installed_in_number(component):
+def test_every_component_of_d2_has_enough_replicas(component):
     label, name = component.label, component.hint.split()[-1]
-    found = [
-        one
+    matches = [
+        item
         for manifest in ("rke2", "cilium")
-        for one in _objects(manifest)
-        if one["metadata"]["name"] == name
+        for item in _objects(manifest)
+        if item["metadata"]["name"] == name
     ]
-    (workload,) = [one for one in found if one["kind"] in {"Deployment", "DaemonSet"}]
+    (workload,) = [item for item in matches if item["kind"] in {"Deployment", "DaemonSet"}]
     spec = workload["spec"]
     assert spec["template"]["metadata"]["labels"][label.key] == label.value
     assert workload["kind"] == "DaemonSet" or spec.get("replicas", 1) >= component.min_pods
 
 
 def test_only_cilium_s_agents_run_on_a_cordoned_node():
-    every = [*_objects("rke2"), *_objects("cilium"), *_objects("workload")]
+    objects = [*_objects("rke2"), *_objects("cilium"), *_objects("workload")]
     templates = {
-        one["metadata"]["name"]: one["spec"]["template"]["spec"]
-        for one in every
-        if "template" in one.get("spec", {})
+        item["metadata"]["name"]: item["spec"]["template"]["spec"]
+        for item in objects
+        if "template" in item.get("spec", {})
     }
     tolerant = [
         name
@@ -102,19 +102,19 @@ def test_a_worker_joins_through_the_vip_with_its_label_and_no_taint():
 
 
 @pytest.mark.parametrize(
-    ("printed", "answered"),
+    ("printed", "resolves"),
     [
         ("Server:\t\t10.68.0.10\nAddress:\t10.68.0.10#53\n\nName:\tx\nAddress: 10.68.0.1\n", True),
         ("Server:\t\t10.68.0.10\nAddress:\t10.68.0.10#53\n\n** server can't find x\n", False),
         (";; communications error to 10.68.0.10#53: connection refused\n", False),
     ],
 )
-def test_the_resolver_s_own_address_is_no_answer(printed, monkeypatch, *, answered):
+def test_the_resolver_address_is_not_mistaken_for_a_result(printed, monkeypatch, *, resolves):
     class Done:
         stdout = printed
 
     monkeypatch.setattr(workers.Container, "run", lambda *_: Done())
-    assert bool(workers.check_dns_resolves()) is not answered
+    assert bool(workers.check_dns_resolves()) is not resolves
 
 
 def _node(name, *, ready="True", **spec):
@@ -128,12 +128,12 @@ def _node(name, *, ready="True", **spec):
     }
 
 
-_NODES = [_node(one.name) for one in (*topology.CONTROL_PLANES, *topology.WORKERS)]
+_NODES = [_node(item.name) for item in (*topology.CONTROL_PLANES, *topology.WORKERS)]
 _TAINT = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
 @pytest.mark.parametrize(
-    ("nodes", "complaint"),
+    ("nodes", "expected_problem"),
     [
         (_NODES, None),
         (_NODES[:5], "rke-platform03 is not registered"),
@@ -142,20 +142,20 @@ _TAINT = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
         ([_node("rke-cp01", taints=[]), *_NODES[1:]], "rke-cp01"),
     ],
 )
-def test_a_node_that_is_not_as_it_must_be_is_named(nodes, complaint, monkeypatch):
+def test_an_unhealthy_node_is_reported(nodes, expected_problem, monkeypatch):
     def kubectl(*arguments, **_):
         return json.dumps({"items": nodes if "nodes" in arguments else []})
 
     monkeypatch.setattr(cluster, "kubectl", kubectl)
     monkeypatch.setattr(cluster, "get_unit_state", lambda *_: "active")
     monkeypatch.setattr(workers, "check_dns_resolves", list)
-    found = workers.check_workers_healthy()
-    assert len(found) == (complaint is not None)
-    assert complaint is None or complaint in found[0]
+    problems = workers.check_workers_healthy()
+    assert len(problems) == (expected_problem is not None)
+    assert expected_problem is None or expected_problem in problems[0]
 
 
-def test_what_is_healthy_is_gone_on_from(state, monkeypatch):
-    done: list[str] = []
+def test_a_healthy_lab_advances_without_being_recreated(state, monkeypatch):
+    calls: list[str] = []
 
     class Built:
         lowerdir = "layers"
@@ -165,11 +165,11 @@ def test_what_is_healthy_is_gone_on_from(state, monkeypatch):
         return phase
 
     def boot(_):
-        done.append("boot")
+        calls.append("boot")
         return reach(topology.Phase.ZERO)
 
     def apply(phase):
-        done.append(f"apply {phase}")
+        calls.append(f"apply {phase}")
         return reach(min(phase, topology.Phase.C))
 
     token = dirs.make_private_dir(state) / workstation.NODE_TOKEN_PATH
@@ -178,18 +178,18 @@ def test_what_is_healthy_is_gone_on_from(state, monkeypatch):
     monkeypatch.setattr(lab, "build_layers", Built)
     monkeypatch.setattr(lab, "_boot_machines", boot)
     monkeypatch.setattr(lab, "_apply_control_planes", apply)
-    monkeypatch.setattr(lab, "stop_lab", lambda: done.append("down"))
+    monkeypatch.setattr(lab, "stop_lab", lambda: calls.append("down"))
     monkeypatch.setattr(lab, "check_lab_healthy", lambda _: [])
-    monkeypatch.setattr(workers, "join_workers", lambda token: done.append(f"join {token}"))
+    monkeypatch.setattr(workers, "join_workers", lambda token: calls.append(f"join {token}"))
     for module, name, step in (
-        (ceph_routing, "install", "checkout"),
-        (gateway_plan, "prepare", "plan"),
-        (monitors, "start", "monitor"),
-        (gateway, "plug", "leg"),
-        (ceph_routing, "flip", "flip"),
-        (gateway, "configure", "configure"),
+        (ceph_routing, "create_bastion_checkout", "checkout"),
+        (gateway_plan, "prepare_gateway_plan", "plan"),
+        (monitors, "start_monitor", "monitor"),
+        (gateway, "attach_ceph_interface", "leg"),
+        (ceph_routing, "enable_ceph_routing", "flip"),
+        (gateway, "configure_ceph_routing", "configure"),
     ):
-        monkeypatch.setattr(module, name, lambda *_, step=step: done.append(step))
+        monkeypatch.setattr(module, name, lambda *_, step=step: calls.append(step))
     joining = ["join secret", "checkout", "plan"]
     routing = ["monitor", "leg", "flip", "configure"]
     assert lab.get_current_phase() is None
@@ -207,9 +207,9 @@ def test_what_is_healthy_is_gone_on_from(state, monkeypatch):
         (topology.Phase.B, ["down", "boot", "apply b"]),
         (topology.Phase.F, ["down", "boot", "apply f", *joining, *routing]),
     ):
-        done.clear()
+        calls.clear()
         lab.start_lab(phase)
-        assert (done, lab.get_current_phase()) == (steps, phase)
+        assert (calls, lab.get_current_phase()) == (steps, phase)
 
 
 def test_the_images_are_the_real_cluster_s(tmp_path):
@@ -224,25 +224,25 @@ def test_the_images_are_the_real_cluster_s(tmp_path):
             versions={"rke2": topology.RKE2_VERSION},
         )
     )
-    own, real = (
+    lab_cluster, real = (
         inventory_file.load_inventory(path),
         inventory_file.load_inventory(PROJECT_ROOT / "inventories/wetopi.yaml"),
     )
-    assert own.images.items() <= real.images.items()
-    assert own.operations.items() <= real.operations.items()
+    assert lab_cluster.images.items() <= real.images.items()
+    assert lab_cluster.operations.items() <= real.operations.items()
 
 
-def test_each_gate_of_e_d_and_d2_is_asked_or_recorded_as_not_asked():
+def test_each_gate_of_e_d_and_d2_is_run_or_listed_as_unsupported():
     assert [gate.id for gate in list_phase_gates(Phase.E)] == list(expectations.UNSUPPORTED_E_GATES)
     assert [gate.id for gate in list_phase_gates(Phase.D)] == list(expectations.PHASE_D_GATES)
-    asked = {*expectations.D2_READ_ONLY_GATES, *expectations.D2_POD_GATES}
-    assert asked | {*expectations.UNSUPPORTED_D2_GATES} == {
+    supported = {*expectations.D2_READ_ONLY_GATES, *expectations.D2_POD_GATES}
+    assert supported | {*expectations.UNSUPPORTED_D2_GATES} == {
         gate.id for gate in list_phase_gates(Phase.D2)
     }
-    assert not asked & {*expectations.UNSUPPORTED_D2_GATES}
+    assert not supported & {*expectations.UNSUPPORTED_D2_GATES}
 
 
-def test_what_was_not_asked_is_never_a_pass(tmp_path):
+def test_an_unsupported_gate_is_never_recorded_as_passed(tmp_path):
     Ledger.open(tmp_path, "c").append(LineKind.IDENTITY, identity="a" * 64)
     unasked.record(tmp_path, "c", ["E.2", "D2.status"])
     lines = [line for line in Ledger.open(tmp_path, "c").lines() if line.kind is LineKind.GATE]
@@ -251,10 +251,10 @@ def test_what_was_not_asked_is_never_a_pass(tmp_path):
     for record in records:
         assert record.verdict is Verdict.ATTESTED
         assert record.identity == "a" * 64
-        assert "not asked" in record.summary
+        assert "not run" in record.summary
 
 
-def test_what_was_not_asked_is_in_nobodys_way_here_and_counts_nowhere_else(monkeypatch):
+def test_unsupported_gates_satisfy_prerequisites_only_with_the_plugin(monkeypatch):
     names = [*expectations.UNSUPPORTED_E_GATES, *expectations.UNSUPPORTED_D2_GATES]
     recorded = dict.fromkeys(names, Verdict.ATTESTED)
     assert describe_unsatisfied(names, recorded)
@@ -270,9 +270,9 @@ def test_nothing_is_recorded_for_an_unknown_cluster(tmp_path):
     assert not any(get_line_identity(line) for line in Ledger.open(tmp_path, "c").lines())
 
 
-def test_a_workload_that_is_not_spread_is_said(monkeypatch):
+def test_a_worker_without_workload_pods_is_reported(monkeypatch):
     pods = [{"spec": {"nodeName": name}} for name in ("rke-platform01", "rke-platform03")]
     monkeypatch.setattr(cluster, "kubectl", lambda *_, **__: json.dumps({"items": pods}))
     monkeypatch.setattr(workers, "check_workers_healthy", list)
-    with pytest.raises(LabError, match=r"came to rke-platform02$"):
+    with pytest.raises(LabError, match=r"scheduled on rke-platform02$"):
         workers.spread_workload()

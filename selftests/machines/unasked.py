@@ -1,9 +1,8 @@
-"""Records gates as ATTESTED that the machines lab cannot be asked, so that later ones can be.
+"""Records gates that the machines lab cannot run as ATTESTED, so that later gates can run.
 
-`python -m selftests.machines.unasked REPORTS CLUSTER GATE…`, once the log knows the cluster's
-identity. Nothing that is recorded so was measured, and every line says so. Nobody's word decides
-these gates elsewhere: it counts in runs of `pytest -p selftests.machines.unasked`, and only so that
-later gates can be asked.
+Run `python -m selftests.machines.unasked REPORTS CLUSTER GATE...` once the apply log has the
+cluster's identity. Each line says that the gate was not measured. These gates cannot normally be
+attested, so the lines count only in runs with `pytest -p selftests.machines.unasked`.
 """
 
 from __future__ import annotations
@@ -21,35 +20,35 @@ from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.verdicts import Verdict
 
-SAID: Final = (
-    "not asked here (docs/machines-lab.md); recorded so that what stands on it can be asked"
+SUMMARY: Final = (
+    "not run in the machines lab (docs/machines-lab.md); recorded so that later gates can run"
 )
 
 
 def pytest_configure():
-    """Let a record that a gate was not asked satisfy what stands on that gate, in this run."""
+    """Let the attestation of an unsupported gate satisfy its dependents in this run."""
     for gate_id in (*UNSUPPORTED_E_GATES, *UNSUPPORTED_D2_GATES):
         gates._BY_ID[gate_id] = replace(gates.get_gate(gate_id), attestable=True)
 
 
 def record(reports, cluster, names):
-    """Write a line of each gate, for the cluster that the log knows.
+    """Append an ATTESTED line for each gate, with the cluster identity from the apply log.
 
     Raises:
-        LedgerError: the log cannot be written.
-        ValueError: it knows no cluster.
+        LedgerError: The log cannot be written.
+        ValueError: The log has no cluster identity.
     """
     ledger = Ledger.open(reports, cluster)
-    identities = [found for line in ledger.lines() if (found := get_line_identity(line))]
+    identities = [identity for line in ledger.lines() if (identity := get_line_identity(line))]
     if not identities:
-        raise ValueError(f"{ledger.path} knows no cluster yet: ask something of it first")
+        raise ValueError(f"{ledger.path} knows no cluster yet: run a gate against it first")
     ledger.append(LineKind.RUN_START, cluster=cluster, mode="lab", operator="machines lab")
     for gate in map(gates.get_gate, names):
         line = GateRecord(
             gate=gate.id,
             node=None,
             verdict=Verdict.ATTESTED,
-            summary=SAID,
+            summary=SUMMARY,
             started=datetime.now(UTC),
             seconds=0.0,
             title=gate.title,

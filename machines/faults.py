@@ -48,7 +48,8 @@ def get_fault(name: str) -> Fault:
         if fault.name == name:
             return fault
     raise LabError(
-        f"no fault is called {name!r}; there are {', '.join(known.name for known in FAULTS)}"
+        f"no fault is called {name!r}; there are "
+        f"{', '.join(candidate.name for candidate in FAULTS)}"
     )
 
 

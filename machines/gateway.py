@@ -99,7 +99,7 @@ def render_ruleset(*, route_to_ceph: bool) -> str:
         rules = f"""
         iifname "eth0" oifname "{topology.CEPH_INTERFACE}" ip saddr {topology.NODE_LAN} ip daddr @ceph_net accept
         iifname "{topology.CEPH_INTERFACE}" oifname "eth0" ip saddr @ceph_net ip daddr {topology.NODE_LAN} accept\
-"""
+"""  # noqa: E501 each nftables rule is one line
     return f"""flush ruleset
 
 table inet wetopi_filter {{{networks}

@@ -33,11 +33,7 @@ class SuiteRun:
     output: str
 
     def require_verdicts(self, *allowed: str) -> None:
-        """Every gate has one of these verdicts, and the exit status is 0.
-
-        Raises:
-            UnexpectedResultError: not so.
-        """
+        """Raise `UnexpectedResultError` unless the run exited 0 with only these verdicts."""
         unexpected = {
             gate: verdict for gate, verdict in self.verdicts.items() if verdict not in allowed
         }

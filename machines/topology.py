@@ -148,5 +148,5 @@ def get_machine(name: str) -> Machine:
     matches = [machine for machine in machines if machine.name.endswith(name)] if name else []
     if len(matches) == 1:
         return matches[0]
-    known = ", ".join(machine.name for machine in machines)
-    raise LabError(f"no machine is called {name!r}; the lab has {known}")
+    names = ", ".join(machine.name for machine in machines)
+    raise LabError(f"no machine is called {name!r}; the lab has {names}")

@@ -60,8 +60,8 @@ def _join_cluster(config: Config, server: str) -> Config:
             reason = str(error)
             if error.status == http.client.UNAUTHORIZED:
                 reason = f"token is not valid: {error}"
-        except (OSError, http.client.HTTPException) as failure:
-            reason = f"failed to get CA certs: {failure}"
+        except (OSError, http.client.HTTPException) as error:
+            reason = f"failed to get CA certs: {error}"
         journal.error(f"Failed to validate connection to cluster at {server}: {reason}")
         time.sleep(unit.SYNC_INTERVAL_SECONDS)
 

@@ -39,11 +39,11 @@ def call_local_supervisor(method: str, path: str, body: object = None) -> Any:
             f'{method.capitalize()} "{url}": context deadline exceeded '
             "(Client.Timeout exceeded while awaiting headers)"
         ) from None
-    except supervisor.SupervisorError as refusal:
-        if refusal.status == http.client.UNAUTHORIZED:
+    except supervisor.SupervisorError as error:
+        if error.status == http.client.UNAUTHORIZED:
             raise FatalError("see server log for details: not authorized") from None
         raise FatalError(
-            f"see server log for details: Internal error occurred: {refusal.text}"
+            f"see server log for details: Internal error occurred: {error.text}"
         ) from None
     except (OSError, http.client.HTTPException) as error:
         raise FatalError(f'{method.capitalize()} "{url}": {error}') from None

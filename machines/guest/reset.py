@@ -56,10 +56,10 @@ def run_cluster_reset(config: Config, snapshot_path: str) -> int:
     with listener:
         try:
             return _reset_etcd(config, snapshot_path)
-        except ResetError as reason:
+        except ResetError as error:
             journal.info("Shutdown request received")
             journal.warning("failed to list etcd members: context canceled")
-            return _report_fatal(f"{_DATABASE_ERROR_PREFIX}: {reason}")
+            return _report_fatal(f"{_DATABASE_ERROR_PREFIX}: {error}")
 
 
 def _report_fatal(reason: str) -> int:

@@ -159,8 +159,8 @@ def _ensure_bootstrap_key(token: str) -> None:
         except etcd.EtcdError as error:
             journal.info(f"Failed to test etcd connection: {error}")
             time.sleep(unit.SYNC_INTERVAL_SECONDS / 4)
-        except bootstrap.WrongTokenError as wrong:
-            journal.fatal(str(wrong))
+        except bootstrap.WrongTokenError as error:
+            journal.fatal(str(error))
             raise SystemExit(1) from None
         else:
             return

@@ -25,7 +25,7 @@ _CONFIG = config.Config(
 
 @pytest.fixture
 def node_dirs(tmp_path, monkeypatch):
-    """The node's folders, in a temporary place."""
+    """Move the node's directories to a temporary directory and return it."""
     monkeypatch.setattr(etcd, "DATA", tmp_path)
     monkeypatch.setattr(etcd, "ETCD", tmp_path / "server/db/etcd")
     monkeypatch.setattr(etcd, "_RETRY_INTERVAL_SECONDS", 0)

@@ -106,5 +106,5 @@ def test_ssh_keys_are_openssh_s_and_known_by_every_address():
 
 def test_the_fingerprint_is_the_one_openssh_prints():
     public = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
-    known = ssh_keys.SshKey("", public)
-    assert known.fingerprint == "SHA256:+DiY3wvvV6TuJJhbpZisF/zLDA0zPMSvHdkr4UvCOqU"
+    key = ssh_keys.SshKey("", public)
+    assert key.fingerprint == "SHA256:+DiY3wvvV6TuJJhbpZisF/zLDA0zPMSvHdkr4UvCOqU"

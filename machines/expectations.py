@@ -205,15 +205,15 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
             "stop",
             SECRET_IN_ETCD_SELECTION,
             {"F2.enc-ii": FAIL},
-            expected_texts=("CLEANUP STOP: etcd keeps", "PLAINTEXT"),
+            expected_texts=("CLEANUP STOP: etcd stores", "PLAINTEXT"),
         ),
         Expectation(
             "stands",
             (*SECRET_IN_ETCD_SELECTION, "--operator=Machines Lab", _KEY_ROTATED_ATTEST_OPTION),
             {"F2.enc-ii": FAIL},
             expected_texts=(
-                "CLEANUP STOP stands since",
-                "Secret kube-system/csi-rbd-secret is there",
+                "CLEANUP STOP is active since",
+                "Secret kube-system/csi-rbd-secret exists",
             ),
         ),
         Expectation(
@@ -292,7 +292,7 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
         {"F1.e": FAIL, "F1.ping": PASS}, "takes 1400 bytes at most"
     ),
     "ceph-leg-bare": _expect_phase_f1({"F1.gw": FAIL, "F1.3300": FAIL}, "no connected route"),
-    "ceph-address-claimed": _expect_phase_f1({"F1.a": FAIL}, "answers ARP"),
+    "ceph-address-claimed": _expect_phase_f1({"F1.a": FAIL}, "replies to ARP"),
     "monitor-ports-shut": _expect_phase_f1(
         {"F1.ping": PASS, "F1.3300": FAIL, "F1.6789": FAIL},
         "port 3300: refused",

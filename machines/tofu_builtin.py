@@ -100,13 +100,13 @@ CASES: Final = (
     _build_case(
         "builtin-nics-unknown",
         "UNKNOWN",
-        "which NICs the gateway gets is known after the apply only",
+        "list of NICs is only known after the apply",
         changes.edit_main(_NICS_LINE.replace("= ", f"= {_FALSE_AFTER_APPLY} ? [] : "), _NICS_LINE),
     ),
     _build_case(
         "builtin-input-unknown",
         "UNKNOWN",
-        "which NICs the gateway gets is known after the apply only",
+        "list of NICs is only known after the apply",
         changes.edit_main(
             _INPUT_BLOCK.replace("= ", f"= {_FALSE_AFTER_APPLY} ? null : ", 1), _INPUT_BLOCK
         ),

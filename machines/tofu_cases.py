@@ -46,7 +46,7 @@ CASES: Final = (
     PlanCase(
         "address",
         "FAIL",
-        "not a free one",
+        "not a usable address",
         changes.edit_variables("192.168.96.31", "192.168.69.31"),
     ),
     PlanCase(
@@ -141,7 +141,7 @@ CASES: Final = (
     PlanCase(
         "drift-all-gone",
         "FAIL",
-        "is gone",
+        "it was deleted",
         changes.simulate_drift(changes.GATEWAY_VM_FILE, '"vm_id": 8031', None),
     ),
     PlanCase(
@@ -168,7 +168,7 @@ CASES: Final = (
     PlanCase(
         "bridge-unknown",
         "UNKNOWN",
-        "`bridge` of the new NIC is known after the apply only",
+        "`bridge` of the new NIC is only known after the apply",
         changes.edit_vm_module(
             changes.BRIDGE_LINE,
             'bridge   = network_device.value.bridge == "vmbr2" ? substr(timestamp(), 0, 5) : '
@@ -195,11 +195,11 @@ CASES: Final = (
         "192.168.96.31/20",
         arguments=(f"-target={tofu.INVENTORY_VALUES['resource']}",),
     ),
-    PlanCase("refresh-only", "UNKNOWN", "speaks 0 times", arguments=("-refresh-only",)),
+    PlanCase("refresh-only", "UNKNOWN", "appears 0 times", arguments=("-refresh-only",)),
     PlanCase(
         "targeted",
         "UNKNOWN",
-        "speaks 0 times",
+        "appears 0 times",
         arguments=(f"-target={changes.OTHER_VM_ADDRESS}",),
     ),
     PlanCase("no-file", "UNKNOWN", "No such file", damage=changes.delete_plan),
@@ -213,7 +213,7 @@ CASES: Final = (
     PlanCase(
         "not-initialized", "UNKNOWN", "there is no package for", damage=changes.remove_provider
     ),
-    PlanCase("a-state", "UNKNOWN", "describes no plan", damage=changes.replace_plan_with_state),
+    PlanCase("a-state", "UNKNOWN", "not a plan", damage=changes.replace_plan_with_state),
     *tofu_builtin.CASES,
 )
 """The plans that `make machines` creates with OpenTofu and checks with the suite.

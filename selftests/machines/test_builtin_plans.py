@@ -25,7 +25,7 @@ from selftests.components.ceph.real_plans import FOLDER, decided, replayed
         ),
         (
             ("terraform_data.other", tofu_builtin.NICS_ATTRIBUTE_PATH),
-            ("UNKNOWN", "speaks 0 times of"),
+            ("UNKNOWN", "appears 0 times in"),
         ),
         (("terraform_data.rendered", tofu_builtin.NICS_ATTRIBUTE_PATH), ("FAIL", "also changes")),
     ],

@@ -289,7 +289,7 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
     ),
     "nat-everywhere": _expect_phase_f1({"F1.nat": FAIL, "F1.ping": PASS}),
     "ceph-mtu-lowered": _expect_phase_f1(
-        {"F1.e": FAIL, "F1.ping": PASS}, "takes 1400 bytes at most"
+        {"F1.e": FAIL, "F1.ping": PASS}, "MTU is 1400 bytes"
     ),
     "ceph-leg-bare": _expect_phase_f1({"F1.gw": FAIL, "F1.3300": FAIL}, "no connected route"),
     "ceph-address-claimed": _expect_phase_f1({"F1.a": FAIL}, "replies to ARP"),
@@ -312,7 +312,7 @@ EXPECTED_BEFORE_ROUTING: Final = Expectation(
     CEPH_ROUTING_SELECTION,
     {"F1.a": ATTESTED, "F1.b": ATTESTED, "F1.nat": PASS, "F1.f": PASS}
     | dict.fromkeys(GATES_AFTER_ROUTING, BLOCKED),
-    expected_texts=("before the flip",),
+    expected_texts=("Ceph routing is not yet enabled",),
 )
 
 

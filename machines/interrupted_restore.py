@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 _UNDO_TIMER_SECONDS: Final = 25
 _SEAL_SCRIPT_PATH: Final = "/var/lib/rancher/rke2-acceptance/seal/seal.sh"
+_RECOVERED_TEXT: Final = "so every server was restarted"
 _BLOCK_BASTION_ROUTE: Final = f"prohibit {topology.WAN_BASTION.ip}/32"
 
 
@@ -65,7 +66,7 @@ def verify_interrupted_restore(case: InterruptionCase, reports: Path) -> None:
     steps = ("--gate=0.7", "--release-lock=Machines Lab: dead", "--clear-latch=Machines Lab: whole")
     for number, option in enumerate(steps):
         result = suite.run_suite([option], reports=reports, output=reports / f"{number}.txt")
-        if result.exit_code or (not number and "no reset began: every server" not in result.output):
+        if result.exit_code or (not number and _RECOVERED_TEXT not in result.output):
             raise UnexpectedResultError(result.output)
     # Commands of the interrupted run that arrive late must be refused.
     _require_command_fails(first, "sh", _SEAL_SCRIPT_PATH, "commit", run_id)

@@ -1,1 +1,1 @@
-"""The embedded lab's scenarios, and its door; the lab itself is `rke2_acceptance.lab`."""
+"""The scenarios and the entry point of the embedded lab, which is in `rke2_acceptance.lab`."""

@@ -1,4 +1,4 @@
-"""`python -m lab`: in a checkout, what `rke2-acceptance lab` is anywhere."""
+"""`python -m lab`, a shortcut for `rke2-acceptance lab` in a source checkout."""
 
 import runpy
 

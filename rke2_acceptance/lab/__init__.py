@@ -1,1 +1,1 @@
-"""The embedded lab: a whole cluster in one process, on loopback, that answers as the real one."""
+"""The embedded lab, which simulates a whole cluster in one process on loopback."""

@@ -1,4 +1,4 @@
-"""The embedded lab alone, in the foreground; its faults; the runner's child."""
+"""Run the embedded lab, write its inventory, or list the faults that it can simulate."""
 
 import argparse
 import asyncio
@@ -21,14 +21,14 @@ USAGE_EXIT_CODE = 4
 
 
 class _ArgumentParser(argparse.ArgumentParser):
-    """Mistakes end with the suite's status for them."""
+    """An argument parser that exits with the suite's status for usage errors."""
 
     def error(self, message: str) -> NoReturn:
         self.exit(USAGE_EXIT_CODE, f"lab: {message}\n")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run one of the commands; the exit status."""
+    """Run the requested subcommand and return the exit status."""
     options = _build_parser().parse_args(arguments)
     if options.command == "faults":
         for name, fault in sorted(FAULTS.items()):
@@ -40,10 +40,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         rtt = parse_rtt_seconds(options.rtt)
         lab = Lab(LabSettings(Path(options.reports), scenarios, options.nodes, phase, rtt))
     except (OSError, ValueError) as error:
-        why = str(error)
+        message = str(error)
         if isinstance(error, OSError) and error.filename:
-            why = f"{error.filename}: {error.strerror}"
-        print(f"lab: {why}", file=sys.stderr)
+            message = f"{error.filename}: {error.strerror}"
+        print(f"lab: {message}", file=sys.stderr)
         return USAGE_EXIT_CODE
     if options.command == "describe":
         _send_to_parent(inventory=str(lab.write_inventory_only().resolve()))
@@ -61,56 +61,62 @@ def _build_parser() -> argparse.ArgumentParser:
         nargs="?",
         choices=("run", "serve", "describe", "faults"),
         default="run",
-        help="run: in the foreground; serve: as a runner's child; describe: write the inventory "
-        "of a lab that is not started; faults: list what can be broken",
+        help="run: run the lab in the foreground; serve: run it as a child process of pytest; "
+        "describe: write its inventory without starting it; faults: list the available faults",
     )
     parser.add_argument(
-        "--reports", default=get_reports_directory(), help="reports folder (default: reports)"
+        "--reports", default=get_reports_directory(), help="reports directory (default: reports)"
     )
     parser.add_argument("--scenario", action="append", default=[], help="scenario file; repeatable")
     parser.add_argument("--rtt", default="0ms", help="round-trip time to add, as in 10ms")
-    parser.add_argument("--nodes", type=int, default=6, help="nodes in all (default: 6)")
-    parser.add_argument("--phase", help="how far the cluster is applied: 0 b c f6 e d d2 w f g")
+    parser.add_argument("--nodes", type=int, default=6, help="total number of nodes (default: 6)")
+    parser.add_argument("--phase", help="last runbook phase to apply: 0 b c f6 e d d2 w f g")
     parser.add_argument(
-        "--control", action="store_true", help="serve: orders come on stdin (always so)"
+        "--control",
+        action="store_true",
+        help="read control messages from stdin (serve always does)",
     )
     return parser
 
 
 def _send_to_parent(**message: object) -> None:
+    """Write a message to the parent process as one line of JSON on stdout."""
     sys.stdout.write(json.dumps(message) + "\n")
     sys.stdout.flush()
 
 
 async def _serve_as_child_process(lab: Lab) -> None:
-    """Say where the lab is, obey the orders on stdin, and end when stdin does."""
+    """Start the lab, report its address, and handle control messages until stdin closes."""
     inventory = await lab.start()
-    # The runner decides when the lab ends; a Ctrl-C is the runner's to handle.
+    # pytest handles Ctrl-C and decides when the lab stops.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    obeying = asyncio.create_task(_handle_control_messages(lab))
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, obeying.cancel)
+    control_task = asyncio.create_task(_handle_control_messages(lab))
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, control_task.cancel)
     _send_to_parent(inventory=str(inventory.resolve()), port=lab.port)
-    await asyncio.wait({obeying})
+    await asyncio.wait({control_task})
     await lab.stop()
 
 
 async def _handle_control_messages(lab: Lab) -> None:
-    # Not every stdin can be polled: a thread of its own, which nobody waits for at the end.
+    """Apply each phase that the parent requests on stdin, and report the result."""
+    # Some kinds of stdin cannot be polled, so read it in a thread that is never joined.
     loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1)
     while line := await loop.run_in_executor(thread, sys.stdin.buffer.readline):
+        # The parent must be told about any error.
         try:
             phase = str(json.loads(line)["apply"])
-            # Checks meet the whole cluster; a rehearsal in these reports goes on where it was.
+            # Health checks need a complete cluster. That phase is not saved, so a rehearsal in the
+            # same reports directory continues where it was.
             checks = phase == "checks"
             lab.apply_phase(Phase.G if checks else Phase.from_name(phase), persist=not checks)
-        except Exception as error:  # whatever it is, the runner must hear of it
+        except Exception as error:
             _send_to_parent(ok=False, error=f"{type(error).__name__}: {error}")
         else:
             _send_to_parent(ok=True)
 
 
 async def _run_in_foreground(lab: Lab) -> None:
-    """Say how to get in with OpenSSH, and run until Ctrl-C."""
+    """Start the lab, print how to connect with OpenSSH, and run until Ctrl-C."""
     lab.apply_phase(Phase.C)
     stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -130,7 +136,7 @@ async def _run_in_foreground(lab: Lab) -> None:
         print(f"{node.name}:")
         print(f'  ssh {options} -o ProxyCommand="ssh -W %h:%p {jump}" ubuntu@{node.address}')
     print(f"every command is logged in {(lab.run_directory / 'commands.jsonl').resolve()}")
-    print(f"inventory: {inventory.resolve()}\nCtrl-C ends the lab.", flush=True)
+    print(f"inventory: {inventory.resolve()}\nPress Ctrl-C to stop the lab.", flush=True)
     await stop.wait()
     await lab.stop()
     print("\nlab: ended")
@@ -141,7 +147,7 @@ if __name__ == "__main__":
         status = main()
         sys.stdout.flush()
     except BrokenPipeError:
-        # `python -m lab faults | head` is no mistake.
+        # `python -m lab faults | head` is not an error.
         status = 0
-    # Nothing is left to do; threads that still read or import must not hold the exit up.
+    # Threads that are still reading or importing must not delay the exit.
     os._exit(status)

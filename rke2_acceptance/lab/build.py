@@ -1,4 +1,4 @@
-"""Builds the world at a phase: what the runbook has applied by then."""
+"""Builds the simulated cluster as it is after a given phase of the runbook."""
 
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -43,7 +43,10 @@ _AGENT_TEMPLATE = SystemdUnit(AGENT_UNIT, "Rancher Kubernetes Engine v2 (agent)"
 
 
 def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | None = None) -> World:
-    """A healthy world at that phase; fewer `server_count` are a phase C that stopped half-way."""
+    """Return a healthy world at the given phase.
+
+    A `server_count` below three simulates a phase C that stopped halfway.
+    """
     machines = (*layout.machines, *layout.hypervisors)
     hosts = {machine.name: _build_host(seed, machine) for machine in machines}
     if server_count is None:
@@ -53,7 +56,7 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
         [hosts[machine.name] for machine in layout.workers] if phase.has_reached(Phase.D) else []
     )
     etcd = build_etcd_cluster(seed, "first", layout.control_planes[:server_count])
-    result = World(
+    world = World(
         seed=seed,
         layout=layout,
         phase=phase,
@@ -65,27 +68,27 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
         ceph_lan=CephLan.from_phase(phase),
         proxmox=proxmox.build_proxmox_state(seed, layout),
     )
-    node_heartbeat.register_heartbeat_views(result, result.objects)
+    node_heartbeat.register_heartbeat_views(world, world.objects)
     for order, host in enumerate(joined):
-        _join_server(result, host, order)
+        _join_server(world, host, order)
     for host in agents:
         host.processes |= AGENT_PROCESSES
         host.units[AGENT_UNIT] = _AGENT_TEMPLATE.as_running(
             seed.created_at - timedelta(minutes=12), 2510
         )
         host.units[SERVER_UNIT] = replace(_SERVER_TEMPLATE.as_stopped(), file_state="disabled")
-        provision.provision_worker(result, host)
+        provision.provision_worker(world, host)
     if joined:
-        _register_nodes(result, joined, agents)
-    provision.provision_bastion(result)
-    provision.provision_hypervisors(result)
-    provision.provision_netstat_counters(result)
-    storage.set_up_storage(result)
-    gitops.set_up_argocd(result)
+        _register_nodes(world, joined, agents)
+    provision.provision_bastion(world)
+    provision.provision_hypervisors(world)
+    provision.provision_netstat_counters(world)
+    storage.set_up_storage(world)
+    gitops.set_up_argocd(world)
     if phase.has_reached(Phase.D):
-        steady_state.set_up_steady_state(result)
-    proc.write_proc_files(result)
-    return result
+        steady_state.set_up_steady_state(world)
+    proc.write_proc_files(world)
+    return world
 
 
 def _build_host(seed: Seed, machine: Machine) -> Host:
@@ -98,16 +101,17 @@ def _build_host(seed: Seed, machine: Machine) -> Host:
 
 
 def _join_server(world: World, host: Host, join_index: int) -> None:
+    """Install and start RKE2 and keepalived on a control-plane node."""
     since = world.seed.created_at - timedelta(minutes=40 - 6 * join_index)
     started = since + timedelta(seconds=48)
     host.processes |= UNIT_PROCESSES | STATIC_POD_PROCESSES
     host.vrrp = VrrpSettings(host.machine.priority or 0)
     host.units[KEEPALIVED_UNIT] = _KEEPALIVED_TEMPLATE.as_running(since, 2301)
     host.units[SERVER_UNIT] = _SERVER_TEMPLATE.as_running(started, 2877)
-    # The tarball brings both units to every node; the other one is never started.
+    # The tarball installs both units on every node, but only one is ever started.
     host.units[AGENT_UNIT] = replace(_AGENT_TEMPLATE.as_stopped(), file_state="disabled")
     provision.provision_control_plane(world, host, bootstrap=join_index == 0)
-    # The server makes it when it starts for the first time.
+    # rke2-server creates this directory when it first starts.
     host.files.update_entry(f"{provision.RKE2_DATA_DIR}/server", created=started.timestamp())
     for member in world.etcd[0].members:
         if member.node == host.name:
@@ -116,6 +120,7 @@ def _join_server(world: World, host: Host, join_index: int) -> None:
 
 
 def _register_nodes(world: World, servers: list[Host], agents: list[Host]) -> None:
+    """Create the namespaces, Node objects, Leases and workloads of the joined nodes."""
     seed, phase = world.seed, world.phase
     ready = phase.has_reached(Phase.E)
     first = seed.created_at - timedelta(minutes=39)
@@ -146,26 +151,28 @@ def _register_nodes(world: World, servers: list[Host], agents: list[Host]) -> No
 def _create_workloads(
     world: World, servers: list[Host], agents: list[Host], created: datetime
 ) -> None:
-    """What runs on the nodes, and what controls and serves it."""
+    """Create the built-in pods with their controllers, Services and endpoints."""
     seed, phase, store = world.seed, world.phase, world.objects
     if phase.has_reached(Phase.E):
         store.put(cilium.build_cilium_configmap(seed, created))
-    shapes = list(Workloads(seed, phase, servers, agents).build_pod_templates())
-    for shape in shapes:
-        item = build_pod(seed, shape, created)
+    templates = list(Workloads(seed, phase, servers, agents).build_pod_templates())
+    for template in templates:
+        item = build_pod(seed, template, created)
         store.put(item)
         if (
             phase.has_reached(Phase.E)
             and custom_resources.is_on_pod_network(item)
-            and shape.host_address
+            and template.host_address
         ):
             store.put(
-                custom_resources.build_cilium_endpoint(seed, item, shape.host_address, created)
+                custom_resources.build_cilium_endpoint(seed, item, template.host_address, created)
             )
-    for item in build_pod_owners(seed, shapes, created):
+    for item in build_pod_owners(seed, templates, created):
         store.put(item)
     for item in list(services.build_built_in_services(seed, phase, servers, created)):
         store.put(item)
-        selects = item["kind"] == "Service" and "selector" in item["spec"]
-        if selects and (made := services.build_endpoint_slice(seed, store, item, created)):
-            store.put(made)
+        has_selector = item["kind"] == "Service" and "selector" in item["spec"]
+        if has_selector and (
+            endpoint_slice := services.build_endpoint_slice(seed, store, item, created)
+        ):
+            store.put(endpoint_slice)

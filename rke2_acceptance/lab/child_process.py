@@ -1,6 +1,6 @@
-"""The lab as a child process of a runner.
+"""Runs the lab as a child process of pytest.
 
-It ends with its stdin, so a runner that is killed leaves none behind.
+The lab exits when its stdin closes, so it is not left behind if pytest is killed.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ _PATH_OPTIONS = ("--reports", "--scenario")
 
 
 class LabProcessError(Exception):
-    """The lab did not start, or no longer answers; the text says why."""
+    """The lab did not start or has stopped responding."""
 
 
 @dataclass(slots=True)
 class LabProcess:
-    """A running lab and its inventory; whatever goes wrong with it is a `LabProcessError`."""
+    """A running lab and the path of its inventory. Failures raise `LabProcessError`."""
 
     process: subprocess.Popen[bytes]
     inventory: Path
@@ -41,41 +41,41 @@ class LabProcess:
     @classmethod
     def start(cls, arguments: Sequence[str]) -> LabProcess:
         """Start `python -m lab serve --control` with these arguments."""
-        # A file, because nobody reads a pipe once the lab runs.
-        with tempfile.TemporaryFile() as complaints:
-            process = _spawn_lab(["serve", "--control", *arguments], complaints)
+        # Use a file for stderr, because nothing would drain a pipe once the lab is running.
+        with tempfile.TemporaryFile() as stderr_file:
+            process = _spawn_lab(["serve", "--control", *arguments], stderr_file)
             try:
                 return cls(
                     process, Path(_read_message(process, _START_TIMEOUT_SECONDS)["inventory"])
                 )
             except LabProcessError as error:
                 _stop_process(process)
-                raise LabProcessError(_read_last_error_line(complaints) or str(error)) from None
+                raise LabProcessError(_read_last_error_line(stderr_file) or str(error)) from None
 
     @staticmethod
     def write_inventory_only(arguments: Sequence[str]) -> Path:
-        """Write the inventory of such a lab without starting one; its path."""
-        with tempfile.TemporaryFile() as complaints:
-            process = _spawn_lab(["describe", *arguments], complaints)
+        """Write a lab's inventory without starting the lab, and return its path."""
+        with tempfile.TemporaryFile() as stderr_file:
+            process = _spawn_lab(["describe", *arguments], stderr_file)
             output, _ = process.communicate()
             if process.returncode != 0:
-                raise LabProcessError(_read_last_error_line(complaints) or "it ended")
+                raise LabProcessError(_read_last_error_line(stderr_file) or "the process exited")
         return Path(json.loads(output)["inventory"])
 
     def apply_phase(self, phase: str) -> None:
-        """Bring the cluster to a phase."""
+        """Tell the lab to advance the cluster to a phase, and wait until it has."""
         assert self.process.stdin is not None
         try:
             self.process.stdin.write(json.dumps({"apply": phase}).encode() + b"\n")
             self.process.stdin.flush()
         except (OSError, ValueError):
-            raise LabProcessError("the lab has ended; start the run again") from None
-        answer = _read_message(self.process, _CONTROL_TIMEOUT_SECONDS)
-        if not answer.get("ok"):
-            raise LabProcessError(f"the lab could not apply phase {phase}: {answer.get('error')}")
+            raise LabProcessError("the lab has exited; start the run again") from None
+        reply = _read_message(self.process, _CONTROL_TIMEOUT_SECONDS)
+        if not reply.get("ok"):
+            raise LabProcessError(f"the lab could not apply phase {phase}: {reply.get('error')}")
 
     def stop(self) -> None:
-        """End the lab and wait for it."""
+        """Stop the lab and wait for it to exit."""
         _stop_process(self.process)
 
 
@@ -86,25 +86,25 @@ def _spawn_lab(arguments: Sequence[str], stderr_file: IO[bytes]) -> subprocess.P
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=stderr_file,
-        # A Ctrl-C in the terminal goes to the runner's group; the lab must outlive its undo.
+        # Ctrl-C goes to pytest's process group, and the lab must keep running during the undo.
         start_new_session=True,
     )
 
 
 def _make_path_option_absolute(argument: str) -> str:
-    # The child runs beside the package, paths were given in the runner's folder.
+    # The child has a different working directory from the one that the paths are relative to.
     name, mark, value = argument.partition("=")
     path = find_scenario(value) if name == "--scenario" else Path(value)
     return f"{name}={path.absolute()}" if mark and name in _PATH_OPTIONS else argument
 
 
 def _read_message(process: subprocess.Popen[bytes], timeout: float) -> dict[str, Any]:
-    """The next line the child says."""
+    """Read and parse the next line of JSON from the child process."""
     assert process.stdout is not None
     if not select.select([process.stdout], [], [], timeout)[0]:
-        raise LabProcessError(f"it said nothing within {timeout:.0f} s")
+        raise LabProcessError(f"the process did not respond within {timeout:.0f} s")
     if not (line := process.stdout.readline()):
-        raise LabProcessError("it ended")
+        raise LabProcessError("the process exited")
     return dict(json.loads(line))
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 class CommandLog:
-    """`commands.jsonl`: one line a command, `known: false` where the lab did not know."""
+    """Writes `commands.jsonl`, with `known: false` for commands that the lab does not model."""
 
     def __init__(self, path: Path) -> None:
         self._handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
@@ -17,8 +17,8 @@ class CommandLog:
         os.close(self._handle)
 
     def write(self, host: str, command: str, rc: int | None, unsupported: list[str]) -> None:
-        """Append one line. `rc` is None when the command never ended."""
-        at = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
-        line: dict[str, object] = {"at": at, "host": host, "command": command, "rc": rc}
+        """Append the entry for one command. `rc` is None if the command never finished."""
+        timestamp = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+        line: dict[str, object] = {"at": timestamp, "host": host, "command": command, "rc": rc}
         line |= {"known": False, "unknown": unsupported} if unsupported else {"known": True}
         os.write(self._handle, (json.dumps(line) + "\n").encode())

@@ -1,4 +1,4 @@
-"""Writes what a runner needs to meet the lab: inventory, known_hosts and the operator's key."""
+"""Writes the files that pytest needs to connect to the lab: inventory, known_hosts and key."""
 
 from pathlib import Path
 from typing import Any
@@ -16,8 +16,8 @@ from rke2_acceptance.lab.model.layout import Machine, MachineRole
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
 
-# Seconds, scaled with the lab's own pace: everything answers at once unless a fault says otherwise,
-# a drill takes seconds, and its undo must not fire when it goes well.
+# Limits in seconds, scaled to the lab: commands respond immediately unless a fault delays them, a
+# drill takes seconds, and its undo timer must not fire when the drill succeeds.
 _RESPONSE_TIMEOUT_NAMES = ("connect", "command", "etcd", "kubectl", "ping")
 _LIMIT_SECONDS = (
     (0.1, ("trial_poll",)),
@@ -62,13 +62,13 @@ _SCENARIO_LIMIT_SECONDS = (
 def write_inventory_files(
     world: World, folder: Path, port: int, *, has_scenario: bool, rtt: float
 ) -> Path:
-    """Write the files into `folder`; the inventory's path."""
+    """Write the inventory, known_hosts and SSH keys, and return the inventory's path."""
     secret, public = derive_ssh_key_pair(world.seed)
     write_private_file(folder / "id_ed25519", secret.decode())
     write_private_file(folder / "id_ed25519.pub", f"{public} operator@lab\n")
     write_private_file(folder / "known_hosts", _format_known_hosts(world, port))
     rows = (*_LIMIT_SECONDS, *(_SCENARIO_LIMIT_SECONDS if has_scenario else ()))
-    # A round trip more or less must not turn into a missed limit.
+    # Allow for the round-trip time, so that latency alone does not cause a timeout.
     limits = {name: round(seconds + 20 * rtt, 6) for seconds, names in rows for name in names}
     limits |= {name: seconds for seconds, names in _INTERVAL_SECONDS for name in names}
     document = _build_inventory(world, port) | {"limits": limits | world.limits}
@@ -78,10 +78,10 @@ def write_inventory_files(
 
 def _build_inventory(world: World, port: int) -> dict[str, Any]:
     bastion, gateway = world.layout.bastion, world.layout.gateway
-    told = [
-        each
-        for each in world.layout.hypervisors
-        if each.name not in world.proxmox.nodes_without_access
+    accessible_hypervisors = [
+        hypervisor
+        for hypervisor in world.layout.hypervisors
+        if hypervisor.name not in world.proxmox.nodes_without_access
     ]
     return {
         "name": "lab",
@@ -172,7 +172,16 @@ def _build_inventory(world: World, port: int) -> dict[str, Any]:
             "storage_class": storage.STORAGE_CLASS,
         },
         "tofu": tofu_plan.INVENTORY_VALUES,
-        **({"proxmox": {each.name: {"address": each.address} for each in told}} if told else {}),
+        **(
+            {
+                "proxmox": {
+                    hypervisor.name: {"address": hypervisor.address}
+                    for hypervisor in accessible_hypervisors
+                }
+            }
+            if accessible_hypervisors
+            else {}
+        ),
         "group_vars": checkouts.GROUP_VAR_NAMES,
         "health": {"accept": world.faults.waivers},
     }
@@ -200,7 +209,7 @@ def _format_known_hosts(world: World, port: int) -> str:
 
 
 def write_private_file(path: Path, text: str) -> Path:
-    """Write a file for this user alone; its path."""
+    """Write a file that only the current user can read, and return its path."""
     path.touch(mode=0o600)
     path.write_text(text, encoding="utf-8")
     return path

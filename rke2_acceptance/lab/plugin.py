@@ -1,4 +1,4 @@
-"""`--lab`: starts the embedded lab for a run and plays the operator who applies the phases."""
+"""The `--lab` option, which starts the embedded lab and applies phases as an operator would."""
 
 import pytest
 
@@ -10,12 +10,19 @@ _USAGE_EXIT_CODE = 4
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    """Start the lab before anyone reads the inventory it writes."""
+    """Start the lab before other plugins read the inventory that it writes."""
     option = config.option
     if not getattr(option, "lab", False) or hasattr(config, "workerinput"):
         return
-    lists = ("collectonly", "help", "version", "markers", "showfixtures", "show_fixtures_per_test")
-    if any(getattr(option, each, None) for each in lists):
+    listing_options = (
+        "collectonly",
+        "help",
+        "version",
+        "markers",
+        "showfixtures",
+        "show_fixtures_per_test",
+    )
+    if any(getattr(option, name, None) for name in listing_options):
         return
     from rke2_acceptance.lab.child_process import LabProcess, LabProcessError  # noqa: PLC0415
 
@@ -27,7 +34,7 @@ def pytest_configure(config: pytest.Config) -> None:
     ]
     try:
         if option.plan:
-            # A plan contacts nothing: the inventory alone says which hosts there would be.
+            # --plan connects to nothing, so it needs only the inventory.
             option.inventory = str(LabProcess.write_inventory_only(arguments))
             return
         child = LabProcess.start(arguments)
@@ -48,7 +55,7 @@ def pytest_rke2_phase_starting(config: pytest.Config, phase: str) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_unconfigure(config: pytest.Config) -> None:
-    """End the lab after everything that may still ask it."""
+    """Stop the lab after all other plugins have finished with it."""
     if child := config.stash.get(_LAB_PROCESS_KEY, None):
         del config.stash[_LAB_PROCESS_KEY]
         child.stop()

@@ -1,6 +1,6 @@
-"""Wire-level answers: what one command answers, whatever the model says.
+"""Canned replies and other overrides of a command's simulated output.
 
-`host` and `pod` (`namespace/name`) are globs; `command` is searched in the line as it was sent.
+`host` and `pod` (`namespace/name`) are globs. `command` is searched for in the command line.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ FILLER_BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
 
 @dataclass(frozen=True, slots=True)
 class StderrNoise:
-    """`size` bytes that commands print on stderr beside their answer; one `block` at least."""
+    """Extra stderr output of matching commands: `size` bytes, but at least one `block`."""
 
     host: str
     command: re.Pattern[str]
@@ -25,14 +25,14 @@ class StderrNoise:
     block: bytes = FILLER_BLOCK
 
     def count_blocks(self, host: str, line: str) -> int:
-        """How many blocks this command line prints on this host."""
+        """Return how many blocks the command prints on this host, or 0 if it does not match."""
         if not fnmatchcase(host, self.host) or not self.command.search(line):
             return 0
         return max(1, self.size // len(self.block))
 
 
 class CutLocation(Enum):
-    """What is cut in the middle of an answer."""
+    """The connection that drops in the middle of a command's output."""
 
     BASTION = auto()
     NODE = auto()
@@ -40,7 +40,7 @@ class CutLocation(Enum):
 
 @dataclass(slots=True)
 class PendingLinkCut:
-    """A link that breaks so many `times` after a command has done its work, before its answer."""
+    """Drops the connection after a matching command has run, up to `times` times."""
 
     host: str
     command: re.Pattern[str]
@@ -48,7 +48,7 @@ class PendingLinkCut:
     times: int = 1
 
     def consume_if_matches(self, host: str, line: str) -> bool:
-        """Whether the link breaks now; that is counted."""
+        """Return whether the connection drops after this command, and count the use if it does."""
         if self.times < 1 or not fnmatchcase(host, self.host) or not self.command.search(line):
             return False
         self.times -= 1
@@ -57,14 +57,14 @@ class PendingLinkCut:
 
 @dataclass(slots=True)
 class CannedReply:
-    """One answer (contract: design, section 2.6).
+    """A fixed result for matching commands.
 
     Attributes:
-        times: how many calls it still answers; None is all.
-        after: seconds before the answer; infinity hangs.
-        repeat: how often stdout and stderr are sent (floods without keeping them in memory).
-        cut: the link that breaks after the answer's first bytes, instead of an exit status.
-        signal: the signal name the command dies of, instead of an exit status.
+        times: How many calls the reply applies to. None means all.
+        after: The delay before the reply in seconds. Infinity makes the command hang.
+        repeat: How often stdout and stderr are sent, so that a flood needs little memory.
+        cut: The connection that drops after the output, instead of an exit status.
+        signal: The name of the signal that kills the command, instead of an exit status.
     """
 
     command: re.Pattern[str]
@@ -81,20 +81,20 @@ class CannedReply:
     use_count: int = field(default=0, compare=False)
 
     def matches_host_command(self, host: str, line: str) -> bool:
-        """Whether it answers this command line on this host."""
+        """Return whether the reply applies to this command line on this host."""
         return self.host is not None and fnmatchcase(host, self.host) and self._matches(line)
 
     def matches_pod_command(self, pod: str, line: str) -> bool:
-        """Whether it answers this line executed inside this pod."""
+        """Return whether the reply applies to this command line in this pod."""
         return self.pod is not None and fnmatchcase(pod, self.pod) and self._matches(line)
 
     def _matches(self, line: str) -> bool:
-        left = self.times is None or self.use_count < self.times
-        matches = left and self.command.search(line) is not None
+        has_uses_left = self.times is None or self.use_count < self.times
+        matches = has_uses_left and self.command.search(line) is not None
         return matches and not is_meant_for_older_command(self.command, line)
 
     async def consume_and_wait(self) -> None:
-        """Count this answer as given and wait as long as it wants."""
+        """Count one use of the reply and wait for its delay."""
         self.use_count += 1
         if self.after:
             await asyncio.sleep(self.after)

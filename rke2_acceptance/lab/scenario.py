@@ -1,4 +1,4 @@
-"""Scenario files: what the lab replays, and which verdicts are right then (design, section 2.6)."""
+"""Scenario files, which describe faults to inject and the verdicts to expect."""
 
 import math
 import re
@@ -26,7 +26,7 @@ _RESOURCE_TYPES_BY_KIND = {resource.kind: resource for resource in RESOURCE_TYPE
 
 @dataclass(frozen=True, slots=True)
 class WorkstationFile:
-    """A file on the controller's side, or the state of a checkout there (`git`)."""
+    """A file on the workstation, or the state of a Git checkout there (`git`)."""
 
     path: str
     mode: int | None
@@ -37,9 +37,9 @@ class WorkstationFile:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """One scenario file; its `phase` beats the selection of gates.
+    """A scenario file. Its `phase` overrides the phase implied by the selected gates.
 
-    In `expect`, a per-node gate without a node speaks for every node that is not listed itself.
+    In `expect`, a per-node gate without a node applies to every node that has no entry of its own.
     """
 
     path: Path
@@ -52,14 +52,14 @@ class Scenario:
     files: tuple[WorkstationFile, ...]
 
     def apply(self, world: World) -> None:
-        """Apply faults, then objects, then wire-level replies, which come first when asked."""
+        """Apply the faults, then the object changes, then the replies, which take precedence."""
         for change in self.changes:
             change(world)
         world.replies[:0] = self.replies
 
 
 def load_scenario(path: Path) -> Scenario:
-    """Read a scenario file; the first mistake is a `ScenarioError` with file and line."""
+    """Read a scenario file; raise `ScenarioError` with the file and line of the first error."""
     document = read_located_yaml(path)
     fields = document.as_mapping("name", "expect", "phase", "faults", "replies", "objects", "files")
     if "name" not in fields:
@@ -88,7 +88,9 @@ def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:
                 f"`{gate}` is not a gate such as C.1 or C.3[rke-cp01], or a health check"
             )
         if (value := verdict.to_python(str)) not in VERDICTS:
-            raise verdict.build_error(f"`{value}` is no verdict; one of {', '.join(VERDICTS)}")
+            raise verdict.build_error(
+                f"`{value}` is not a verdict; expected one of {', '.join(VERDICTS)}"
+            )
         expect[gate] = value
     return expect
 
@@ -101,10 +103,11 @@ def _parse_phase(located: LocatedValue) -> Phase:
 
 
 def _parse_fault(located: LocatedValue) -> tuple[str, Callable[[World], None]]:
+    """Return a fault's name and a function that injects it into a world."""
     name, parameters = located.to_python(), None
     if not isinstance(name, str):
         if len(entries := located.as_mapping()) != 1:
-            raise located.build_error("a fault is `name` or `name: parameters`, one an entry")
+            raise located.build_error("a fault is `name` or `name: parameters`, one per entry")
         (name,) = entries
         parameters = entries[name].to_python()
     if name not in FAULTS:
@@ -154,7 +157,10 @@ def _parse_delay(located: LocatedValue) -> float:
 
 
 def _parse_object_change(located: LocatedValue) -> Callable[[World], None]:
-    """A merge patch or a deletion; to select nothing is no mistake, a later phase may bring it."""
+    """Return a function that patches or deletes the selected objects.
+
+    Matching no object is not an error, because a later phase may create it.
+    """
     fields = located.as_mapping("kind", "namespace", "name", "labels", "on", "merge", "delete")
     if (kind := fields.get_value("kind")) not in _RESOURCE_TYPES_BY_KIND:
         raise located.build_error(
@@ -170,27 +176,27 @@ def _parse_object_change(located: LocatedValue) -> Callable[[World], None]:
     if merge is not None and not isinstance(merge, dict):
         raise fields["merge"].build_error("must be a mapping")
     labels = fields["labels"].as_mapping() if "labels" in fields else {}
-    place = {"name": fields.get_value("name"), "namespace": fields.get_value("namespace", "")}
-    wanted, on = (
+    identity = {"name": fields.get_value("name"), "namespace": fields.get_value("namespace", "")}
+    selector, node_name = (
         {key: str(value.to_python()) for key, value in labels.items()},
         fields.get_value("on"),
     )
 
     def change(world: World) -> None:
-        store, found = world.objects, [{"metadata": place}]
+        store, items = world.objects, [{"metadata": identity}]
         if "name" not in fields:
-            found = store.select(kind, place["namespace"] or None, wanted, on)
-        for item in found if world.etcd else ():
+            items = store.select(kind, identity["namespace"] or None, selector, node_name)
+        for item in items if world.etcd else ():
             key = kind, item["metadata"].get("namespace", ""), item["metadata"]["name"]
             if merge is None:
                 store.delete(*key)
                 continue
-            # A named object that is not there is created, but for nodes: those come by registering.
+            # Create a named object that is missing, except for a node, which must register itself.
             if kind != "Node" and not store.peek(*key):
                 metadata = (
-                    dict(place)
+                    dict(identity)
                     if _RESOURCE_TYPES_BY_KIND[kind].namespaced
-                    else {"name": place["name"]}
+                    else {"name": identity["name"]}
                 )
                 metadata["uid"], version = (
                     world.seed.derive_uuid(*key),
@@ -210,13 +216,13 @@ def _parse_file(located: LocatedValue) -> WorkstationFile:
     parts = PurePosixPath(path := fields.get_value("path")).parts
     if not parts or parts[0] == "/" or ".." in parts:
         raise fields["path"].build_error(
-            "must lead into the lab's own folder: relative, without `..`"
+            "must be inside the lab's directory: relative, without `..`"
         )
     mode = str(fields.get_value("mode", "", None))
     if "mode" in fields and not re.fullmatch(r"0?[0-7]{3,4}", mode):
         raise fields["mode"].build_error(f'`{mode}` is not an octal mode such as "0644"')
     content, git = fields.get_value("content"), fields.get_value("git", "")
     if "git" in fields and git not in GIT_STATES:
-        raise fields["git"].build_error(f"`{git}` is none of {', '.join(GIT_STATES)}")
+        raise fields["git"].build_error(f"`{git}` is not one of {', '.join(GIT_STATES)}")
     delete = fields.get_value("delete", expected_type=None) is True
     return WorkstationFile(path, int(mode, 8) if mode else None, content, delete, git)

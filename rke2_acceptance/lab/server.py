@@ -1,4 +1,4 @@
-"""One running lab: its folder, its world, its SSH port."""
+"""A running lab, with its directory, its world and its SSH port."""
 
 import json
 import math
@@ -24,13 +24,13 @@ from rke2_acceptance.lab.model.world import SSH_PORT, World
 from rke2_acceptance.lab.scenario import Scenario
 from rke2_acceptance.lab.ssh.servers import SshServers
 
-# Folders of labs that ended are evidence; so many of them are kept.
+# How many directories of finished labs are kept as evidence.
 _MAX_RETAINED_RUNS = 20
 
 
 @dataclass(frozen=True, slots=True)
 class LabSettings:
-    """How a lab was asked for; without a `phase` it is as far as the last one of these reports."""
+    """The options of a lab. Without a `phase`, it resumes at the last one applied in `reports`."""
 
     reports: Path
     scenarios: tuple[Scenario, ...] = ()
@@ -51,26 +51,26 @@ class Lab:
         self.layout = Layout.from_node_count(settings.nodes)
         self.run_directory = self._create_run_directory()
         self._fixed_phase = next(
-            (one.phase for one in settings.scenarios if one.phase), settings.phase
+            (scenario.phase for scenario in settings.scenarios if scenario.phase), settings.phase
         )
         self.world = self._build_world(self._fixed_phase or self._read_applied_phase())
         self.port = 0
         self._ssh_servers: SshServers | None = None
 
     async def start(self) -> Path:
-        """Listen and write the inventory; its path."""
+        """Start listening, write the inventory, and return the inventory's path."""
         log = CommandLog(self.run_directory / "commands.jsonl")
-        front = ApiTlsServer(self, log, self.run_directory)
-        self._ssh_servers = SshServers(self, log, front, self.settings.rtt)
+        api_server = ApiTlsServer(self, log, self.run_directory)
+        self._ssh_servers = SshServers(self, log, api_server, self.settings.rtt)
         self._activate_world(self.world)
         self.port = await self._ssh_servers.listen()
         path = self._write_workstation_files(self.port)
-        # aiohttp takes as long to import as everything else; nobody needs it to connect.
-        threading.Thread(target=front.preload_aiohttp, daemon=True).start()
+        # Import aiohttp in the background: it is slow to import and SSH does not need it.
+        threading.Thread(target=api_server.preload_aiohttp, daemon=True).start()
         return path
 
     def write_inventory_only(self) -> Path:
-        """Write the inventory of a lab that is not started: nothing listens on its port."""
+        """Write the inventory without starting the lab, and return its path."""
         path = self._write_workstation_files(SSH_PORT)
         (self.run_directory / "pid").unlink()
         return path
@@ -84,7 +84,7 @@ class Lab:
         )
 
     async def stop(self) -> None:
-        """Drop all connections. The folder stays: it is evidence."""
+        """Close all connections. The run directory is kept as evidence."""
         self.world.timeline.close()
         if self._ssh_servers is not None:
             await self._ssh_servers.close()
@@ -92,9 +92,9 @@ class Lab:
             (self.run_directory / "pid").unlink()
 
     def apply_phase(self, phase: Phase, *, persist: bool = True) -> None:
-        """Play the operator: bring the cluster to that phase, if it is not further already.
+        """Advance the cluster to this phase as an operator would, unless it is already further.
 
-        A scenario or an option that names a phase beats the selection.
+        Do nothing if a scenario or an option has fixed the phase.
         """
         if self._fixed_phase is not None:
             return
@@ -104,7 +104,8 @@ class Lab:
                 self._write_state_file("applied", phase.value)
             applied = phase
         if {applied, self.world.phase} == {Phase.C, Phase.F6}:
-            # F6 applies nothing: what C left, a lock or a stopped unit too, is what it finds.
+            # F6 installs nothing, so it keeps the state of phase C, including locks and stopped
+            # units.
             self.world.phase = applied
         elif applied is not self.world.phase:
             world = self._build_world(applied)
@@ -112,10 +113,11 @@ class Lab:
             self._activate_world(world)
 
     def reset_world(self) -> None:
-        """Begin anew in the same phase, as after everything was brought back by hand."""
+        """Rebuild the world in its current phase, as if everything was repaired by hand."""
         self._activate_world(self._build_world(self.world.phase))
 
     def _activate_world(self, world: World) -> None:
+        """Stop the current world and replace it with this one."""
         self.world.timeline.close()
         self.world = world
         if self._ssh_servers is not None:
@@ -128,12 +130,12 @@ class Lab:
         for scenario in self.settings.scenarios:
             scenario.apply(world)
         if not self.settings.scenarios:
-            # What a scenario has made of the cluster is over with its run.
+            # Changes made under a scenario do not persist beyond its run.
             self._restore_manual_secrets(world)
         return world
 
     def _restore_manual_secrets(self, world: World) -> None:
-        """Awaited Secrets that the operator made by hand stay made, from one run to the next."""
+        """Restore the Secrets that the operator created in earlier runs, and record new ones."""
 
         def made() -> dict[str, str]:
             with suppress(OSError, ValueError):
@@ -163,28 +165,31 @@ class Lab:
         )
 
     def _create_run_directory(self) -> Path:
+        """Create this lab's run directory, and remove the oldest ones of finished labs."""
         runs = self.state_directory / "runs"
         runs.mkdir(mode=0o700, exist_ok=True)
-        for ended in sorted(each for each in runs.iterdir() if not _is_lab_running(each))[
-            :-_MAX_RETAINED_RUNS
-        ]:
+        for ended in sorted(
+            directory for directory in runs.iterdir() if not _is_lab_running(directory)
+        )[:-_MAX_RETAINED_RUNS]:
             shutil.rmtree(ended, ignore_errors=True)
-        folder = runs / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{os.getpid()}-{secrets.token_hex(3)}"
-        folder.mkdir(mode=0o700)
-        inventory.write_private_file(folder / "pid", f"{os.getpid()}\n")
-        return folder
+        run_directory = (
+            runs / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{os.getpid()}-{secrets.token_hex(3)}"
+        )
+        run_directory.mkdir(mode=0o700)
+        inventory.write_private_file(run_directory / "pid", f"{os.getpid()}\n")
+        return run_directory
 
 
-def _is_lab_running(folder: Path) -> bool:
+def _is_lab_running(run_directory: Path) -> bool:
     try:
-        os.kill(int((folder / "pid").read_text(encoding="utf-8")), 0)
+        os.kill(int((run_directory / "pid").read_text(encoding="utf-8")), 0)
     except (OSError, ValueError):
         return False
     return True
 
 
 def parse_rtt_seconds(text: str) -> float:
-    """Seconds of `10ms`, `0.5s` or a bare number of milliseconds; at most ten seconds."""
+    """Convert `10ms`, `0.5s` or a number of milliseconds to seconds, up to ten seconds."""
     match = re.fullmatch(r"(\d+(?:\.\d+)?)(ms|s|)", text)
     seconds = float(match[1]) * (1.0 if match[2] == "s" else 0.001) if match else math.inf
     if seconds > 10:

@@ -1,4 +1,4 @@
-"""What the API itself does for each kind; whoever plays its controller registers it here."""
+"""Registries of the API server's per-kind behaviour, which the controllers fill in."""
 
 from collections import defaultdict
 from collections.abc import Callable
@@ -9,15 +9,18 @@ from rke2_acceptance.lab.model.world import World
 ADMISSION_HOOKS: dict[str, list[Callable[[World, ObjectStore, KubeObject], None]]] = defaultdict(
     list
 )
-"""They fill in an object before it is stored, or raise `StatusError`."""
+"""Functions by kind that set an object's defaults before it is stored, or raise `StatusError`."""
 DELETION_BLOCKERS: dict[str, Callable[[World, ObjectStore, KubeObject], bool]] = {}
-"""Whether a deleted object stays until a controller calls `writes.finish`."""
+"""Functions by kind that return whether a deleted object stays until it is finalized."""
 
 
 def admission_hook(
     *kinds: str,
 ) -> Callable[[Callable[[World, ObjectStore, KubeObject], None]], None]:
-    """Register: it sees every new object of these kinds, after those registered before it."""
+    """Return a decorator that registers an admission hook for these kinds.
+
+    Hooks run on every new object in the order in which they were registered.
+    """
 
     def register(function: Callable[[World, ObjectStore, KubeObject], None]) -> None:
         for kind in kinds:

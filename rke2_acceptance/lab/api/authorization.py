@@ -45,7 +45,7 @@ class User:
     groups: tuple[str, ...]
 
     def is_administrator(self) -> bool:
-        """Return whether it may do everything; raise 501 if the lab does not know its roles."""
+        """Return whether the user may do everything; raise 501 if its roles are not modelled."""
         if _MASTERS in self.groups:
             return True
         built_in = self.name.startswith("system:") and not _DEFAULT_ACCOUNT.fullmatch(self.name)
@@ -59,17 +59,17 @@ class User:
 
 
 def not_modelled_error(feature: str) -> StatusError:
-    """Return the refusal of something that a real API server supports and the lab does not."""
+    """Return the 501 error for a feature of the real API server that the lab lacks."""
     return StatusError(501, "NotImplemented", f"the embedded lab does not model {feature}")
 
 
 def get_effective_user(client: ClientIdentity, headers: Iterable[tuple[str, str]]) -> User:
     """Return the impersonated user, or else the administrator that the certificate names."""
-    given = [(name.lower(), value) for name, value in headers]
-    name = next((value for key, value in given if key == "impersonate-user"), "")
-    groups = [value for key, value in given if key == "impersonate-group"]
+    lowercase_headers = [(name.lower(), value) for name, value in headers]
+    name = next((value for key, value in lowercase_headers if key == "impersonate-user"), "")
+    groups = [value for key, value in lowercase_headers if key == "impersonate-group"]
     if not name:
-        if any(key.startswith("impersonate-") and value for key, value in given):
+        if any(key.startswith("impersonate-") and value for key, value in lowercase_headers):
             raise bad_request_error(
                 "requested groups, extra fields or a UID without impersonating a user"
             )
@@ -96,7 +96,7 @@ def is_review_request(method: str, path: str) -> bool:
 
 
 def handle_review_request(user: User, path: str, body: KubeObject) -> ApiResponse:
-    """Answer a review that `user` sent."""
+    """Return the response to a review request from `user`."""
     match = _REVIEW_PATH.fullmatch(urlsplit(path).path)
     assert match is not None
     if not (kind := _REVIEW_KINDS.get(match[2])):
@@ -113,8 +113,8 @@ def handle_review_request(user: User, path: str, body: KubeObject) -> ApiRespons
             kind, "spec.user", "at least one of user or group must be specified"
         )
     if ("resourceAttributes" in spec) == ("nonResourceAttributes" in spec):
-        why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-        raise _invalid_review_error(kind, "spec.resourceAttributes", why)
+        message = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
+        raise _invalid_review_error(kind, "spec.resourceAttributes", message)
     allowed = user.is_administrator() or (_AUTHENTICATED in user.groups and _is_public(spec))
     return build_json_response(201, result | {"spec": spec, "status": {"allowed": allowed}})
 

@@ -1,4 +1,4 @@
-"""Builds objects as the API server leaves them: any kind's frame, nodes, Leases, namespaces."""
+"""Builders of Kubernetes objects, such as nodes, Leases and namespaces."""
 
 from datetime import datetime
 from typing import Any
@@ -25,19 +25,19 @@ _ETCD_VOTER_CONDITION = ("MemberNotLearner", "Node is a voting member of the etc
 
 
 def format_timestamp(moment: datetime) -> str:
-    """A time as the API prints it."""
+    """Format a time as the API does, in RFC 3339 with whole seconds."""
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def format_micro_timestamp(moment: datetime) -> str:
-    """A time as Leases have it."""
+    """Format a time in RFC 3339 with microseconds, as Leases use it."""
     return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 def build_object(
     kind: str, namespace: str, name: str, created: datetime, uid: str, **extra_metadata: Any
 ) -> KubeObject:
-    """An object that has its metadata, `extra_metadata` among them, and nothing else yet."""
+    """Return an object that has only an API version, a kind and metadata."""
     metadata = {
         "creationTimestamp": format_timestamp(created),
         "name": name,
@@ -54,13 +54,13 @@ def build_object(
 
 
 def build_object_reference(item: KubeObject) -> KubeObject:
-    """How other objects name it."""
+    """Return a reference to the object, with its API version, kind, name and UID."""
     name, uid = item["metadata"]["name"], item["metadata"]["uid"]
     return {"apiVersion": item["apiVersion"], "kind": item["kind"], "name": name, "uid": uid}
 
 
 def build_node_lease(seed: Seed, name: str, created: datetime) -> KubeObject:
-    """The Lease that a node's kubelet renews; when it did so last is filled in by who reads."""
+    """Return a node's Lease. A read hook updates its renewal time later."""
     item = build_object("Lease", "kube-node-lease", name, created, seed.derive_uuid("lease", name))
     owner = {
         "apiVersion": "v1",
@@ -78,16 +78,18 @@ def build_node_lease(seed: Seed, name: str, created: datetime) -> KubeObject:
 
 
 def build_namespace(seed: Seed, name: str, created: datetime) -> KubeObject:
-    """An active namespace."""
+    """Return a Namespace object in the Active phase."""
     return activate_namespace(
         build_object("Namespace", "", name, created, seed.derive_uuid("namespace", name))
     )
 
 
 def activate_namespace(item: KubeObject) -> KubeObject:
-    """Let a namespace carry its own name as a label, and be held until it is empty."""
-    own = item["metadata"]
-    own["labels"] = (own.get("labels") or {}) | {"kubernetes.io/metadata.name": own["name"]}
+    """Add the name label, the finalizer and the Active phase to a namespace and return it."""
+    metadata = item["metadata"]
+    metadata["labels"] = (metadata.get("labels") or {}) | {
+        "kubernetes.io/metadata.name": metadata["name"]
+    }
     item |= {"spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}}
     return item
 
@@ -102,13 +104,16 @@ def build_node(
     etcd_member_name: str | None = None,
     pod_cidr: str,
 ) -> KubeObject:
-    """A node; a control plane has `etcd_member_name`, its etcd member's name."""
+    """Return a Node object. Pass `etcd_member_name` for a control-plane node."""
     taints = (
         [{"effect": "NoSchedule", "key": CONTROL_PLANE_ROLE_KEY, "value": "true"}]
         if tainted
         else []
     )
-    states = {kind: ("False", *why) for kind, why in NO_PRESSURE_CONDITIONS.items()}
+    states = {
+        kind: ("False", *reason_and_message)
+        for kind, reason_and_message in NO_PRESSURE_CONDITIONS.items()
+    }
     states["Ready"] = (
         ("True", *READY_CONDITION)
         if ready
@@ -119,7 +124,9 @@ def build_node(
     if not ready:
         key = "node.kubernetes.io/not-ready"
         taints += [{"effect": effect, "key": key} for effect in ("NoSchedule", "NoExecute")]
-    since = dict.fromkeys(("lastHeartbeatTime", "lastTransitionTime"), format_timestamp(created))
+    timestamps = dict.fromkeys(
+        ("lastHeartbeatTime", "lastTransitionTime"), format_timestamp(created)
+    )
     item = build_object("Node", "", host.name, created, seed.derive_uuid("node", host.name))
     item["metadata"] |= {
         "annotations": _build_node_annotations(seed, host, etcd_member_name),
@@ -135,7 +142,7 @@ def build_node(
         "allocatable": {"cpu": "8", "memory": "32861248Ki", "pods": "110"},
         "capacity": {"cpu": "8", "memory": "32861248Ki", "pods": "110"},
         "conditions": [
-            since | {"message": message, "reason": reason, "status": status, "type": kind}
+            timestamps | {"message": message, "reason": reason, "status": status, "type": kind}
             for kind, (status, reason, message) in states.items()
         ],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
@@ -186,7 +193,7 @@ def _build_node_annotations(seed: Seed, host: Host, etcd_member_name: str | None
 
 
 def build_metadata(name: str, uid: str, created: datetime, **extra_fields: object) -> KubeObject:
-    """An object's metadata, in the API's order."""
+    """Return an object's metadata with its keys sorted, as the API does."""
     fields = {
         "creationTimestamp": format_timestamp(created),
         "name": name,

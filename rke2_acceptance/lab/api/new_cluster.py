@@ -1,4 +1,4 @@
-"""What a new, empty cluster holds: the built-in namespaces, and the node that made it."""
+"""The initial objects of a new, empty cluster."""
 
 from datetime import UTC, datetime
 
@@ -11,7 +11,7 @@ from rke2_acceptance.lab.model.world import World
 
 
 def populate_new_cluster(world: World, host: Host, cluster: EtcdCluster) -> None:
-    """Put into the cluster's own objects what is there after a first start."""
+    """Add the built-in namespaces, the first node and its Lease to the cluster's store."""
     store = cluster.objects
     assert store is not None
     now = datetime.now(UTC)
@@ -19,7 +19,7 @@ def populate_new_cluster(world: World, host: Host, cluster: EtcdCluster) -> None
         namespace = builders.build_namespace(world.seed, name, now)
         namespace["metadata"]["uid"] = world.seed.derive_uuid("namespace", name, cluster.key)
         store.put(namespace)
-    member = next(each.name for each in cluster.members if each.node == host.name)
+    member = next(candidate.name for candidate in cluster.members if candidate.node == host.name)
     node = builders.build_node(
         world.seed,
         host,

@@ -7,13 +7,14 @@ from typing import Any, TypeAlias
 from rke2_acceptance.lab.model.phase import Phase
 
 KubeObject: TypeAlias = dict[str, Any]
-# What an object was and what it is now; None before it was made and after it is gone.
+# A watcher gets the old and the new object. The old one is None on creation, the new one on
+# deletion.
 Watcher: TypeAlias = "Callable[[KubeObject | None, KubeObject | None], None]"
 
 
 @dataclass(frozen=True, slots=True)
 class ResourceType:
-    """A resource type as discovery lists it; `installed_in_phase` is the phase that installs a CRD."""
+    """A resource type as discovery lists it. `installed_in_phase` applies to CRDs."""
 
     kind: str
     group_version: str = "v1"
@@ -23,17 +24,17 @@ class ResourceType:
 
     @property
     def plural(self) -> str:
-        """Its name in paths."""
+        """Return the lowercase plural name that API paths use."""
         name = self.kind.lower()
         return name[:-1] + {"y": "ies", "s": "ses"}.get(name[-1], f"{name[-1]}s")
 
     @property
     def group(self) -> str:
-        """The API group; empty for core."""
+        """Return the API group, which is empty for the core group."""
         return self.group_version.rpartition("/")[0]
 
     def qualify_name(self, name: str = "") -> str:
-        """A name of it, else the plural, with its group, as messages print it."""
+        """Return `name`, or else the plural, followed by the API group as in error messages."""
         return f"{name or self.plural}.{self.group}".rstrip(".")
 
 
@@ -88,11 +89,15 @@ RESOURCE_TYPES_BY_KIND = {resource.kind: resource for resource in RESOURCE_TYPES
 
 
 def find_resource_type(name: str) -> ResourceType | None:
-    """The type of that plural, short name or kind, with or without its group."""
-    own, _, group = name.lower().partition(".")
-    for each in RESOURCE_TYPES:
-        if own in (each.plural, each.kind.lower(), *each.short_names) and group in ("", each.group):
-            return each
+    """Return the type with this plural, short name or kind, or None. The group is optional."""
+    bare_name, _, group = name.lower().partition(".")
+    for resource in RESOURCE_TYPES:
+        if bare_name in (
+            resource.plural,
+            resource.kind.lower(),
+            *resource.short_names,
+        ) and group in ("", resource.group):
+            return resource
     return None
 
 
@@ -102,12 +107,12 @@ class ObjectStore:
     def __init__(self) -> None:
         self._objects: dict[str, dict[tuple[str, str], KubeObject]] = {}
         self._watchers: list[Watcher] = []
-        # Per kind, what brings the copy that a reader gets up to date (times that pass).
+        # Functions by kind that update time-dependent fields in the copy that a reader gets.
         self.read_hooks: dict[str, Callable[[KubeObject], None]] = {}
         self.version = 1000
 
     def watch(self, watcher: Watcher) -> None:
-        """Tell `watcher` of every change from now on. It must not change what it is given."""
+        """Call `watcher` on every later change. It must not modify its arguments."""
         self._watchers.append(watcher)
 
     def put(self, item: KubeObject) -> None:
@@ -120,31 +125,33 @@ class ObjectStore:
         self._notify_watchers(before, item)
 
     def get_current(self, item: KubeObject) -> KubeObject | None:
-        """A copy of the object as it is now; a successor of the same name is not it."""
-        found = self.get(*get_object_key(item))
-        return found if found and found["metadata"]["uid"] == item["metadata"]["uid"] else None
+        """Return a current copy of the object, or None if it was deleted or recreated."""
+        current = self.get(*get_object_key(item))
+        return (
+            current if current and current["metadata"]["uid"] == item["metadata"]["uid"] else None
+        )
 
     def get(self, kind: str, namespace: str, name: str) -> KubeObject | None:
-        """A copy of one object."""
-        found = self.peek(kind, namespace, name)
-        return self._copy_for_reader(found) if found is not None else None
+        """Return a copy of the object, or None if it does not exist."""
+        item = self.peek(kind, namespace, name)
+        return self._copy_for_reader(item) if item is not None else None
 
     def peek(self, kind: str, namespace: str, name: str) -> KubeObject | None:
-        """One object itself, not to be changed."""
+        """Return the stored object itself, or None. The caller must not modify it."""
         return self._objects.get(kind, {}).get((namespace, name))
 
     def iterate(self, kind: str, namespace: str | None = None) -> Iterator[KubeObject]:
-        """The objects of a kind themselves, not to be changed, in the API's order."""
-        for place, item in sorted(self._objects.get(kind, {}).items()):
-            if namespace is None or place[0] == namespace:
+        """Yield the stored objects of a kind in the API's order. Do not modify them."""
+        for key, item in sorted(self._objects.get(kind, {}).items()):
+            if namespace is None or key[0] == namespace:
                 yield item
 
     def list_all(self) -> list[KubeObject]:
-        """A copy of every object."""
+        """Return a copy of every object."""
         return [
             self._copy_for_reader(item)
-            for below in self._objects.values()
-            for item in below.values()
+            for items in self._objects.values()
+            for item in items.values()
         ]
 
     def copy_for_dry_run(self) -> "ObjectStore":
@@ -155,15 +162,15 @@ class ObjectStore:
         return copy
 
     def delete(self, kind: str, namespace: str, name: str) -> bool:
-        """Remove one object; whether it was there."""
+        """Remove an object and return whether it existed."""
         self.version += 1
-        gone = self._objects.get(kind, {}).pop((namespace, name), None)
-        if gone is not None:
-            self._notify_watchers(gone, None)
-        return gone is not None
+        removed = self._objects.get(kind, {}).pop((namespace, name), None)
+        if removed is not None:
+            self._notify_watchers(removed, None)
+        return removed is not None
 
     def merge(self, kind: str, namespace: str, name: str, patch: KubeObject) -> None:
-        """Apply a merge patch; KeyError without such an object."""
+        """Apply a merge patch to an object; raise KeyError if it does not exist."""
         self.put(apply_merge_patch(self._objects[kind][namespace, name], patch))
 
     def select(
@@ -173,7 +180,7 @@ class ObjectStore:
         labels: dict[str, str] | None = None,
         node_name: str | None = None,
     ) -> list[KubeObject]:
-        """Copies of the objects of a kind, in the API's order: by namespace, then name."""
+        """Return copies of the matching objects, sorted by namespace and then by name."""
         return [
             self._copy_for_reader(item)
             for item in self.iterate(kind, namespace)
@@ -182,10 +189,11 @@ class ObjectStore:
         ]
 
     def _copy_for_reader(self, item: KubeObject) -> KubeObject:
+        """Return a copy of the object with its kind's read hook applied."""
         copy: KubeObject = copy_json(item)
-        view = self.read_hooks.get(item["kind"])
-        if view is not None:
-            view(copy)
+        read_hook = self.read_hooks.get(item["kind"])
+        if read_hook is not None:
+            read_hook(copy)
         return copy
 
     def _notify_watchers(self, before: KubeObject | None, after: KubeObject | None) -> None:
@@ -194,34 +202,34 @@ class ObjectStore:
 
 
 def copy_json(value: Any) -> Any:
-    """A copy of JSON values; several times as fast as `deepcopy`, which matters for lists."""
+    """Return a deep copy of JSON data. This is several times faster than `deepcopy`."""
     if isinstance(value, dict):
-        return {key: copy_json(below) for key, below in value.items()}
+        return {key: copy_json(child) for key, child in value.items()}
     if isinstance(value, list):
-        return [copy_json(below) for below in value]
+        return [copy_json(child) for child in value]
     return value
 
 
 def has_labels(item: KubeObject, labels: dict[str, str]) -> bool:
-    """Whether the object carries all these labels."""
-    own = item["metadata"].get("labels", {})
-    return all(own.get(key) == value for key, value in labels.items())
+    """Return whether the object carries all these labels."""
+    item_labels = item["metadata"].get("labels", {})
+    return all(item_labels.get(key) == value for key, value in labels.items())
 
 
 def apply_merge_patch(target: KubeObject, patch: KubeObject) -> KubeObject:
-    """A merge patch (RFC 7386) applied to a copy of `target`."""
+    """Return a copy of `target` with a merge patch (RFC 7386) applied."""
     result: KubeObject = copy_json(target)
     for key, value in patch.items():
-        below = result.get(key)
+        current = result.get(key)
         if value is None:
             result.pop(key, None)
         elif isinstance(value, dict):
-            result[key] = apply_merge_patch(below if isinstance(below, dict) else {}, value)
+            result[key] = apply_merge_patch(current if isinstance(current, dict) else {}, value)
         elif key == "conditions" and isinstance(value, list):
-            # A scenario means one of them, as a status update with strategic merge does.
-            by_type = {each["type"]: each for each in below or ()}
-            for each in value:
-                by_type.setdefault(each["type"], {}).update(each)
+            # Merge conditions by type, as a strategic merge does, so a scenario can patch just one.
+            by_type = {condition["type"]: condition for condition in current or ()}
+            for condition in value:
+                by_type.setdefault(condition["type"], {}).update(condition)
             result[key] = list(by_type.values())
         else:
             result[key] = value
@@ -229,16 +237,16 @@ def apply_merge_patch(target: KubeObject, patch: KubeObject) -> KubeObject:
 
 
 def get_object_key(item: KubeObject) -> tuple[str, str, str]:
-    """Kind, namespace and name: where a store has it."""
+    """Return the object's kind, namespace and name, which are its key in a store."""
     return item["kind"], item["metadata"].get("namespace", ""), item["metadata"]["name"]
 
 
 def is_terminating(item: KubeObject) -> bool:
-    """Whether it was deleted, and something still holds it."""
+    """Return whether the object has a deletion timestamp."""
     return "deletionTimestamp" in item["metadata"]
 
 
 def is_owner(owner: KubeObject, item: KubeObject) -> bool:
-    """Whether the item names it among its owners."""
+    """Return whether `owner` is among the owner references of `item`."""
     references = item["metadata"].get("ownerReferences", ())
-    return any(each["uid"] == owner["metadata"]["uid"] for each in references)
+    return any(reference["uid"] == owner["metadata"]["uid"] for reference in references)

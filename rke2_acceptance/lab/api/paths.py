@@ -1,4 +1,4 @@
-"""What a path of the Kubernetes API names."""
+"""Parsing of Kubernetes API paths."""
 
 import re
 from dataclasses import dataclass, field
@@ -6,7 +6,9 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, ResourceType
 
-_RESOURCE_TYPES_BY_PATH = {(each.group_version, each.plural): each for each in RESOURCE_TYPES}
+_RESOURCE_TYPES_BY_PATH = {
+    (resource.group_version, resource.plural): resource for resource in RESOURCE_TYPES
+}
 _RESOURCE_PATH_PATTERN = re.compile(
     r"(?:api(?=/v1/)|apis(?!/v1/))/(v1|[^/]+/[^/]+)"  # group and version
     r"(?:/namespaces/([^/]+)(?!/(?:status|finalize)\b))?"
@@ -16,7 +18,7 @@ _RESOURCE_PATH_PATTERN = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class RequestTarget:
-    """A list, an object, or a part of one such as `log`; what does not apply is empty."""
+    """The list, object or subresource that a request refers to. Unused fields are empty."""
 
     resource: ResourceType
     namespace: str = ""
@@ -25,19 +27,19 @@ class RequestTarget:
     query: dict[str, list[str]] = field(default_factory=dict)
 
     def get_parameter(self, key: str) -> str:
-        """The query's first value of that key, or nothing."""
+        """Return the first value of a query parameter, or an empty string."""
         return self.query.get(key, [""])[0]
 
 
 def parse_request_target(path: str) -> RequestTarget | None:
-    """What the path with its query names; None if the lab serves nothing there."""
+    """Parse a path with its query, or return None if the lab does not serve it."""
     url = urlsplit(path)
     if not (match := _RESOURCE_PATH_PATTERN.fullmatch(url.path.strip("/"))):
         return None
-    version, namespace, plural, name, part = map(unquote, match.groups(""))
+    version, namespace, plural, name, subresource = map(unquote, match.groups(""))
     resource = _RESOURCE_TYPES_BY_PATH.get((version, plural))
     if resource is None or (namespace and not resource.namespaced):
         return None
     return RequestTarget(
-        resource, namespace, name, part, parse_qs(url.query, keep_blank_values=True)
+        resource, namespace, name, subresource, parse_qs(url.query, keep_blank_values=True)
     )

@@ -1,4 +1,4 @@
-"""Answers of the Kubernetes API: documents, and Status objects as the real one words them."""
+"""Responses of the Kubernetes API, with Status objects worded as the real server's are."""
 
 import json
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ SUCCESS_STATUS: KubeObject = {
 
 @dataclass(frozen=True, slots=True)
 class ApiResponse:
-    """An HTTP answer. `is_modelled` is false when it is about something the lab does not model."""
+    """An HTTP response. `is_modelled` is false if the lab does not model the request."""
 
     status: int
     body: str
@@ -31,19 +31,19 @@ class ApiResponse:
 
     @property
     def json_body(self) -> Any:
-        """The body as JSON."""
+        """Return the body parsed as JSON."""
         return json.loads(self.body)
 
 
 def build_json_response(status: int, value: object) -> ApiResponse:
-    """A JSON document."""
+    """Return a response whose body is `value` as JSON."""
     return ApiResponse(status, json.dumps(value) + "\n")
 
 
 def build_failure_response(
     code: int, reason: str, message: str, details: KubeObject | None = None
 ) -> ApiResponse:
-    """A Status object, indented as the real ones of 401 and 404."""
+    """Return a response with a failure Status, indented as the real 401 and 404 are."""
     status = SUCCESS_STATUS | {"status": "Failure", "message": message, "reason": reason}
     if details is not None:
         status["details"] = details
@@ -51,7 +51,7 @@ def build_failure_response(
 
 
 class StatusError(Exception):
-    """The API refuses a request with `response`."""
+    """The API rejected a request. `response` is what the client receives."""
 
     def __init__(
         self, code: int, reason: str, message: str, details: KubeObject | None = None
@@ -62,13 +62,13 @@ class StatusError(Exception):
 
 
 def build_status_details(resource: ResourceType, name: str, **extra_fields: object) -> KubeObject:
-    """Which object a Status speaks of."""
-    told = {"name": name, "group": resource.group, "kind": resource.plural, **extra_fields}
-    return {key: value for key, value in told.items() if value}
+    """Return the `details` of a Status, which identify the affected object."""
+    details = {"name": name, "group": resource.group, "kind": resource.plural, **extra_fields}
+    return {key: value for key, value in details.items() if value}
 
 
 def require_existing_object(store: ObjectStore, kind: str, namespace: str, name: str) -> KubeObject:
-    """A copy of the object, or 404."""
+    """Return a copy of the object, or raise a 404 `StatusError`."""
     if item := store.get(kind, namespace, name):
         return item
     text = f'{RESOURCE_TYPES_BY_KIND[kind].qualify_name()} "{name}" not found'
@@ -78,17 +78,23 @@ def require_existing_object(store: ObjectStore, kind: str, namespace: str, name:
 
 
 def bad_request_error(message: str) -> StatusError:
-    """The request makes no sense."""
+    """Return a 400 BadRequest error with this message."""
     return StatusError(400, "BadRequest", message)
 
 
 def invalid_field_error(
     item: KubeObject, field: str, reason: str, *, cause_count: int = 1
 ) -> StatusError:
-    """422. `reason` begins with the sort of mistake; the real server finds some several times."""
+    """Return a 422 error for an invalid field.
+
+    The first word of `reason` is the type of the error. The real server reports some causes several
+    times, which `cause_count` reproduces.
+    """
     kind, name = item["kind"], item["metadata"].get("name") or ""
-    sort = reason.partition(" ")[0]
-    causes = [{"reason": f"FieldValue{sort}", "message": reason, "field": field}] * cause_count
+    error_type = reason.partition(" ")[0]
+    causes = [
+        {"reason": f"FieldValue{error_type}", "message": reason, "field": field}
+    ] * cause_count
     text = (
         f'{RESOURCE_TYPES_BY_KIND[kind].qualify_name(kind)} "{name}" is invalid: {field}: {reason}'
     )

@@ -1,4 +1,4 @@
-"""What is wrong with single requests to the lab's Kubernetes API, whatever the model says."""
+"""Rules that inject faults into individual requests to the lab's Kubernetes API."""
 
 import re
 from dataclasses import dataclass
@@ -14,20 +14,25 @@ from rke2_acceptance.lab.model.pki import ClientIdentity
 
 @dataclass(slots=True)
 class ApiFaultRule:
-    """What becomes of requests that match."""
+    """A fault that applies to the API requests that match a pattern."""
 
-    request: re.Pattern[str]  # searched in `GET /api/v1/nodes?limit=500`, as it came
-    after: float = 0.0  # seconds before the answer; infinity hangs
-    response: ApiResponse | None = None  # what is answered instead; None is what the model says
+    # The pattern is searched for in the request line, such as `GET /api/v1/nodes?limit=500`.
+    request: re.Pattern[str]
+    # The delay before the response in seconds. Infinity makes the request hang.
+    after: float = 0.0
+    # A response that replaces the simulated one.
+    response: ApiResponse | None = None
     forbids: bool = False  # 403
     drip: float = 0.0  # seconds between two bytes of the body; 0 sends it at once
     # The connection ends in the middle of the body, or before a program's status.
     cuts: bool = False
-    compacts: bool = False  # lists that are being read page by page cannot be gone on with
-    times: int | None = None  # how often it still happens; None is always
+    # Whether the continue tokens of paginated lists expire.
+    compacts: bool = False
+    # How many more times the rule applies. None means always.
+    times: int | None = None
 
     def consume_if_matches(self, request_line: str) -> bool:
-        """Whether it holds for this request; that is counted."""
+        """Return whether the rule applies to this request, and count the use if it does."""
         if self.times == 0 or not self.request.search(request_line):
             return False
         if self.times is not None:
@@ -38,18 +43,18 @@ class ApiFaultRule:
 def build_forbidden_response(
     target: RequestTarget, method: str, client: ClientIdentity
 ) -> ApiResponse:
-    """What RBAC answers."""
+    """Return the 403 response with which RBAC denies the request."""
     resource = target.resource
-    part = f"/{target.subresource}" if target.subresource else ""
+    subresource = f"/{target.subresource}" if target.subresource else ""
     verb = {"POST": "create", "PUT": "update", "HEAD": "get"}.get(method, method.lower())
     if not target.name and method in ("GET", "DELETE"):
         verb = "list" if method == "GET" else "deletecollection"
-    where = f'in the namespace "{target.namespace}"' if target.namespace else "at the cluster scope"
+    scope = f'in the namespace "{target.namespace}"' if target.namespace else "at the cluster scope"
     name = f' "{target.name}"' if target.name else ""
     text = (
         f'{resource.qualify_name()}{name} is forbidden: User "{client.user}" cannot {verb} '
         f"resource "
-        f'"{resource.plural}{part}" in API group "{resource.group}" {where}'
+        f'"{resource.plural}{subresource}" in API group "{resource.group}" {scope}'
     )
     return build_failure_response(
         403, "Forbidden", text, build_status_details(resource, target.name, group="")

@@ -1,4 +1,4 @@
-"""Selectors of labels and fields: as objects hold them, and as text in a request."""
+"""Label and field selectors, both in objects and as text in a request."""
 
 import re
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ _SELECTOR_TERM_PATTERN = re.compile(
     r"|(?P<absent>!?)(?P<present>[^\s,!=()]+)"
 )
 _COMMON_SELECTABLE_FIELDS = ("metadata.name", "metadata.namespace")
-# Fields that a kind can be selected by besides; a few of each kind's.
+# Some of the additional fields by which each kind can be selected.
 _SELECTABLE_FIELDS_BY_KIND = {
     "Event": ("involvedObject.kind", "involvedObject.name", "involvedObject.uid", "reason", "type"),
     "Job": ("status.successful",),
@@ -26,30 +26,36 @@ _SELECTABLE_FIELDS_BY_KIND = {
 
 
 def matches_label_selector(selector: KubeObject | None, item: KubeObject) -> bool:
-    """Whether a LabelSelector is for that object; an empty one is for all, none is for nothing."""
+    """Return whether a LabelSelector matches the object.
+
+    An empty selector matches every object, and None matches no object.
+    """
     if selector is None or not has_labels(item, selector.get("matchLabels") or {}):
         return False
     labels = item["metadata"].get("labels") or {}
-    return all(matches_requirement(each, labels) for each in selector.get("matchExpressions") or [])
+    return all(
+        matches_requirement(requirement, labels)
+        for requirement in selector.get("matchExpressions") or []
+    )
 
 
 def matches_requirement(requirement: KubeObject, labels: dict[str, str]) -> bool:
-    """Whether the labels meet one of `matchExpressions`."""
+    """Return whether the labels satisfy one entry of `matchExpressions`."""
     operator: str = requirement["operator"]
-    value, given = labels.get(requirement["key"]), requirement.get("values") or []
+    value, values = labels.get(requirement["key"]), requirement.get("values") or []
     if operator in ("In", "NotIn"):
-        return (value in given) is (operator == "In")
+        return (value in values) is (operator == "In")
     if operator in ("Exists", "DoesNotExist"):
         return (value is not None) is (operator == "Exists")
-    if value is None or not given or not value.lstrip("-").isdigit():
+    if value is None or not values or not value.lstrip("-").isdigit():
         return False
-    return int(value) > int(given[0]) if operator == "Gt" else int(value) < int(given[0])
+    return int(value) > int(values[0]) if operator == "Gt" else int(value) < int(values[0])
 
 
 def list_matching_objects(
     store: ObjectStore, kind: str, namespace: str, label_selector: str, field_selector: str
 ) -> list[KubeObject]:
-    """The objects that a list request means; without a namespace, of all."""
+    """Return the objects that match both selectors. An empty namespace means all."""
     selector = {
         "matchExpressions": [
             _build_requirement(term) for term in _parse_selector_terms(label_selector)
@@ -70,15 +76,18 @@ def list_matching_objects(
             only = '", "'.join(_COMMON_SELECTABLE_FIELDS)
             raise bad_request_error(f'"{name}" is not a known field selector: only "{only}"')
         items = [
-            each
-            for each in items
-            if (str(get_nested_field(each, name) or "") == term["value"]) is equal
+            item
+            for item in items
+            if (str(get_nested_field(item, name) or "") == term["value"]) is equal
         ]
     return items
 
 
 def get_nested_field(value: Any, dotted_path: str) -> Any:
-    """The field at a path whose own dots are escaped; empty text if there is none."""
+    """Return the field at a dotted path, or an empty string if it is missing.
+
+    Dots within a key are escaped with a backslash.
+    """
     for part in re.split(r"(?<!\\)\.", dotted_path):
         value = value.get(part.replace("\\", ""), "") if isinstance(value, dict) else ""
     return value
@@ -97,8 +106,9 @@ def _parse_selector_terms(text: str) -> Iterator[re.Match[str]]:
 
 
 def _build_requirement(term: re.Match[str]) -> KubeObject:
+    """Convert a parsed selector term to an entry of `matchExpressions`."""
     if term["present"]:
         return {"key": term["present"], "operator": "DoesNotExist" if term["absent"] else "Exists"}
     operator = "NotIn" if term["word"] == "notin" or term["sign"] == "!=" else "In"
-    values = [each.strip() for each in (term["values"] or term["value"] or "").split(",")]
+    values = [value.strip() for value in (term["values"] or term["value"] or "").split(",")]
     return {"key": term["key"] or term["name"], "operator": operator, "values": values}

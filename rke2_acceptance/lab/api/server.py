@@ -1,6 +1,6 @@
-"""What one control plane's kube-apiserver answers; used by the TLS front and by local tools.
+"""The kube-apiserver of one control-plane node, used by the TLS server and local tools.
 
-Texts follow a real v1.36.3 with `--anonymous-auth=false` (captures: kube-1.36.3.out).
+Messages follow a real v1.36.3 with `--anonymous-auth=false` (captures: kube-1.36.3.out).
 """
 
 import json
@@ -98,7 +98,10 @@ def handle_api_request(
     body: bytes = b"",
     headers: Iterable[tuple[str, str]] = (),
 ) -> ApiResponse:
-    """Answer a request to that control plane; `client` is whom its certificate names, if any."""
+    """Return the host's response to an API request.
+
+    `client` is the identity in the client certificate, or None if there is no certificate.
+    """
     url = urlsplit(path)
     name = url.path.strip("/")
     if client is None or not client.is_valid:
@@ -109,14 +112,14 @@ def handle_api_request(
         )
     if name == "version":
         return build_json_response(200, _VERSION_INFO)
-    scraped = metrics.serve_metrics(world, name)
+    metrics_response = metrics.serve_metrics(world, name)
     try:
-        if not (scraped or world.is_etcd_available(host)):
+        if not (metrics_response or world.is_etcd_available(host)):
             return build_failure_response(504, "Timeout", TIMEOUT_MESSAGE)
         user = authorization.get_effective_user(client, headers)
         return (
             authorization.find_rbac_denial(user, method, path)
-            or scraped
+            or metrics_response
             or _handle_if_review(user, method, path, body)
             or _handle_resource_request(world, host, method, path, body)
         )
@@ -127,6 +130,7 @@ def handle_api_request(
 def _handle_if_review(
     user: authorization.User, method: str, path: str, raw_body: bytes
 ) -> ApiResponse | None:
+    """Return the response to an access or token review, or None for any other request."""
     is_review = authorization.is_review_request(method, path)
     return (
         authorization.handle_review_request(user, path, _parse_request_body(raw_body))
@@ -141,9 +145,9 @@ def _handle_resource_request(
     target = paths.parse_request_target(path)
     if target is None or not world.phase.has_reached(target.resource.installed_in_phase):
         groups = [
-            f"/apis/{each.group}/"
-            for each in RESOURCE_TYPES
-            if world.phase.has_reached(each.installed_in_phase)
+            f"/apis/{resource.group}/"
+            for resource in RESOURCE_TYPES
+            if world.phase.has_reached(resource.installed_in_phase)
         ]
         if f"{path}/".startswith(("/api/", *groups)):
             return replace(
@@ -166,10 +170,10 @@ def _handle_resource_request(
         body.setdefault("propagationPolicy", target.get_parameter("propagationPolicy"))
     if method == "POST" and not target.name:
         return build_json_response(201, writes.create_object(world, host, target, body, store))
-    if found := (_handle_object_request if target.name else _handle_collection_request)(
+    if response := (_handle_object_request if target.name else _handle_collection_request)(
         world, store, method, target, body
     ):
-        return found
+        return response
     text = "the server does not allow this method on the requested resource"
     return replace(build_failure_response(405, "MethodNotAllowed", text, {}), is_modelled=False)
 
@@ -184,23 +188,25 @@ def _parse_request_body(raw_body: bytes) -> KubeObject:
 def _handle_collection_request(
     world: World, store: ObjectStore, method: str, target: RequestTarget, body: KubeObject
 ) -> ApiResponse | None:
+    """Handle a GET or DELETE of a collection; return None for an unsupported request."""
     if method == "DELETE" and target.get_parameter("labelSelector"):
-        listed = lists.handle_list_request(store, target)
-        for each in listed.json_body["items"]:
-            if item := store.get_current(each | {"kind": target.resource.kind}):
+        response = lists.handle_list_request(store, target)
+        for listed_item in response.json_body["items"]:
+            if item := store.get_current(listed_item | {"kind": target.resource.kind}):
                 writes.delete_object(world, store, item, body)
-        return listed
+        return response
     return lists.handle_list_request(store, target) if method == "GET" else None
 
 
 def _handle_object_request(
     world: World, store: ObjectStore, method: str, target: RequestTarget, body: KubeObject
 ) -> ApiResponse | None:
-    whole = target.subresource in ("", "status")
-    if whole and method not in ("GET", "PATCH", "DELETE"):
+    """Handle a request for one object or subresource; return None if it is unsupported."""
+    is_main_resource = target.subresource in ("", "status")
+    if is_main_resource and method not in ("GET", "PATCH", "DELETE"):
         return None
     item = require_existing_object(store, target.resource.kind, target.namespace, target.name)
-    if whole:
+    if is_main_resource:
         change = {"PATCH": writes.patch_object, "DELETE": writes.delete_object}.get(method)
         return build_json_response(200, change(world, store, item, body) if change else item)
     match method, item["kind"], target.subresource:

@@ -1,4 +1,4 @@
-"""The TLS front of the control planes' APIs: certificates of the design, HTTP by aiohttp."""
+"""The HTTPS server in front of the simulated API servers, built on aiohttp."""
 
 import asyncio
 import contextlib
@@ -24,30 +24,31 @@ from rke2_acceptance.lab.model.world import WorldProvider
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.tools.curl import list_default_certificate_names
 
-# X509_V_FLAG_NO_CHECK_TIME. kube-apiserver takes any client certificate in the handshake and
-# answers 401 to an expired one; OpenSSL would break the handshake off.
+# X509_V_FLAG_NO_CHECK_TIME. kube-apiserver accepts any client certificate in the handshake and
+# responds 401 to an expired one, whereas OpenSSL would abort the handshake.
 _NO_CHECK_TIME = 0x200000
 _RETRY_AFTER_STATUSES = (429, 503)
 
 
 class ApiTlsServer:
-    """Speaks TLS and HTTP on sockets that lead to a control plane's port 6443."""
+    """Serves TLS and HTTP on connections to port 6443 of a control-plane node."""
 
     def __init__(self, world_provider: WorldProvider, log: CommandLog, key_directory: Path) -> None:
         self._world_provider = world_provider
         self._log = log
-        self._key_directory = key_directory  # for the moment in which `ssl` reads a key from a file
+        # `ssl` reads keys only from files, which are written here temporarily.
+        self._key_directory = key_directory
         self._contexts: dict[tuple[str, tuple[str, ...], bool], ssl.SSLContext] = {}
         self._servers: dict[str, Callable[[], asyncio.Protocol]] = {}
 
     def preload_aiohttp(self) -> None:
-        """Import what the first request would otherwise wait for."""
+        """Import aiohttp in advance so that the first request does not wait for it."""
         import_module("aiohttp.web")
 
     async def serve(self, host_name: str, sock: socket.socket) -> None:
         """Serve one connection to that control plane's API."""
-        keep = asyncio.create_task(self._handshake(host_name, sock))
-        keep.add_done_callback(lambda task: task.exception())
+        task = asyncio.create_task(self._handshake(host_name, sock))
+        task.add_done_callback(lambda done_task: done_task.exception())
 
     async def _handshake(self, host_name: str, sock: socket.socket) -> None:
         with contextlib.suppress(OSError, ssl.SSLError):
@@ -57,17 +58,17 @@ class ApiTlsServer:
 
     def _get_http_server(self, host_name: str) -> Callable[[], asyncio.Protocol]:
         if host_name not in self._servers:
-            # Imported when the first connection comes: it takes as long as the whole lab's start.
+            # Importing aiohttp takes as long as starting the rest of the lab, so it is deferred.
             from aiohttp import web  # noqa: PLC0415
 
             async def handle(request: web.BaseRequest) -> web.StreamResponse:
                 try:
                     return await self._handle_request(host_name, request)
                 except ConnectionError:
-                    # The client is gone; nobody sees this.
+                    # The client has disconnected, so this response is discarded.
                     return web.Response()
 
-            # What a client has given up waiting for is given up here, too.
+            # Cancel the handler when its client disconnects.
             self._servers[host_name] = web.Server(
                 handle, access_log=None, handler_cancellation=True
             )
@@ -89,23 +90,25 @@ class ApiTlsServer:
         )
         if any(rule.compacts for rule in rules):
             lists.expire_continue_tokens(world.get_host_store(host))
-        answer = _find_injected_response(rules, method, target, client)
-        runs = (
-            not answer and target and (target.resource.kind, target.subresource) == ("Pod", "exec")
+        response = _find_injected_response(rules, method, target, client)
+        is_exec = (
+            not response
+            and target
+            and (target.resource.kind, target.subresource) == ("Pod", "exec")
         )
-        runs = runs and "Impersonate-User" not in request.headers
-        if target and runs and client and client.is_valid and world.is_etcd_available(host):
+        is_exec = is_exec and "Impersonate-User" not in request.headers
+        if target and is_exec and client and client.is_valid and world.is_etcd_available(host):
             try:
                 return await self._handle_exec(host, request, target, rules)
             except StatusError as error:
-                answer = error.response
-        answer = answer or apiserver.handle_api_request(
+                response = error.response
+        response = response or apiserver.handle_api_request(
             world, host, method, path, client, body=body, headers=request.headers.items()
         )
         self._log.write(
-            host_name, line, answer.status, [] if answer.is_modelled else [f"API {path}"]
+            host_name, line, response.status, [] if response.is_modelled else [f"API {path}"]
         )
-        return await self._send_response(request, answer, rules)
+        return await self._send_response(request, response, rules)
 
     async def _handle_exec(
         self, host: Host, request: web.BaseRequest, target: RequestTarget, rules: list[ApiFaultRule]
@@ -122,8 +125,8 @@ class ApiTlsServer:
         try:
             rc = await websocket.serve_exec_session(socket, shell, pod, target, send_status=not cut)
         finally:
-            where = f"{target.namespace}/{target.name} -c {target.get_parameter('container')}"
-            line = f"exec {where} -- {' '.join(target.query['command'])}"
+            location = f"{target.namespace}/{target.name} -c {target.get_parameter('container')}"
+            line = f"exec {location} -- {' '.join(target.query['command'])}"
             self._log.write(host.name, line, rc, shell.session.unsupported)
         if cut and request.transport is not None:
             request.transport.close()
@@ -163,7 +166,7 @@ class ApiTlsServer:
         names = host.certificate_names or list_default_certificate_names(host)
         key = (host_name, names, host.has_foreign_certificate)
         if key not in self._contexts:
-            issued = world.pki.issue_serving_certificate(
+            certificate = world.pki.issue_serving_certificate(
                 host_name, names, use_foreign_ca=host.has_foreign_certificate
             )
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -171,7 +174,7 @@ class ApiTlsServer:
             context.verify_flags = ssl.VerifyFlags(_NO_CHECK_TIME)
             context.load_verify_locations(cadata=world.pki.client_ca.certificate.decode())
             with tempfile.NamedTemporaryFile(dir=self._key_directory) as file:
-                file.write(issued.certificate + issued.key)
+                file.write(certificate.certificate + certificate.key)
                 file.flush()
                 context.load_cert_chain(file.name)
             self._contexts[key] = context
@@ -191,7 +194,7 @@ def _find_injected_response(
     target: RequestTarget | None,
     client: ClientIdentity | None,
 ) -> ApiResponse | None:
-    """What a rule makes of the request, whatever the model says."""
+    """Return the response that a fault rule substitutes for the simulated one, if any."""
     for rule in rules:
         if rule.forbids and target and client:
             return build_forbidden_response(target, method, client)

@@ -1,4 +1,4 @@
-"""The API's exec over a WebSocket: both streams and the status as channels of their own."""
+"""The API's exec endpoint, which sends stdout, stderr and the status over a WebSocket."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _MAX_FRAME_BYTES = 32 * 1024
 def require_exec_pod(
     world: World, host: Host, target: RequestTarget, upgrade_header: str
 ) -> KubeObject:
-    """The pod in which the program runs; `StatusError` if the API does not even begin."""
+    """Return the pod of an exec request, or raise `StatusError` if the API rejects it."""
     pod = require_existing_object(world.get_host_store(host), "Pod", target.namespace, target.name)
     if not target.get_parameter("command"):
         raise bad_request_error("you must specify at least one command for the container")
@@ -59,28 +59,37 @@ async def serve_exec_session(
     *,
     send_status: bool,
 ) -> int | None:
-    """Run it and tell the client, perhaps without its status; None if it did not run to its end."""
+    """Run the command in the pod and send its output to the client.
+
+    Return the exit status, or None if the command did not run to completion. The client receives
+    the status only if `send_status` is true.
+    """
     streams, container = Streams(), target.get_parameter("container")
-    work = asyncio.create_task(run_in_pod(shell, streams, pod, container, target.query["command"]))
-    gone = asyncio.create_task(_wait_until_closed(socket))
+    command_task = asyncio.create_task(
+        run_in_pod(shell, streams, pod, container, target.query["command"])
+    )
+    disconnect_task = asyncio.create_task(_wait_until_closed(socket))
     try:
-        await asyncio.wait({work, gone}, return_when=asyncio.FIRST_COMPLETED)
-        if not work.done():
+        await asyncio.wait({command_task, disconnect_task}, return_when=asyncio.FIRST_COMPLETED)
+        if not command_task.done():
             return None
         try:
-            rc, ended = work.result(), json.dumps(_build_exit_status(work.result()))
+            rc, status_json = (
+                command_task.result(),
+                json.dumps(_build_exit_status(command_task.result())),
+            )
         except ExecStartError as error:
-            rc, ended = None, build_failure_response(500, error.reason, str(error)).body
+            rc, status_json = None, build_failure_response(500, error.reason, str(error)).body
         for channel, data in ((_STDOUT_CHANNEL, streams.out), (_STDERR_CHANNEL, streams.err)):
             for start in range(0, len(data), _MAX_FRAME_BYTES):
                 await socket.send_bytes(channel + data[start : start + _MAX_FRAME_BYTES])
         if send_status:
-            await socket.send_bytes(_STATUS_CHANNEL + ended.encode())
+            await socket.send_bytes(_STATUS_CHANNEL + status_json.encode())
         return rc
     finally:
-        work.cancel()
-        gone.cancel()
-        await asyncio.gather(work, gone, return_exceptions=True)
+        command_task.cancel()
+        disconnect_task.cancel()
+        await asyncio.gather(command_task, disconnect_task, return_exceptions=True)
 
 
 def _build_exit_status(rc: int) -> KubeObject:

@@ -48,7 +48,7 @@ _PRECONDITIONS = (
 def handle_create_request(
     world: World, host: Host, target: RequestTarget, body: KubeObject
 ) -> ApiResponse:
-    """`POST` to that control plane's API: 201 and the object, or why not."""
+    """Handle a POST and return 201 with the new object, or an error response."""
     try:
         return build_json_response(201, create_object(world, host, target, body))
     except StatusError as error:
@@ -62,7 +62,7 @@ def create_object(
     body: KubeObject,
     store: ObjectStore | None = None,
 ) -> KubeObject:
-    """Store a new object, by default in the host's store; its name is in `body`."""
+    """Validate, admit, store and return a new object. The default store is the host's."""
     resource, namespace, store = (
         target.resource,
         target.namespace,
@@ -86,9 +86,9 @@ def create_object(
         raise invalid_field_error(
             item, "metadata.name", f'Invalid value: "{name}": {_INVALID_NAME_MESSAGE}'
         )
-    if there := store.peek(resource.kind, namespace, name):
-        dying = "object is being deleted: " if is_terminating(there) else ""
-        text = f'{dying}{resource.qualify_name()} "{name}" already exists'
+    if existing := store.peek(resource.kind, namespace, name):
+        prefix = "object is being deleted: " if is_terminating(existing) else ""
+        text = f'{prefix}{resource.qualify_name()} "{name}" already exists'
         raise StatusError(409, "AlreadyExists", text, build_status_details(resource, name))
     if resource.group_version in _GROUPS_WITH_GENERATION:
         metadata["generation"] = 1
@@ -102,18 +102,19 @@ def create_object(
 def patch_object(
     world: World, store: ObjectStore, item: KubeObject, patch: KubeObject
 ) -> KubeObject:
-    """`PATCH` with a merge patch: what the object is then."""
+    """Apply a merge patch as a PATCH request does, and return the updated object."""
     key, metadata = get_object_key(item), item["metadata"]
-    given = metadata | (patch.get("metadata") or {})
+    patched_metadata = metadata | (patch.get("metadata") or {})
     resource, name = RESOURCE_TYPES_BY_KIND[item["kind"]], metadata["name"]
-    if given["name"] != name:
+    if patched_metadata["name"] != name:
         raise bad_request_error(
-            f"the name of the object ({given['name']}) does not match the name on the URL ({name})"
+            f"the name of the object ({patched_metadata['name']}) does not match the name "
+            f"on the URL ({name})"
         )
-    if given["uid"] != metadata["uid"]:
-        why = f'Invalid value: "{given["uid"]}": field is immutable'
-        raise invalid_field_error(item, "metadata.uid", why, cause_count=2)
-    if given["resourceVersion"] != metadata["resourceVersion"]:
+    if patched_metadata["uid"] != metadata["uid"]:
+        message = f'Invalid value: "{patched_metadata["uid"]}": field is immutable'
+        raise invalid_field_error(item, "metadata.uid", message, cause_count=2)
+    if patched_metadata["resourceVersion"] != metadata["resourceVersion"]:
         text = (
             f'Operation cannot be fulfilled on {resource.qualify_name()} "{name}": the '
             f"object has been "
@@ -134,25 +135,25 @@ def patch_object(
 def delete_object(
     world: World, store: ObjectStore, item: KubeObject, options: KubeObject
 ) -> KubeObject:
-    """`DELETE` with DeleteOptions: what is left of the object, or a Status."""
+    """Delete an object according to DeleteOptions; return the object or a Status."""
     kind, _, name = key = get_object_key(item)
     metadata, resource = item["metadata"], RESOURCE_TYPES_BY_KIND[kind]
-    wanted = metadata | (options.get("preconditions") or {})
+    expected = metadata | (options.get("preconditions") or {})
     for field, title, consequence in _PRECONDITIONS:
-        if wanted[field] != metadata[field]:
+        if expected[field] != metadata[field]:
             text = (
                 f'Operation cannot be fulfilled on {kind} "{name}": the {title} in the '
-                f"precondition ({wanted[field]}) does not match the {title} in record "
+                f"precondition ({expected[field]}) does not match the {title} in record "
                 f"({metadata[field]}). The object might have been {consequence}"
             )
             raise StatusError(
                 409, "Conflict", text, build_status_details(resource, name, kind=kind)
             )
     if options.get("propagationPolicy") == "Orphan":
-        for each in _list_dependents(store, item):
-            owners = each["metadata"]["ownerReferences"]
+        for dependent in _list_dependents(store, item):
+            owners = dependent["metadata"]["ownerReferences"]
             others = [owner for owner in owners if owner["uid"] != metadata["uid"]]
-            store.merge(*get_object_key(each), {"metadata": {"ownerReferences": others}})
+            store.merge(*get_object_key(dependent), {"metadata": {"ownerReferences": others}})
     item = _start_deletion(world, store, item, options.get("gracePeriodSeconds"))
     world.timeline.notify_watchers()
     status = SUCCESS_STATUS | {"details": build_status_details(resource, name, uid=metadata["uid"])}
@@ -160,7 +161,7 @@ def delete_object(
 
 
 def finalize_deletion(world: World, store: ObjectStore, item: KubeObject) -> None:
-    """Let an object be gone, and whatever it owns: nobody holds it any more."""
+    """Remove an object from the store and start deleting its dependents."""
     store.delete(*get_object_key(item))
     for dependent in _list_dependents(store, item):
         _start_deletion(world, store, dependent, None)
@@ -169,15 +170,19 @@ def finalize_deletion(world: World, store: ObjectStore, item: KubeObject) -> Non
 def _start_deletion(
     world: World, store: ObjectStore, item: KubeObject, grace_seconds: int | None
 ) -> KubeObject:
+    """Set the deletion timestamp, remove the object unless it is blocked, and return it."""
     if is_terminating(item) and grace_seconds != 0:
         return item
     if grace_seconds is None:
         grace_seconds = int(item.get("spec", {}).get("terminationGracePeriodSeconds", 0))
     moment = format_timestamp(world.now() + timedelta(seconds=grace_seconds))
-    dying = {"deletionTimestamp": item["metadata"].get("deletionTimestamp", moment)}
-    patch: KubeObject = {"metadata": dying | {"deletionGracePeriodSeconds": grace_seconds}}
-    if item["kind"] == "Namespace":  # It has no grace, and its state is the API's own.
-        patch = {"metadata": dying, "status": {"phase": "Terminating"}}
+    deletion_fields = {"deletionTimestamp": item["metadata"].get("deletionTimestamp", moment)}
+    patch: KubeObject = {
+        "metadata": deletion_fields | {"deletionGracePeriodSeconds": grace_seconds}
+    }
+    # A namespace has no grace period, and the API server sets its phase.
+    if item["kind"] == "Namespace":
+        patch = {"metadata": deletion_fields, "status": {"phase": "Terminating"}}
     store.merge(*get_object_key(item), patch)
     item = apply_merge_patch(item, patch)
     _finalize_unless_blocked(world, store, item)
@@ -185,9 +190,11 @@ def _start_deletion(
 
 
 def _finalize_unless_blocked(world: World, store: ObjectStore, item: KubeObject) -> None:
-    """Let a deleted object be gone unless something still holds it."""
-    stays = DELETION_BLOCKERS.get(item["kind"])
-    if not item["metadata"].get("finalizers") and not (stays and stays(world, store, item)):
+    """Remove a terminating object unless a finalizer or a controller blocks that."""
+    is_blocked = DELETION_BLOCKERS.get(item["kind"])
+    if not item["metadata"].get("finalizers") and not (
+        is_blocked and is_blocked(world, store, item)
+    ):
         finalize_deletion(world, store, item)
 
 
@@ -201,14 +208,14 @@ def _list_dependents(store: ObjectStore, owner: KubeObject) -> list[KubeObject]:
 
 
 def _require_matching_type(resource: ResourceType, version: str, kind: str) -> None:
-    cannot = f'{kind} in version "{version}" cannot be handled as a {resource.kind}'
+    prefix = f'{kind} in version "{version}" cannot be handled as a {resource.kind}'
     if version != resource.group_version:
-        why = f'no kind "{kind}" is registered for version "{version}"'
-        raise bad_request_error(f'{cannot}: {why} in scheme "pkg/runtime/scheme.go:111"')
+        reason = f'no kind "{kind}" is registered for version "{version}"'
+        raise bad_request_error(f'{prefix}: {reason} in scheme "pkg/runtime/scheme.go:111"')
     if kind != resource.kind:
-        wanted = f"{resource.group.partition('.')[0] or 'core'}.{resource.kind}"
+        expected = f"{resource.group.partition('.')[0] or 'core'}.{resource.kind}"
         raise bad_request_error(
-            f"{cannot}: converting (v1.{kind}) to ({wanted}): unknown conversion"
+            f"{prefix}: converting (v1.{kind}) to ({expected}): unknown conversion"
         )
 
 
@@ -228,8 +235,12 @@ def _require_usable_namespace(
             f'{resource.qualify_name()} "{name}" is forbidden: unable to create new content in '
             f"namespace {namespace} because it is being terminated"
         )
-        why = f"namespace {namespace} is being terminated"
-        cause = {"reason": "NamespaceTerminating", "message": why, "field": "metadata.namespace"}
+        message = f"namespace {namespace} is being terminated"
+        cause = {
+            "reason": "NamespaceTerminating",
+            "message": message,
+            "field": "metadata.namespace",
+        }
         raise StatusError(
             403, "Forbidden", text, build_status_details(resource, name, causes=[cause])
         )

@@ -1,1 +1,1 @@
-"""The life of the Kubernetes objects: scheduler, kubelets, controllers, evictions."""
+"""The simulated scheduler, kubelets, controllers and evictions."""

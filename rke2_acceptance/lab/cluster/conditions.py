@@ -9,9 +9,12 @@ from rke2_acceptance.lab.api.objects import KubeObject
 def set_condition(
     item: KubeObject, condition_type: str, now: datetime, *, value: bool | None, **extra_fields: str
 ) -> None:
-    """Set the item's condition; None is Unknown. `extra_fields` is `reason` and `message`, if any."""
+    """Set a condition of the object. A `value` of None means Unknown.
+
+    `extra_fields` may contain `reason` and `message`.
+    """
     status = "Unknown" if value is None else str(value)
-    others = {each["type"]: each for each in item["status"].get("conditions", [])}
+    others = {condition["type"]: condition for condition in item["status"].get("conditions", [])}
     old = others.pop(condition_type, {})
     since = old["lastTransitionTime"] if old.get("status") == status else format_timestamp(now)
     new = {**extra_fields, "lastTransitionTime": since, "status": status, "type": condition_type}
@@ -21,11 +24,16 @@ def set_condition(
 
 
 def get_condition_status(item: KubeObject, condition_type: str) -> str:
-    """The status of the item's condition; empty without one."""
+    """Return the status of the object's condition, or an empty string if it is missing."""
     conditions, condition_type = (
         item.get("status", {}).get("conditions", []),
         condition_type.lower(),
     )
     return next(
-        (str(each["status"]) for each in conditions if each["type"].lower() == condition_type), ""
+        (
+            str(condition["status"])
+            for condition in conditions
+            if condition["type"].lower() == condition_type
+        ),
+        "",
     )

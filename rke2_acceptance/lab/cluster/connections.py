@@ -1,4 +1,4 @@
-"""The way of a TCP connection from a pod: Services, the pods behind them, and policies."""
+"""Routes TCP connections from pods through Services and NetworkPolicies."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class PodConnectionOutcome(Enum):
-    """Where a connection ends."""
+    """The outcome of a connection from a pod."""
 
     SERVED = auto()
     REFUSED = auto()
@@ -26,22 +26,26 @@ class PodConnectionOutcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class PodConnection:
-    """One connection; `content` is what a GET of `/` is answered there."""
+    """A connection from a pod. `content` is the response body for `GET /`."""
 
     outcome: PodConnectionOutcome
     content: bytes = b""
 
 
 def find_service_by_address(store: ObjectStore, address: str) -> KubeObject | None:
-    """The Service of that cluster address."""
+    """Return the Service with this cluster IP, or None."""
     return next(
-        (each for each in store.iterate("Service") if each["spec"].get("clusterIP") == address),
+        (
+            service
+            for service in store.iterate("Service")
+            if service["spec"].get("clusterIP") == address
+        ),
         None,
     )
 
 
 def list_service_backends(store: ObjectStore, service: KubeObject) -> list[KubeObject]:
-    """The ready pods that the Service selects."""
+    """Return the ready pods that the Service selects."""
     selector = service["spec"].get("selector")
     pods = store.iterate("Pod", service["metadata"]["namespace"])
     return [pod for pod in pods if selector and has_labels(pod, selector) and is_pod_ready(pod)]
@@ -50,16 +54,20 @@ def list_service_backends(store: ObjectStore, service: KubeObject) -> list[KubeO
 def connect_from_pod(
     world: World, store: ObjectStore, source: KubeObject, address: str, port: int
 ) -> PodConnection:
-    """Connect from a pod; the agents see it pass, or drop it."""
+    """Simulate a connection from a pod, and record the flow for Hubble."""
     service = find_service_by_address(store, address)
     if service is not None:
-        ports = [each for each in service["spec"]["ports"] if each["port"] == port]
+        ports = [
+            service_port
+            for service_port in service["spec"]["ports"]
+            if service_port["port"] == port
+        ]
         pods = list_service_backends(store, service) if ports else []
-        # kube-proxy and Cilium alike reject what nothing stands behind.
+        # Both kube-proxy and Cilium reject connections to a Service without backends.
         if not pods:
             return PodConnection(PodConnectionOutcome.REFUSED)
-        turn = world.seed.derive_integer("backend", source["metadata"]["name"]) % len(pods)
-        return _connect_to_pod(world, store, source, pods[turn], ports[0].get("targetPort", port))
+        index = world.seed.derive_integer("backend", source["metadata"]["name"]) % len(pods)
+        return _connect_to_pod(world, store, source, pods[index], ports[0].get("targetPort", port))
     for pod in store.iterate("Pod"):
         if pod["status"].get("podIP") == address and not pod["spec"].get("hostNetwork"):
             return _connect_to_pod(world, store, source, pod, port)
@@ -85,36 +93,38 @@ def _connect_to_pod(
 def _is_denied_by_policy(
     world: World, store: ObjectStore, source: KubeObject, pod: KubeObject
 ) -> bool:
-    """Whether policies let nothing from that source into the pod."""
+    """Return whether NetworkPolicies deny all traffic from `source` to `pod`."""
     namespace = pod["metadata"]["namespace"]
-    chosen = [
+    policies = [
         policy
         for policy in store.iterate("NetworkPolicy", namespace)
         if "Ingress" in policy["spec"].get("policyTypes", ["Ingress"])
         and matches_label_selector(policy["spec"].get("podSelector") or {}, pod)
         and _is_policy_enforced(world, policy)
     ]
-    rules = [rule for policy in chosen for rule in policy["spec"].get("ingress") or []]
+    rules = [rule for policy in policies for rule in policy["spec"].get("ingress") or []]
     peers = [peer for rule in rules for peer in rule.get("from") or [{"namespaceSelector": {}}]]
-    return bool(chosen) and not any(
+    return bool(policies) and not any(
         _matches_policy_peer(store, peer, source, namespace) for peer in peers
     )
 
 
 def _is_policy_enforced(world: World, policy: KubeObject) -> bool:
     delay = world.faults.policy_delay
-    made = datetime.fromisoformat(policy["metadata"]["creationTimestamp"])
-    return not delay or (world.now() - made).total_seconds() >= delay
+    created = datetime.fromisoformat(policy["metadata"]["creationTimestamp"])
+    return not delay or (world.now() - created).total_seconds() >= delay
 
 
 def _matches_policy_peer(
     store: ObjectStore, peer: KubeObject, source: KubeObject, namespace: str
 ) -> bool:
-    own = source["metadata"]["namespace"]
+    source_namespace = source["metadata"]["namespace"]
     if "namespaceSelector" in peer:
-        home = store.peek("Namespace", "", own)
-        if home is None or not matches_label_selector(peer["namespaceSelector"] or {}, home):
+        namespace_object = store.peek("Namespace", "", source_namespace)
+        if namespace_object is None or not matches_label_selector(
+            peer["namespaceSelector"] or {}, namespace_object
+        ):
             return False
-    elif own != namespace:
+    elif source_namespace != namespace:
         return False
     return matches_label_selector(peer.get("podSelector") or {}, source)

@@ -1,4 +1,4 @@
-"""What the API server fills in, or refuses, when a pod, a Service or a controller is made."""
+"""Defaults and validation for new pods, Services and workload controllers."""
 
 from rke2_acceptance.lab.api.admission import admission_hook
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, get_object_key
@@ -13,6 +13,7 @@ WORKLOAD_KINDS = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
 
 @admission_hook("Pod")
 def _admit_pod(world: World, store: ObjectStore, item: KubeObject) -> None:
+    """Validate a new pod and fill in its defaults."""
     (_, namespace, name), spec = get_object_key(item), item.get("spec") or {}
     if world.timeline.is_running and not store.peek("ServiceAccount", namespace, "default"):
         text = (
@@ -23,17 +24,17 @@ def _admit_pod(world: World, store: ObjectStore, item: KubeObject) -> None:
     if not spec.get("containers"):
         raise invalid_field_error(item, "spec.containers", "Required value")
     for index, container in enumerate(spec["containers"]):
-        for wanted in ("name", "image"):
-            if not container.get(wanted):
+        for field_name in ("name", "image"):
+            if not container.get(field_name):
                 raise invalid_field_error(
-                    item, f"spec.containers[{index}].{wanted}", "Required value"
+                    item, f"spec.containers[{index}].{field_name}", "Required value"
                 )
-    own = spec.get("tolerations") or []
-    # Admission DefaultTolerationSeconds: five minutes on a node that is gone.
+    tolerations = spec.get("tolerations") or []
+    # Like the DefaultTolerationSeconds plugin, tolerate a lost node for five minutes.
     added = [
         {"effect": "NoExecute", "key": key, "operator": "Exists", "tolerationSeconds": 300}
         for key in (taints.NOT_READY, taints.UNREACHABLE)
-        if all(each.get("key") != key for each in own)
+        if all(toleration.get("key") != key for toleration in tolerations)
     ]
     item["spec"] = {
         "dnsPolicy": "ClusterFirst",
@@ -47,8 +48,8 @@ def _admit_pod(world: World, store: ObjectStore, item: KubeObject) -> None:
         "serviceAccountName": "default",
         "terminationGracePeriodSeconds": 30,
         **spec,
-        "containers": [_apply_container_defaults(each) for each in spec["containers"]],
-        "tolerations": own + added,
+        "containers": [_apply_container_defaults(container) for container in spec["containers"]],
+        "tolerations": tolerations + added,
     }
     item["status"] = {"phase": "Pending", "qosClass": "BestEffort"}
 
@@ -65,6 +66,7 @@ def _apply_container_defaults(spec: KubeObject) -> KubeObject:
 
 @admission_hook("Service")
 def _admit_service(world: World, store: ObjectStore, item: KubeObject) -> None:
+    """Fill in a new Service's defaults and allocate its cluster IP."""
     spec: KubeObject = {
         "internalTrafficPolicy": "Cluster",
         "ipFamilies": ["IPv4"],
@@ -82,13 +84,16 @@ def _admit_service(world: World, store: ObjectStore, item: KubeObject) -> None:
 
 @admission_hook(*WORKLOAD_KINDS)
 def _admit_workload(_world: World, _store: ObjectStore, item: KubeObject) -> None:
+    """Validate a new workload controller's selector and fill in its defaults."""
     if not (selector := get_nested_field(item, "spec.selector.matchLabels")):
         raise invalid_field_error(item, "spec.selector", "Required value")
     labels = get_nested_field(item, "spec.template.metadata.labels") or {}
     if not selector.items() <= labels.items():
-        shown = " ".join(f'"{key}":"{value}"' for key, value in labels.items())
-        why = f"Invalid value: {{{shown}}}: `selector` does not match template `labels`"
-        raise invalid_field_error(item, "spec.template.metadata.labels", why)
+        formatted_labels = " ".join(f'"{key}":"{value}"' for key, value in labels.items())
+        message = (
+            f"Invalid value: {{{formatted_labels}}}: `selector` does not match template `labels`"
+        )
+        raise invalid_field_error(item, "spec.template.metadata.labels", message)
     item["status"] = {"observedGeneration": 0}
     if item["kind"] != "DaemonSet":
         item["spec"] = {"replicas": 1} | item["spec"]
@@ -97,6 +102,6 @@ def _admit_workload(_world: World, _store: ObjectStore, item: KubeObject) -> Non
 
 @admission_hook("PodDisruptionBudget")
 def _admit_disruption_budget(_world: World, _store: ObjectStore, item: KubeObject) -> None:
-    """Until its controller has counted, it allows nothing."""
+    """Give a new PodDisruptionBudget a status that allows no disruptions yet."""
     counts = ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods")
     item["status"] = dict.fromkeys(counts, 0)

@@ -24,7 +24,7 @@ _MULTIPLE_BUDGETS_MESSAGE = (
 
 
 def update_budget_status(world: World, store: ObjectStore, namespace: str, name: str) -> None:
-    """Write into the budget's status what its pods allow now."""
+    """Recompute a PodDisruptionBudget's status from the current state of its pods."""
     if not (budget := store.get("PodDisruptionBudget", namespace, name)):
         return
     spec, before = budget["spec"], budget.get("status", {})
@@ -33,18 +33,26 @@ def update_budget_status(world: World, store: ObjectStore, namespace: str, name:
         for pod in store.iterate("Pod", namespace)
         if matches_label_selector(spec.get("selector"), pod) and not is_pod_finished(pod)
     }
-    # Pods that may go and have not yet begun to.
-    known = before.get("disruptedPods") or {}
+    # Pods whose eviction was allowed but that are not terminating yet.
+    previously_disrupted = before.get("disruptedPods") or {}
     disrupted = {
-        each: known[each] for each in known if each in pods and not is_terminating(pods[each])
+        pod_name: previously_disrupted[pod_name]
+        for pod_name in previously_disrupted
+        if pod_name in pods and not is_terminating(pods[pod_name])
     }
-    healthy = sum(is_pod_ready(pod) for each, pod in pods.items() if each not in disrupted)
-    # What the pods' controllers want; pods without one count themselves.
+    healthy = sum(is_pod_ready(pod) for pod_name, pod in pods.items() if pod_name not in disrupted)
+    # Expect the controllers' replica counts, plus one for each pod without a controller.
     owners = [get_owning_controller(store, pod) for pod in pods.values()]
-    wanted = {get_object_key(each): int(each["spec"].get("replicas", 0)) for each in owners if each}
-    expected = owners.count(None) + sum(wanted.values())
-    given = str(spec.get("maxUnavailable", spec.get("minAvailable", 1)))
-    amount = math.ceil(expected * int(given[:-1]) / 100) if given.endswith("%") else int(given)
+    replica_counts = {
+        get_object_key(owner): int(owner["spec"].get("replicas", 0)) for owner in owners if owner
+    }
+    expected = owners.count(None) + sum(replica_counts.values())
+    threshold = str(spec.get("maxUnavailable", spec.get("minAvailable", 1)))
+    amount = (
+        math.ceil(expected * int(threshold[:-1]) / 100)
+        if threshold.endswith("%")
+        else int(threshold)
+    )
     desired = max(0, expected - amount) if "maxUnavailable" in spec else amount
     budget["status"] = {
         "currentHealthy": healthy,
@@ -54,18 +62,23 @@ def update_budget_status(world: World, store: ObjectStore, namespace: str, name:
         "observedGeneration": budget["metadata"].get("generation", 1),
         "conditions": before.get("conditions", []),
     } | ({"disruptedPods": disrupted} if disrupted else {})
-    why = {"message": "", "reason": "SufficientPods" if healthy > desired else "InsufficientPods"}
+    condition_fields = {
+        "message": "",
+        "reason": "SufficientPods" if healthy > desired else "InsufficientPods",
+    }
     conditions.set_condition(
-        budget, "DisruptionAllowed", world.now(), value=healthy > desired, **why
+        budget, "DisruptionAllowed", world.now(), value=healthy > desired, **condition_fields
     )
     if budget["status"] != before:
         store.put(budget)
 
 
 def list_budgets_for_pod(store: ObjectStore, pod: KubeObject) -> list[KubeObject]:
-    """The budgets that select the pod."""
+    """Return the budgets that select the pod."""
     budgets = store.iterate("PodDisruptionBudget", pod["metadata"]["namespace"])
-    return [each for each in budgets if matches_label_selector(each["spec"].get("selector"), pod)]
+    return [
+        budget for budget in budgets if matches_label_selector(budget["spec"].get("selector"), pod)
+    ]
 
 
 def evict_pod(world: World, store: ObjectStore, pod: KubeObject, options: KubeObject) -> None:
@@ -84,15 +97,17 @@ def evict_pod(world: World, store: ObjectStore, pod: KubeObject, options: KubeOb
 def _consume_disruption_budget(
     world: World, store: ObjectStore, pod: KubeObject, namespace: str, name: str
 ) -> None:
+    """Count an eviction against the budget, or raise 429 if the budget forbids it."""
     update_budget_status(world, store, namespace, name)
     budget = require_existing_object(store, "PodDisruptionBudget", namespace, name)
     status = budget["status"]
     healthy, desired = status["currentHealthy"], status["desiredHealthy"]
     if not is_pod_ready(pod) and healthy >= desired > 0:
-        return  # IfHealthyBudget: what is not healthy anyway may go.
+        # The IfHealthyBudget policy allows evicting a pod that is already unhealthy.
+        return
     if status["disruptionsAllowed"] <= 0:
-        why = f"The disruption budget {name} needs {desired} healthy pods and has {healthy}"
-        causes = [{"message": f"{why} currently", "reason": "DisruptionBudget"}]
+        message = f"The disruption budget {name} needs {desired} healthy pods and has {healthy}"
+        causes = [{"message": f"{message} currently", "reason": "DisruptionBudget"}]
         raise StatusError(429, "TooManyRequests", _BUDGET_VIOLATION_MESSAGE, {"causes": causes})
     status["disruptionsAllowed"] -= 1
     status.setdefault("disruptedPods", {})[pod["metadata"]["name"]] = format_timestamp(world.now())

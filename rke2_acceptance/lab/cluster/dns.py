@@ -1,4 +1,4 @@
-"""The names of Services, as CoreDNS answers for them in the cluster."""
+"""Resolves the names of Services as CoreDNS does."""
 
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
 from rke2_acceptance.lab.cluster import connections
@@ -8,13 +8,16 @@ _SERVICE_ZONE = f".svc.{layout.CLUSTER_DOMAIN}"
 
 
 def is_coredns_available(store: ObjectStore) -> bool:
-    """Whether a CoreDNS is behind the resolver's address."""
+    """Return whether the cluster DNS Service has a ready backend."""
     service = connections.find_service_by_address(store, layout.CLUSTER_DNS_IP)
     return service is not None and bool(connections.list_service_backends(store, service))
 
 
 def find_service_addresses(store: ObjectStore, name: str) -> tuple[str, ...] | None:
-    """The IPv4 addresses of exactly that name, none if it has no such record; None: NXDOMAIN."""
+    """Return the IPv4 addresses of a fully qualified name, or None for NXDOMAIN.
+
+    The result is empty if the name exists but has no A record.
+    """
     host, _, zone = name.rstrip(".").lower().partition(".")
     namespace, dot, rest = zone.partition(".")
     service = store.peek("Service", namespace, host)
@@ -29,7 +32,7 @@ def find_service_addresses(store: ObjectStore, name: str) -> tuple[str, ...] | N
 
 
 def get_dns_search_domains(pod: KubeObject) -> tuple[str, ...]:
-    """The suffixes of the pod's resolv.conf."""
+    """Return the search domains of the pod's resolv.conf."""
     domain = layout.CLUSTER_DOMAIN
     return (f"{pod['metadata']['namespace']}.svc.{domain}", f"svc.{domain}", domain)
 
@@ -37,10 +40,10 @@ def get_dns_search_domains(pod: KubeObject) -> tuple[str, ...]:
 def resolve_name_in_pod(
     store: ObjectStore, pod: KubeObject, name: str
 ) -> tuple[str, tuple[str, ...]] | None:
-    """What a libc makes of a name there: the name that was found, and its addresses."""
+    """Resolve a name as libc does in the pod; return the full name and addresses, or None."""
     candidates = [f"{name}.{suffix}" for suffix in get_dns_search_domains(pod)]
     for candidate in (name,) if name.endswith(".") else (*candidates, name):
-        found = find_service_addresses(store, candidate)
-        if found:
-            return candidate.rstrip("."), found
+        addresses = find_service_addresses(store, candidate)
+        if addresses:
+            return candidate.rstrip("."), addresses
     return None

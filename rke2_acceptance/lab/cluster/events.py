@@ -1,4 +1,4 @@
-"""Events: what scheduler, kubelets and controllers tell about an object."""
+"""The Events that the scheduler, kubelets and controllers record."""
 
 from rke2_acceptance.lab.api.builders import build_object, build_object_reference, format_timestamp
 from rke2_acceptance.lab.api.objects import (
@@ -13,9 +13,10 @@ from rke2_acceptance.lab.model.world import World
 def record_event(
     world: World, store: ObjectStore, item: KubeObject, reason: str, message: str, *, source: str
 ) -> None:
-    """Write an event; the same again is counted."""
-    (_, namespace, own), now = get_object_key(item), world.now()
-    name = f"{own}.{world.seed.derive_hex(item['metadata']['uid'], reason, message, digits=16)}"
+    """Record an Event about the object, or increment the count of an identical one."""
+    (_, namespace, object_name), now = get_object_key(item), world.now()
+    suffix = world.seed.derive_hex(item["metadata"]["uid"], reason, message, digits=16)
+    name = f"{object_name}.{suffix}"
     key = ("Event", namespace or "default", name)
     event = store.peek(*key) or build_object(*key, now, world.seed.derive_uuid("event", name)) | {
         "count": 0,

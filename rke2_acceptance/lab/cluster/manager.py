@@ -1,4 +1,4 @@
-"""Who acts when an object changes: scheduler, kubelets, controllers. Nothing is polled."""
+"""Dispatches object changes to the scheduler, kubelets and controllers, without polling."""
 
 from __future__ import annotations
 
@@ -26,33 +26,31 @@ if TYPE_CHECKING:
 
 
 class ClusterManager:
-    """The controllers of the world's own objects.
+    """The controllers of the objects in the world's main store.
 
-    Before `start` nobody acts: what a fault or a scenario puts there stays as it is, until
-    something behind it changes. A cluster that was restored has a store of its own, and no
-    controllers.
+    No controller acts before `start`, so whatever a fault or a scenario has set up stays until the
+    state behind it changes. A restored cluster has its own store and no controllers.
     """
 
     def __init__(self) -> None:
         self.work_queue = WorkQueue()
         self.pod_index = PodIndex()
-        self.pullable_images: set[str] = (
-            set()
-        )  # what the cluster's own pods run, and so can be pulled
-        self.terminated_pod_uids: set[str] = (
-            set()
-        )  # UIDs of deleted pods that finalizers alone still hold
-        self.deferred_kubelet_steps: dict[str, list[Callable[[], None]]] = defaultdict(
-            list
-        )  # by silent kubelet
+        # The images of the built-in pods, which can therefore be pulled.
+        self.pullable_images: set[str] = set()
+        # The UIDs of terminated pods that only finalizers keep from being removed.
+        self.terminated_pod_uids: set[str] = set()
+        # The steps that wait for a kubelet to reach the API again, by node name.
+        self.deferred_kubelet_steps: dict[str, list[Callable[[], None]]] = defaultdict(list)
         self._world: World | None = None
 
     def start(self, world: World) -> None:
-        """Act from now on."""
+        """Start reacting to changes of the world's objects."""
         self._world, store = world, world.objects
         for pod in store.iterate("Pod"):
             self.pod_index.update(None, pod)
-            self.pullable_images |= {each["image"] for each in pod["spec"].get("containers", [])}
+            self.pullable_images |= {
+                container["image"] for container in pod["spec"].get("containers", [])
+            }
         world.faults.stalled_controllers |= set(replicas.find_workloads_missing_pods(world))
         volumes.start_csi_driver(world, store, self.work_queue)
         store.watch(partial(_handle_object_change, world))
@@ -63,7 +61,7 @@ class ClusterManager:
         gitops.start_drift_detection(world)
 
     def resume_kubelet(self, host: Host) -> None:
-        """The host's kubelet talks to the API again."""
+        """Run the steps that were deferred while the host's kubelet could not reach the API."""
         if self._world is not None:
             for step in self.deferred_kubelet_steps.pop(host.name, ()):
                 step()
@@ -73,6 +71,7 @@ class ClusterManager:
 def _handle_object_change(
     world: World, before: KubeObject | None, after: KubeObject | None
 ) -> None:
+    """Schedule the controller work that follows from an object's change."""
     item = after or before
     assert item is not None
     kind, namespace, name = get_object_key(item)
@@ -83,9 +82,10 @@ def _handle_object_change(
         _handle_node_change(world, name, before, after)
     elif kind in WORKLOAD_KINDS:
         _schedule_reconcile(world, item)
-    elif kind == "ServiceAccount" and not before:  # Without it no pod could be made there.
-        for each in WORKLOAD_KINDS:
-            for owner in world.objects.iterate(each, namespace):
+    # Pods could not be created in the namespace until now.
+    elif kind == "ServiceAccount" and not before:
+        for workload_kind in WORKLOAD_KINDS:
+            for owner in world.objects.iterate(workload_kind, namespace):
                 _schedule_reconcile(world, owner)
     elif kind == "Namespace" and after and is_terminating(after):
         schedule_action(world, 0.0, namespaces.purge_namespace, name)
@@ -123,8 +123,11 @@ def _handle_node_change(
         taints.add_taint(world.objects, name, taints.UNSCHEDULABLE, "NoSchedule")
     else:
         taints.remove_taints(world.objects, name, taints.UNSCHEDULABLE)
-    placing = ("metadata.name", "metadata.labels", "spec.taints", "spec.unschedulable")
-    if any(get_nested_field(before, field) != get_nested_field(after, field) for field in placing):
+    scheduling_fields = ("metadata.name", "metadata.labels", "spec.taints", "spec.unschedulable")
+    if any(
+        get_nested_field(before, field) != get_nested_field(after, field)
+        for field in scheduling_fields
+    ):
         for pod in world.cluster.pod_index.list_pods(""):
             schedule_action(
                 world, world.delays.pod_scheduling, scheduler.schedule_pod, *get_object_key(pod)[1:]
@@ -137,12 +140,12 @@ def _schedule_reconcile(world: World, item: KubeObject) -> None:
     schedule_action(
         world, world.delays.pod_replacement, replicas.reconcile_workload, *get_object_key(item)
     )
-    if (above := get_owning_controller(world.objects, item)) and above["kind"] == "Deployment":
+    if (owner := get_owning_controller(world.objects, item)) and owner["kind"] == "Deployment":
         schedule_action(
             world,
             world.delays.pod_replacement * 1.5,
             replicas.reconcile_workload,
-            *get_object_key(above),
+            *get_object_key(owner),
         )
 
 
@@ -150,7 +153,11 @@ def _update_endpoint_slice(world: World, namespace: str, name: str) -> None:
     """Bring a Service's EndpointSlice up to date."""
     store = world.objects
     service = store.peek("Service", namespace, name)
-    if made := service and services.build_endpoint_slice(world.seed, store, service, world.now()):
-        known = store.peek(*get_object_key(made))
-        if not known or any(known[field] != made[field] for field in ("endpoints", "ports")):
-            store.put(made)
+    if desired := service and services.build_endpoint_slice(
+        world.seed, store, service, world.now()
+    ):
+        existing = store.peek(*get_object_key(desired))
+        if not existing or any(
+            existing[field] != desired[field] for field in ("endpoints", "ports")
+        ):
+            store.put(desired)

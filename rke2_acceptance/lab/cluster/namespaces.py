@@ -1,4 +1,4 @@
-"""Namespaces: a new one gets its service account, a deleted one is emptied first."""
+"""The namespace controller, which creates service accounts and empties deleted namespaces."""
 
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.admission import DELETION_BLOCKERS, admission_hook
@@ -16,6 +16,7 @@ from rke2_acceptance.lab.model.world import World
 
 @admission_hook("Namespace")
 def _admit_namespace(world: World, store: ObjectStore, item: KubeObject) -> None:
+    """Activate a new namespace and schedule the creation of its default service account."""
     name = activate_namespace(item)["metadata"]["name"]
     world.timeline.call_later(
         world.delays.service_account_creation,
@@ -24,15 +25,17 @@ def _admit_namespace(world: World, store: ObjectStore, item: KubeObject) -> None
 
 
 def create_default_service_account(world: World, store: ObjectStore, namespace: str) -> None:
-    """Make the default service account, without which no pod is made there."""
-    home = store.peek("Namespace", "", namespace)
-    if home and not store.peek("ServiceAccount", namespace, "default"):
-        uid = world.seed.derive_uuid("serviceaccount", namespace, home["metadata"]["uid"])
+    """Create the namespace's default service account, which pods require."""
+    namespace_object = store.peek("Namespace", "", namespace)
+    if namespace_object and not store.peek("ServiceAccount", namespace, "default"):
+        uid = world.seed.derive_uuid(
+            "serviceaccount", namespace, namespace_object["metadata"]["uid"]
+        )
         store.put(build_object("ServiceAccount", namespace, "default", world.now(), uid))
 
 
 def purge_namespace(world: World, name: str) -> None:
-    """Delete what is left in the namespace, and look again until nothing is."""
+    """Delete the contents of a terminating namespace, and remove it once it is empty."""
     store = world.objects
     item = store.get("Namespace", "", name)
     if item is None or not is_terminating(item):
@@ -43,18 +46,21 @@ def purge_namespace(world: World, name: str) -> None:
         writes.finalize_deletion(world, store, item)
         return
     for key in content:
-        if (left := store.get(*key)) and not is_terminating(left):
-            writes.delete_object(world, store, left, {})
+        if (remaining := store.get(*key)) and not is_terminating(remaining):
+            writes.delete_object(world, store, remaining, {})
     schedule_action(world, world.delays.namespace_purge_interval, purge_namespace, name)
 
 
 def _list_object_keys(store: ObjectStore, namespace: str) -> list[tuple[str, str, str]]:
-    kinds = [each.kind for each in RESOURCE_TYPES if each.namespaced]
+    kinds = [resource.kind for resource in RESOURCE_TYPES if resource.namespaced]
     return [get_object_key(item) for kind in kinds for item in store.iterate(kind, namespace)]
 
 
 def _defer_or_purge_namespace(world: World, store: ObjectStore, item: KubeObject) -> bool:
-    """It is held until it is empty; in a world that stands still it takes all with it at once."""
+    """Return whether a deleted namespace must stay until it is empty.
+
+    If the timeline is not running, delete its contents immediately instead.
+    """
     if not world.timeline.is_running:
         for key in _list_object_keys(store, item["metadata"]["name"]):
             store.delete(*key)

@@ -1,4 +1,4 @@
-"""What becomes of a node's Ready condition, its taints and its pods' readiness."""
+"""Updates of a node's Ready condition, its taints and the readiness of its pods."""
 
 from __future__ import annotations
 
@@ -28,23 +28,28 @@ _STATUS_UNKNOWN_FIELDS = {
 
 
 def schedule_node_readiness(world: World) -> None:
-    """In phase D the workers have joined just now: NotReady until their Cilium agents run."""
-    store, late = world.objects, dict(world.faults.ready_delay_seconds)
+    """Schedule when late nodes become Ready and when flapping nodes change state.
+
+    In phase D the workers have just joined, so they are NotReady until their Cilium agents run.
+    """
+    store, ready_delays = world.objects, dict(world.faults.ready_delay_seconds)
     if world.phase is Phase.D:
         for index, machine in enumerate(world.layout.workers):
-            # One after the other, as the playbook joins them; a hundred do not take ten times.
-            late.setdefault(
+            # The playbook joins workers one by one. The delay is capped to keep large labs fast.
+            ready_delays.setdefault(
                 machine.name, world.delays.cni_start + min(index, 4) * world.delays.cni_start / 4
             )
-    marks = (taints.NOT_READY, taints.UNREACHABLE, taints.AGENT_NOT_READY)
-    for name, wait in late.items():
+    taint_keys = (taints.NOT_READY, taints.UNREACHABLE, taints.AGENT_NOT_READY)
+    for name, wait in ready_delays.items():
         node = store.peek("Node", "", name) or {}
         states = [
-            conditions.get_condition_status(each, "Ready")
-            for each in (node, *list_cilium_agent_pods(store, name))
+            conditions.get_condition_status(item, "Ready")
+            for item in (node, *list_cilium_agent_pods(store, name))
         ]
-        # A node that a scenario has made unwell stays as it is.
-        if states == ["True", "True"] and not any(taints.has_taint(node, key) for key in marks):
+        # Leave a node alone if a scenario has made it unhealthy.
+        if states == ["True", "True"] and not any(
+            taints.has_taint(node, key) for key in taint_keys
+        ):
             mark_node_awaiting_cilium(world, name)
             schedule_action(world, wait, start_cilium_and_mark_ready, name)
     for name, (up, down) in world.faults.flapping_nodes.items():
@@ -52,7 +57,7 @@ def schedule_node_readiness(world: World) -> None:
 
 
 def mark_node_ready(world: World, store: ObjectStore, name: str) -> None:
-    """The kubelet says that its node is Ready; the controllers take their taints away."""
+    """Mark the node Ready and remove its not-ready and unreachable taints."""
     _post_ready_condition(
         world, store, name, is_ready=True, reason=READY_CONDITION[0], message=READY_CONDITION[1]
     )
@@ -61,7 +66,7 @@ def mark_node_ready(world: World, store: ObjectStore, name: str) -> None:
 
 
 def mark_node_not_ready(world: World, store: ObjectStore, name: str, **extra_fields: str) -> None:
-    """The kubelet says that its node is not Ready, without a reason because of its network."""
+    """Mark the node NotReady and taint it. The default reason is a missing network."""
     _post_ready_condition(
         world, store, name, is_ready=False, **(extra_fields or _NETWORK_NOT_READY_FIELDS)
     )
@@ -83,7 +88,7 @@ def _post_ready_condition(
 
 
 def mark_node_unreachable(world: World, store: ObjectStore, name: str) -> None:
-    """Nobody heard of the kubelet for its grace time."""
+    """Set the node's conditions to Unknown, taint it, and mark its pods not Ready."""
     node = store.get("Node", "", name)
     if node is None:
         return
@@ -94,22 +99,22 @@ def mark_node_unreachable(world: World, store: ObjectStore, name: str) -> None:
     taints.add_taint(store, name, taints.UNREACHABLE, *taints.BLOCKING_EFFECTS)
     for pod in store.select("Pod", node_name=name):
         if conditions.get_condition_status(pod, "Ready") == "True":
-            # The node controller knows no more than that; the containers' own states stay.
+            # The node controller changes only this condition, not the container states.
             conditions.set_condition(pod, "Ready", world.now(), value=False)
             store.put(pod)
 
 
 def restore_pod_readiness(world: World, store: ObjectStore, node_name: str) -> None:
-    """The kubelet of a node whose containers went on says again what is ready there."""
+    """Mark the node's pods Ready again if all their containers are still ready."""
     for pod in store.select("Pod", node_name=node_name):
         statuses = pod["status"].get("containerStatuses", [])
-        if statuses and all(each["ready"] for each in statuses) and not is_pod_finished(pod):
+        if statuses and all(status["ready"] for status in statuses) and not is_pod_finished(pod):
             conditions.set_condition(pod, "Ready", world.now(), value=True)
             store.put(pod)
 
 
 def mark_node_awaiting_cilium(world: World, name: str) -> None:
-    """The node is NotReady since its Cilium agent does not run; the operator taints it."""
+    """Mark the node NotReady and taint it because its Cilium agent is not running."""
     mark_node_not_ready(world, world.objects, name)
     for pod in list_cilium_agent_pods(world.objects, name):
         pod_status.mark_containers_waiting(pod, pod_status.CONTAINER_CREATING, "", world.now())
@@ -118,22 +123,22 @@ def mark_node_awaiting_cilium(world: World, name: str) -> None:
 
 
 def start_cilium_and_mark_ready(world: World, node_name: str) -> None:
-    """Its agent runs, if nothing keeps it from it, and the node is Ready."""
-    pods, trouble = list_cilium_agent_pods(world.objects, node_name), world.faults
+    """Start the node's Cilium agent, unless a fault crashes it, and mark the node Ready."""
+    pods, faults = list_cilium_agent_pods(world.objects, node_name), world.faults
     for pod in pods:
-        if trouble.should_crash(pod):
+        if faults.should_crash(pod):
             text = "back-off 5m0s restarting failed container=cilium-agent"
             pod_status.mark_containers_waiting(pod, "CrashLoopBackOff", text, world.now())
         else:
             pod_status.mark_pod_running(pod, world.now())
         world.objects.put(pod)
-    if not any(map(trouble.should_crash, pods)) and node_name not in trouble.stuck_taint_nodes:
+    if not any(map(faults.should_crash, pods)) and node_name not in faults.stuck_taint_nodes:
         taints.remove_taints(world.objects, node_name, taints.AGENT_NOT_READY)
     mark_node_ready(world, world.objects, node_name)
 
 
 def list_cilium_agent_pods(store: ObjectStore, node_name: str) -> list[KubeObject]:
-    """The node's Cilium agents, to be changed and put back."""
+    """Return copies of the node's Cilium agent pods that have not finished."""
     pods = store.select("Pod", "kube-system", {"k8s-app": "cilium"}, node_name)
     return [
         pod for pod in pods if pod_status.get_container_statuses(pod) and not is_pod_finished(pod)
@@ -143,7 +148,7 @@ def list_cilium_agent_pods(store: ObjectStore, node_name: str) -> list[KubeObjec
 def flap_node_readiness(
     world: World, name: str, ready_seconds: float, not_ready_seconds: float
 ) -> None:
-    """Let the node be NotReady and Ready in turn, for ever."""
+    """Make the node alternate between NotReady and Ready forever."""
     mark_node_not_ready(
         world, world.objects, name, message="PLEG is not healthy", reason="KubeletNotReady"
     )

@@ -1,4 +1,4 @@
-"""Which pods there are by node and by owner, kept from the changes instead of being counted."""
+"""An index of pods by node and by owner, updated on every change."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -8,13 +8,13 @@ from rke2_acceptance.lab.cluster import conditions
 
 
 class PodIndex:
-    """The pods by group: their node's name (empty without one), and their controller's UID."""
+    """Pods grouped by node name (empty if unscheduled) and by their controller's UID."""
 
     def __init__(self) -> None:
         self._groups: dict[str, dict[tuple[str, str, str], KubeObject]] = defaultdict(dict)
 
     def update(self, before: KubeObject | None, after: KubeObject | None) -> None:
-        """Follow the change of one pod."""
+        """Update the index for one pod that was created, changed or deleted."""
         if before:
             for group in _get_index_keys(before):
                 self._groups[group].pop(get_object_key(before), None)
@@ -23,7 +23,7 @@ class PodIndex:
                 self._groups[group][get_object_key(after)] = after
 
     def list_pods(self, group: str) -> list[KubeObject]:
-        """The group's pods themselves, not to be changed, in the API's order."""
+        """Return the pods of a node name or controller UID in API order. Do not modify them."""
         return [pod for _, pod in sorted(self._groups[group].items())]
 
 
@@ -34,22 +34,22 @@ def _get_index_keys(pod: KubeObject) -> Iterator[str]:
 
 
 def get_controller_reference(item: KubeObject) -> KubeObject | None:
-    """The reference to the controller that owns the object."""
+    """Return the reference to the controller that owns the object."""
     references: list[KubeObject] = item["metadata"].get("ownerReferences") or []
-    return next((each for each in references if each.get("controller")), None)
+    return next((reference for reference in references if reference.get("controller")), None)
 
 
 def is_pod_ready(pod: KubeObject) -> bool:
-    """Whether the pod's condition Ready is True and it is not on its way out."""
+    """Return whether the pod is Ready and not terminating."""
     return not is_terminating(pod) and conditions.get_condition_status(pod, "Ready") == "True"
 
 
 def is_pod_finished(pod: KubeObject) -> bool:
-    """Whether its containers have ended for good."""
+    """Return whether the pod's phase is Succeeded or Failed."""
     return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
 
 
 def get_owning_controller(store: ObjectStore, item: KubeObject) -> KubeObject | None:
-    """The controller that owns the object, if it is there; not to be changed."""
+    """Return the controller that owns the object, or None. Do not modify it."""
     owner = get_controller_reference(item)
     return owner and store.peek(owner["kind"], item["metadata"]["namespace"], owner["name"])

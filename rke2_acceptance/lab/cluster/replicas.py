@@ -1,4 +1,4 @@
-"""ReplicaSets, StatefulSets, DaemonSets and Deployments: as many pods as they want."""
+"""The controllers of ReplicaSets, StatefulSets, DaemonSets and Deployments."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -23,8 +23,10 @@ from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.model.world import World
 
 _TEMPLATE_HASH_LABEL = "pod-template-hash"
-# What the DaemonSet controller lets its pods tolerate beside their own.
-_PRESSURE_TAINTS = [f"node.kubernetes.io/{what}-pressure" for what in ("disk", "memory", "pid")]
+# The DaemonSet controller adds tolerations for these taints to its pods.
+_PRESSURE_TAINTS = [
+    f"node.kubernetes.io/{resource}-pressure" for resource in ("disk", "memory", "pid")
+]
 _DAEMON_SET_TOLERATED_TAINTS = (
     taints.NOT_READY,
     taints.UNREACHABLE,
@@ -34,7 +36,7 @@ _DAEMON_SET_TOLERATED_TAINTS = (
 
 
 def reconcile_workload(world: World, kind: str, namespace: str, name: str) -> None:
-    """Make up for what is missing, remove what is too much, count what is there."""
+    """Create missing pods, delete surplus ones, and update the workload's status."""
     owner = world.objects.get(kind, namespace, name)
     if owner is None or is_terminating(owner) or not _has_template(owner):
         return
@@ -48,12 +50,12 @@ def reconcile_workload(world: World, kind: str, namespace: str, name: str) -> No
 
 
 def _has_template(owner: KubeObject) -> bool:
-    """Return whether it can make pods. One that a scenario only sketches stays as it is."""
+    """Return whether the workload has a pod template. A scenario may define one without."""
     return "template" in owner.get("spec", {})
 
 
 def find_workloads_missing_pods(world: World) -> Iterator[tuple[str, str, str]]:
-    """The controllers that have too few pods now: a scenario has taken them away."""
+    """Yield the keys of workloads that have too few pods because a scenario removed some."""
     store = world.objects
     daemon_sets = filter(_has_template, store.iterate("DaemonSet"))
     yield from (
@@ -91,24 +93,25 @@ def _list_nodes_missing_pod(world: World, owner: KubeObject) -> list[str]:
 
 
 def _scale_pods(world: World, owner: KubeObject) -> None:
-    live, wanted = _list_unfinished_pods(world, owner), owner["spec"].get("replicas", 1)
-    staying, spare = [pod for pod in live if not is_terminating(pod)], []
+    """Create and delete pods until the workload has the desired ones."""
+    live, desired = _list_unfinished_pods(world, owner), owner["spec"].get("replicas", 1)
+    staying, surplus = [pod for pod in live if not is_terminating(pod)], []
     if owner["kind"] == "DaemonSet":
         for node in _list_nodes_missing_pod(world, owner):
             _create_pod(world, owner, nodeName=node)
     elif owner["kind"] == "StatefulSet":
-        names = [f"{owner['metadata']['name']}-{number}" for number in range(wanted)]
+        names = [f"{owner['metadata']['name']}-{number}" for number in range(desired)]
         for name in names:
             if all(pod["metadata"]["name"] != name for pod in live):
                 _create_pod(world, owner, name)
-        spare = [pod for pod in staying if pod["metadata"]["name"] not in names]
+        surplus = [pod for pod in staying if pod["metadata"]["name"] not in names]
     else:
-        for _ in range(wanted - len(staying)):
+        for _ in range(desired - len(staying)):
             _create_pod(world, owner)
-        # What is not ready goes first, then what is youngest.
+        # Delete pods that are not ready first, and then the youngest.
         staying.sort(key=lambda pod: (is_pod_ready(pod), -int(pod["metadata"]["resourceVersion"])))
-        spare = staying[: max(0, len(staying) - wanted)]
-    for pod in spare:
+        surplus = staying[: max(0, len(staying) - desired)]
+    for pod in surplus:
         writes.delete_object(world, world.objects, pod, {})
 
 
@@ -144,22 +147,22 @@ def _build_owned_object(
 
 def _list_replica_sets(world: World, owner: KubeObject) -> list[KubeObject]:
     sets = world.objects.iterate("ReplicaSet", owner["metadata"]["namespace"])
-    return [each for each in sets if is_owner(owner, each)]
+    return [replica_set for replica_set in sets if is_owner(owner, replica_set)]
 
 
 def _reconcile_deployment(world: World, owner: KubeObject) -> None:
-    """Keep one ReplicaSet of the present template at the wanted number."""
+    """Scale the ReplicaSet of the current template to the desired count, and others to 0."""
     spec, sets = owner["spec"], _list_replica_sets(world, owner)
-    wanted, unhashed = (
+    desired, unhashed = (
         spec.get("replicas", 1),
         {"metadata": {"labels": {_TEMPLATE_HASH_LABEL: None}}},
     )
-    same = [
-        each
-        for each in sets
-        if apply_merge_patch(each["spec"]["template"], unhashed) == spec["template"]
+    matching_sets = [
+        replica_set
+        for replica_set in sets
+        if apply_merge_patch(replica_set["spec"]["template"], unhashed) == spec["template"]
     ]
-    if not same:
+    if not matching_sets:
         hashed = world.seed.derive_name_suffix(
             owner["metadata"]["uid"], world.next_serial(), digits=9
         )
@@ -170,37 +173,39 @@ def _reconcile_deployment(world: World, owner: KubeObject) -> None:
             spec["selector"], {"matchLabels": {_TEMPLATE_HASH_LABEL: hashed}}
         )
         name, labels = f"{owner['metadata']['name']}-{hashed}", dict(template["metadata"]["labels"])
-        made = _build_owned_object(world, owner, "ReplicaSet", name, generation=1, labels=labels)
-        made["spec"] = {"replicas": wanted, "selector": selector, "template": template}
-        world.objects.put(made | {"status": {"replicas": 0}})
-    for each in sets:
-        replicas = wanted if each in same[:1] else 0
-        if each["spec"].get("replicas") != replicas:
-            world.objects.merge(*get_object_key(each), {"spec": {"replicas": replicas}})
+        new_set = _build_owned_object(world, owner, "ReplicaSet", name, generation=1, labels=labels)
+        new_set["spec"] = {"replicas": desired, "selector": selector, "template": template}
+        world.objects.put(new_set | {"status": {"replicas": 0}})
+    for replica_set in sets:
+        replicas = desired if replica_set in matching_sets[:1] else 0
+        if replica_set["spec"].get("replicas") != replicas:
+            world.objects.merge(*get_object_key(replica_set), {"spec": {"replicas": replicas}})
 
 
 def _build_workload_status(world: World, owner: KubeObject) -> KubeObject:
-    deploys = owner["kind"] == "Deployment"
-    owners = _list_replica_sets(world, owner) if deploys else [owner]
+    is_deployment = owner["kind"] == "Deployment"
+    owners = _list_replica_sets(world, owner) if is_deployment else [owner]
     pods = [
         pod
-        for each in owners
-        for pod in _list_unfinished_pods(world, each)
+        for replica_set in owners
+        for pod in _list_unfinished_pods(world, replica_set)
         if not is_terminating(pod)
     ]
-    there, ready = len(pods), sum(map(is_pod_ready, pods))
+    pod_count, ready = len(pods), sum(map(is_pod_ready, pods))
     status = {"observedGeneration": owner["metadata"].get("generation", 1)}
     if owner["kind"] != "DaemonSet":
-        status["unavailableReplicas"] = (there - ready or None) if deploys else None
-        return status | {"availableReplicas": ready, "readyReplicas": ready, "replicas": there}
-    # The lab replaces no pod for its template: a rollout that a scenario began stays half done.
-    told, nodes = owner.get("status", {}), len(_list_eligible_nodes(world, owner))
-    old = told.get("currentNumberScheduled", 0) - told.get("updatedNumberScheduled", 0)
+        status["unavailableReplicas"] = (pod_count - ready or None) if is_deployment else None
+        return status | {"availableReplicas": ready, "readyReplicas": ready, "replicas": pod_count}
+    # The lab does not roll out template changes, so a scenario's rollout stays incomplete.
+    previous_status, nodes = owner.get("status", {}), len(_list_eligible_nodes(world, owner))
+    outdated_count = previous_status.get("currentNumberScheduled", 0) - previous_status.get(
+        "updatedNumberScheduled", 0
+    )
     return status | {
-        "currentNumberScheduled": there,
+        "currentNumberScheduled": pod_count,
         "desiredNumberScheduled": nodes,
         "numberAvailable": ready,
         "numberReady": ready,
         "numberUnavailable": nodes - ready or None,
-        "updatedNumberScheduled": max(0, there - max(0, old)),
+        "updatedNumberScheduled": max(0, pod_count - max(0, outdated_count)),
     }

@@ -1,4 +1,4 @@
-"""kube-scheduler: which node a pod may run on, and why no other (texts of v1.36)."""
+"""The simulated kube-scheduler, with the messages of v1.36."""
 
 from collections import Counter
 
@@ -13,7 +13,7 @@ _SCHEDULER_NAME = "default-scheduler"
 
 
 def schedule_pod(world: World, namespace: str, name: str) -> None:
-    """Bind the pod to a node that fits, or say why there is none."""
+    """Bind the pod to a suitable node, or mark it Unschedulable with the reasons."""
     store = world.objects
     pod = store.get("Pod", namespace, name)
     if pod is None or pod["spec"].get("nodeName"):
@@ -29,37 +29,41 @@ def schedule_pod(world: World, namespace: str, name: str) -> None:
         conditions.set_condition(pod, "PodScheduled", world.now(), value=True)
     else:
         text = _format_unschedulable_message(Counter(reasons.values()))
-        if any(each.get("message") == text for each in pod["status"].get("conditions", [])):
+        if any(
+            condition.get("message") == text for condition in pod["status"].get("conditions", [])
+        ):
             return
         events.record_event(world, store, pod, "FailedScheduling", text, source=_SCHEDULER_NAME)
         pod["status"]["phase"] = "Pending"
-        why = {"message": text, "reason": "Unschedulable"}
-        conditions.set_condition(pod, "PodScheduled", world.now(), value=False, **why)
+        condition_fields = {"message": text, "reason": "Unschedulable"}
+        conditions.set_condition(pod, "PodScheduled", world.now(), value=False, **condition_fields)
     store.put(pod)
 
 
 def _format_unschedulable_message(reasons: Counter[str]) -> str:
     if not (count := reasons.total()):
         return "no nodes available to schedule pods"
-    told = ", ".join(sorted(f"{number} node(s) {reason}" for reason, number in reasons.items()))
+    summary = ", ".join(sorted(f"{number} node(s) {reason}" for reason, number in reasons.items()))
     return (
-        f"0/{count} nodes are available: {told}. no new claims to deallocate, preemption: "
+        f"0/{count} nodes are available: {summary}. no new claims to deallocate, preemption: "
         f"0/{count} nodes are available: {count} Preemption is not helpful for scheduling."
     )
 
 
 def _pick_least_loaded_node(world: World, pod: KubeObject, candidates: list[str]) -> str:
-    """The node with the fewest siblings, then the fewest pods; ties go round."""
-    census, owner = world.cluster.pod_index, get_controller_reference(pod)
-    family = census.list_pods(owner["uid"]) if owner else []
-    siblings = Counter(each["spec"].get("nodeName") for each in family if not is_terminating(each))
-    turn = world.seed.derive_integer("turn", pod["metadata"]["name"]) % len(candidates)
-    rotated = candidates[turn:] + candidates[:turn]
-    return min(rotated, key=lambda node: (siblings[node], len(census.list_pods(node))))
+    """Return the node with the fewest pods of the same owner, then the fewest pods overall."""
+    pod_index, owner = world.cluster.pod_index, get_controller_reference(pod)
+    owned_pods = pod_index.list_pods(owner["uid"]) if owner else []
+    siblings = Counter(
+        sibling["spec"].get("nodeName") for sibling in owned_pods if not is_terminating(sibling)
+    )
+    offset = world.seed.derive_integer("turn", pod["metadata"]["name"]) % len(candidates)
+    rotated = candidates[offset:] + candidates[:offset]
+    return min(rotated, key=lambda node: (siblings[node], len(pod_index.list_pods(node))))
 
 
 def get_unschedulable_reason(pod_spec: KubeObject, node: KubeObject) -> str:
-    """What keeps a pod of that spec from the node, in the scheduler's words and order."""
+    """Return the scheduler's first reason to reject the node, or an empty string."""
     cordon = {"key": taints.UNSCHEDULABLE, "effect": "NoSchedule"}
     if node["spec"].get("unschedulable") and not _tolerates(pod_spec, cordon):
         return "were unschedulable"
@@ -69,8 +73,8 @@ def get_unschedulable_reason(pod_spec: KubeObject, node: KubeObject) -> str:
         pod_spec, "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution"
     )
     fits = not affinity or any(
-        _matches_node_selector_term(each, node)
-        for each in get_nested_field(affinity, "nodeSelectorTerms")
+        _matches_node_selector_term(term, node)
+        for term in get_nested_field(affinity, "nodeSelectorTerms")
     )
     if fits and has_labels(node, pod_spec.get("nodeSelector") or {}):
         return ""
@@ -79,15 +83,17 @@ def get_unschedulable_reason(pod_spec: KubeObject, node: KubeObject) -> str:
 
 def _tolerates(spec: KubeObject, taint: KubeObject) -> bool:
     return taint["effect"] == "PreferNoSchedule" or any(
-        each.get("operator") == "Exists"
-        or (each.get("key") and (each.get("value") or "") == (taint.get("value") or ""))
-        for each in spec.get("tolerations") or []
-        if all(each.get(field) in (None, "", taint[field]) for field in ("key", "effect"))
+        toleration.get("operator") == "Exists"
+        or (toleration.get("key") and (toleration.get("value") or "") == (taint.get("value") or ""))
+        for toleration in spec.get("tolerations") or []
+        if all(toleration.get(field) in (None, "", taint[field]) for field in ("key", "effect"))
     )
 
 
 def _matches_node_selector_term(term: KubeObject, node: KubeObject) -> bool:
     values = node["metadata"].get("labels", {}) | {"metadata.name": node["metadata"]["name"]}
-    wanted = (term.get("matchExpressions") or []) + (term.get("matchFields") or [])
+    requirements = (term.get("matchExpressions") or []) + (term.get("matchFields") or [])
     # An empty term matches nothing, as in the real one.
-    return bool(wanted) and all(matches_requirement(each, values) for each in wanted)
+    return bool(requirements) and all(
+        matches_requirement(requirement, values) for requirement in requirements
+    )

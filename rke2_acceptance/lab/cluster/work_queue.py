@@ -1,4 +1,4 @@
-"""What the controllers will do: each thing once, after a while, and only while the API serves."""
+"""The controllers' queue of delayed actions, which run only while the API is available."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class WorkQueue:
-    """Things to do later, by key; nothing is polled."""
+    """Delayed actions, deduplicated by key."""
 
     def __init__(self) -> None:
         self._scheduled_keys: set[Hashable] = set()
@@ -22,7 +22,7 @@ class WorkQueue:
     def schedule(
         self, world: World, delay: float, key: Hashable, action: Callable[[], None]
     ) -> None:
-        """Do it after `delay` seconds, unless the same key is waiting already."""
+        """Run `action` after `delay` seconds, unless an action with this key is pending."""
         if key in self._scheduled_keys or key in self._stalled_actions:
             return
 
@@ -37,7 +37,7 @@ class WorkQueue:
             self._scheduled_keys.add(key)
 
     def resume(self, world: World) -> None:
-        """Go on with what an API that could not write held up."""
+        """Reschedule the actions that stalled while no API server was ready."""
         if self._stalled_actions and find_ready_api_server(world) is not None:
             stalled, self._stalled_actions = self._stalled_actions, {}
             for key, action in stalled.items():
@@ -45,14 +45,14 @@ class WorkQueue:
 
 
 def find_ready_api_server(world: World) -> Host | None:
-    """The control plane whose API the controllers write to; None while there is none."""
+    """Return the first control-plane node whose API is ready, or None."""
     return next((host for host in world.control_planes if world.is_api_ready(host)), None)
 
 
 def schedule_action(
     world: World, delay: float, action: Callable[..., None], *arguments: Hashable
 ) -> None:
-    """Call `action(world, *arguments)` after a while, unless that call is waiting already."""
+    """Call `action(world, *arguments)` after a delay, unless that call is already pending."""
     world.cluster.work_queue.schedule(
         world, delay, (action, *arguments), partial(action, world, *arguments)
     )

@@ -1,1 +1,1 @@
-"""Named faults of the lab: how one is declared, and those that belong to no subject."""
+"""The registry of the lab's faults, and the faults that belong to no component."""

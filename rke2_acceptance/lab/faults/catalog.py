@@ -1,4 +1,4 @@
-"""Every fault by its name: those of this folder, and of each subject's `*faults.py`."""
+"""Imports all faults, from this package and from each component's `*faults.py`."""
 
 from importlib import import_module
 from pathlib import Path

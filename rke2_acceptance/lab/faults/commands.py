@@ -1,4 +1,4 @@
-"""Faults of single answers: hanging, flooding, broken, cut; they end up as wire-level replies."""
+"""Faults in individual commands, such as hangs, floods, invalid output and lost connections."""
 
 import fnmatch
 import gzip
@@ -21,64 +21,69 @@ def _add_canned_reply(world: World, command: str, **reply_fields: Any) -> None:
     world.replies.append(CannedReply(compile_command_pattern(command), **reply_fields))
 
 
-@fault("command-hangs", "commands that match never end on the host (a glob)")
+@fault("command-hangs", "commands that match hang on the host (a glob)")
 def command_hangs(world: World, host: str = "*", command: str = "") -> None:
-    """A process in uninterruptible sleep."""
+    """Make matching commands hang, like a process in uninterruptible sleep."""
     _add_canned_reply(world, command, host=host, after=math.inf)
 
 
-@fault("command-slow", "commands that match answer nothing for so many seconds, then fail")
+@fault("command-slow", "commands that match print nothing and fail after `seconds`")
 def command_slow(world: World, host: str = "*", command: str = "", seconds: float = 1.0) -> None:
-    """Ends with rc 1 and no output."""
+    """Make matching commands exit with status 1 and no output after a delay."""
     _add_canned_reply(world, command, host=host, after=float(seconds), rc=1)
 
 
-@fault("flood", "commands that match print so many bytes on stdout instead of an answer, and rc 0")
+@fault("flood", "commands that match print `bytes` of filler on stdout and exit 0")
 def stdout_flood(world: World, host: str, bytes: int, command: str = "") -> None:  # noqa: A002
-    """More than anyone should keep."""
+    """Make matching commands print a large amount of filler instead of their output."""
     _add_canned_reply(
         world, command, host=host, stdout=FILLER_BLOCK, repeat=max(1, bytes // len(FILLER_BLOCK))
     )
 
 
-@fault("stderr-flood", "commands that match also print so many bytes on stderr")
+@fault("stderr-flood", "commands that match also print `bytes` of filler on stderr")
 def stderr_flood(world: World, host: str, bytes: int, command: str = "") -> None:  # noqa: A002
-    """The answer on stdout is right; the stream beside it must be drained."""
+    """Make matching commands also flood stderr, which the client must drain."""
     world.stderr_noises.append(StderrNoise(host, compile_command_pattern(command), bytes))
 
 
-@fault("invalid-utf8", "commands that match print bytes that are not UTF-8, and rc 0")
+@fault("invalid-utf8", "commands that match print bytes that are not UTF-8 and exit 0")
 def invalid_utf8(world: World, host: str = "*", command: str = "") -> None:
-    """A parser that decodes blindly would raise."""
+    """Make matching commands print invalid UTF-8, which breaks a parser that decodes strictly."""
     _add_canned_reply(world, command, host=host, stdout=b'{"members": "\xff\xfe\x80"}\n')
 
 
 @fault("stderr-noise", "commands that match also print locale warnings (or text) on stderr")
 def stderr_noise(world: World, host: str, text: str = "", command: str = "") -> None:
-    """A `2>&1` before json.loads breaks."""
-    said = f"{text}\n".encode() if text else LOCALE_WARNING
-    world.stderr_noises.append(StderrNoise(host, compile_command_pattern(command), len(said), said))
+    """Make matching commands also print text on stderr, which breaks JSON after `2>&1`."""
+    output = f"{text}\n".encode() if text else LOCALE_WARNING
+    world.stderr_noises.append(
+        StderrNoise(host, compile_command_pattern(command), len(output), output)
+    )
 
 
-@fault("exit-status", "commands that match print nothing and end with this status")
+@fault("exit-status", "commands that match print nothing and exit with this status")
 def command_exits_with_status(
     world: World, host: str = "*", command: str = "", rc: int = 255
 ) -> None:
-    """255 is also what OpenSSH says of itself (pytest-testinfra#528)."""
+    """Make matching commands exit with status `rc` and no output.
+
+    The default, 255, is also the status of OpenSSH's own errors (pytest-testinfra#528).
+    """
     _add_canned_reply(world, command, host=host, rc=rc)
 
 
-@fault("command-killed", "commands that match die of a signal")
+@fault("command-killed", "commands that match are killed by a signal")
 def command_killed(world: World, host: str = "*", command: str = "", signal: str = "KILL") -> None:
-    """No exit status at all: out of memory."""
+    """Kill matching commands with a signal, as the OOM killer would. There is no exit status."""
     _add_canned_reply(world, command, host=host, signal=signal)
 
 
-@fault("link-cut", "the link breaks in the middle of commands that match: `bastion` or `node`")
+@fault("link-cut", "the connection to the `bastion` or `node` drops during commands that match")
 def link_cut(
     world: World, host: str = "*", command: str = "", where: str = "bastion", times: int = 1
 ) -> None:
-    """Half an answer, then nothing."""
+    """Drop the connection in the middle of the output of matching commands."""
     _add_canned_reply(
         world, command, host=host, stdout=b'{"header":{', cut=parse_cut_location(where), times=times
     )
@@ -86,7 +91,7 @@ def link_cut(
 
 @fault("login-prints", "the login shell of the hosts (a glob) prints a line and an empty one")
 def login_prints_banner(world: World, host: str = "*", text: str = "Welcome") -> None:
-    """By `~/.bashrc`, which bash reads for a command over SSH too."""
+    """Print a banner from `~/.bashrc`, which bash also reads for commands over SSH."""
     script = f"echo {shlex.quote(text)}; echo\n".encode()
     for name in fnmatch.filter(world.hosts, host):
         world.hosts[name].files.add_file(
@@ -96,14 +101,14 @@ def login_prints_banner(world: World, host: str = "*", text: str = "Welcome") ->
 
 @fault("speaks-spanish", "the sessions of the hosts (a glob) get LANG=es_ES.UTF-8")
 def spanish_locale(world: World, host: str = "*") -> None:
-    """By `/etc/default/locale`, which PAM reads."""
+    """Set a Spanish locale in `/etc/default/locale`, which PAM reads."""
     for name in fnmatch.filter(world.hosts, host):
         world.hosts[name].files.add_file("/etc/default/locale", b"LANG=es_ES.UTF-8\n")
 
 
-@fault("file-on-host", "the host has this file, or its file or folder has this mode")
+@fault("file-on-host", "the host has this file, or its file or directory has this mode")
 def file_on_host(world: World, host: str, path: str, text: str = "", mode: str = "0644") -> None:
-    """A name that ends with `.gz` is compressed."""
+    """Create a file on the host or set its mode. A `.gz` file is compressed."""
     files = require_host(world, host).files
     if text or not files.exists(path):
         files.add_file(

@@ -1,4 +1,4 @@
-"""Declares faults: a function that changes the world, its parameters taken from its signature."""
+"""The registry of faults. A fault is a function that changes the world."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ _PARAMETER_TYPES = {
 
 
 class FaultError(ValueError):
-    """A parameter that does not fit; one sentence."""
+    """A fault was given an invalid parameter."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One named fault; its parameters are those of `function` after the world."""
+    """A named fault. Its parameters are those of `function`, except for the world."""
 
     name: str
     summary: str
@@ -40,29 +40,33 @@ class Fault:
 
     @property
     def parameter_usage(self) -> str:
-        """The parameters as a scenario writes them."""
-        wanted = self._get_parameters().items()
+        """Return the fault's parameters and defaults in the syntax of a scenario file."""
+        parameters = self._get_parameters().items()
         names = [
-            key if each.default is each.empty else f"{key}={each.default}" for key, each in wanted
+            key if parameter.default is parameter.empty else f"{key}={parameter.default}"
+            for key, parameter in parameters
         ]
         return "{" + ", ".join(names) + "}" if names else "no parameters"
 
     def apply(self, world: World, arguments: object) -> None:
-        """Change the world; `arguments` is nothing, a mapping, or the first parameter alone."""
-        wanted = self._get_parameters()
+        """Validate the arguments and inject the fault into the world.
+
+        `arguments` is None, a mapping, or the value of the first parameter.
+        """
+        parameters = self._get_parameters()
         if not isinstance(arguments, dict):
-            if arguments is not None and not wanted:
+            if arguments is not None and not parameters:
                 raise FaultError(f"`{self.name}` takes no parameters")
-            arguments = {} if arguments is None else {next(iter(wanted)): arguments}
+            arguments = {} if arguments is None else {next(iter(parameters)): arguments}
         for key in arguments:
-            if key not in wanted:
+            if key not in parameters:
                 raise FaultError(f"`{self.name}` has no parameter `{key}`: {self.parameter_usage}")
-        for key, parameter in wanted.items():
-            written = inspect.formatannotation(parameter.annotation).strip("'")
+        for key, parameter in parameters.items():
+            annotation = inspect.formatannotation(parameter.annotation).strip("'")
             if key in arguments:
-                kinds, described = _PARAMETER_TYPES[written.removesuffix(" | None")]
+                kinds, description = _PARAMETER_TYPES[annotation.removesuffix(" | None")]
                 if type(value := arguments[key]) not in kinds:
-                    raise FaultError(f"`{self.name}`: `{key}` must be {described}, not `{value}`")
+                    raise FaultError(f"`{self.name}`: `{key}` must be {description}, not `{value}`")
             elif parameter.default is parameter.empty:
                 raise FaultError(f"`{self.name}` needs `{key}`: {self.parameter_usage}")
         self.function(world, **arguments)
@@ -82,14 +86,14 @@ def fault(name: str, summary: str) -> Callable[[Callable[..., None]], Callable[.
 
 
 def require_host(world: World, name: str) -> Host:
-    """The host of that name."""
+    """Return the host with this name, or raise `FaultError`."""
     if name not in world.hosts:
         raise FaultError(f"no host `{name}` in this lab ({', '.join(list(world.hosts)[:8])}, …)")
     return world.hosts[name]
 
 
 def compile_command_pattern(command: str) -> re.Pattern[str]:
-    """The commands that match."""
+    """Compile a regular expression, or raise `FaultError` if it is invalid."""
     try:
         return re.compile(command)
     except re.error as error:
@@ -97,7 +101,7 @@ def compile_command_pattern(command: str) -> re.Pattern[str]:
 
 
 def parse_cut_location(where: str) -> CutLocation:
-    """Which link is cut."""
+    """Parse `bastion` or `node` as the connection to drop, or raise `FaultError`."""
     if where.upper() not in CutLocation.__members__:
         raise FaultError(f"`where` is bastion or node, not `{where}`")
     return CutLocation[where.upper()]

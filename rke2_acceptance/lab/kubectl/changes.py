@@ -36,9 +36,9 @@ _FORCE_DELETE_WARNING = (
 async def kubectl_create_or_apply(
     session: KubectlSession, arguments: list[str], *, apply: bool
 ) -> None:
-    """`create|apply -f FILE|-`, `create namespace NAME`, `create configmap NAME`."""
+    """Emulate `create|apply -f FILE|-`, `create namespace NAME`, `create configmap NAME`."""
     if session.options.get("-o") not in (None, "json", "name"):
-        raise UsageError("error: the lab prints what it made as json and name only")
+        raise UsageError("error: the lab prints created objects as json and name only")
     match arguments:
         case [] if path := session.options.get("-f"):
             for document in await _read_manifests(session.call, path):
@@ -66,18 +66,18 @@ async def _read_manifests(call: Invocation, path: str) -> list[KubeObject]:
             if path == "-"
             else call.files.read(call.make_absolute(path), call.user)
         )
-        if documents := [each for each in yaml.safe_load_all(text) if each]:
+        if documents := [document for document in yaml.safe_load_all(text) if document]:
             return documents
     except FileError:
         raise KubectlError(f'error: the path "{path}" does not exist') from None
     except yaml.YAMLError as error:
-        why = f"error converting YAML to JSON: yaml: {error}"
-        raise KubectlError(f"error: error parsing STDIN: {why}") from None
+        message = f"error converting YAML to JSON: yaml: {error}"
+        raise KubectlError(f"error: error parsing STDIN: {message}") from None
     raise KubectlError("error: no objects passed to apply")
 
 
 def _get_manifest_key(session: KubectlSession, body: KubeObject) -> tuple[str, str, str]:
-    """Kind, namespace and name of a manifest."""
+    """Return the kind, namespace and name of the object in a manifest."""
     kind = require_resource_type(session.call, str(body.get("kind"))).kind
     if not (name := get_nested_field(body, "metadata.name")):
         raise UsageError("error: resource name may not be empty")
@@ -88,14 +88,15 @@ def _get_manifest_key(session: KubectlSession, body: KubeObject) -> tuple[str, s
 def _submit_object(
     session: KubectlSession, body: KubeObject, outcome: str = "created", *, apply: bool = False
 ) -> None:
+    """Create the object, or patch an existing one if `apply` is true, and print the result."""
     world, (kind, namespace, name) = session.call.world, _get_manifest_key(session, body)
     if apply:
         body = apply_merge_patch(
             body, {"metadata": {"annotations": {_LAST_APPLIED_ANNOTATION: json.dumps(body) + "\n"}}}
         )
-    if apply and (there := session.store.get(kind, namespace, name)):
-        item = writes.patch_object(world, session.store, there, body)
-        outcome = "unchanged" if item == there else "configured"
+    if apply and (existing := session.store.get(kind, namespace, name)):
+        item = writes.patch_object(world, session.store, existing, body)
+        outcome = "unchanged" if item == existing else "configured"
     else:
         item = writes.create_object(
             world, session.host, RequestTarget(RESOURCE_TYPES_BY_KIND[kind], namespace), body
@@ -107,7 +108,7 @@ def _submit_object(
 
 
 def kubectl_run(session: KubectlSession, name: str, command: list[str]) -> None:
-    """`run NAME --image=… [--restart=…] [--labels=…] [--overrides=JSON] [--command] [-- ARGV]`."""
+    """Emulate `kubectl run`, which creates a pod from `--image` and an optional command."""
     options = session.options
     if "--image" not in options:
         raise KubectlError('error: required flag(s) "image" not set')
@@ -121,10 +122,10 @@ def kubectl_run(session: KubectlSession, name: str, command: list[str]) -> None:
 
 
 def kubectl_expose(session: KubectlSession, pod: KubeObject) -> None:
-    """`expose pod NAME --port=N`."""
+    """Emulate `expose pod NAME --port=N`."""
     if not (labels := pod["metadata"].get("labels")):
-        why = "the pod has no labels"
-        raise KubectlError(f"error: couldn't retrieve selectors via --selector flag: {why}")
+        message = "the pod has no labels"
+        raise KubectlError(f"error: couldn't retrieve selectors via --selector flag: {message}")
     port = int(session.options.values["--port"])
     spec = {"ports": [{"port": port, "protocol": "TCP", "targetPort": port}], "selector": labels}
     metadata = {"labels": labels, "name": pod["metadata"]["name"]}
@@ -136,21 +137,21 @@ def _parse_key_values(arguments: list[str]) -> dict[str, str]:
 
 
 def build_grace_period_options(seconds: str | None) -> KubeObject:
-    """The DeleteOptions of `--grace-period`; a negative one is the object's own."""
+    """Return the DeleteOptions for `--grace-period`. A negative value keeps the default."""
     return {"gracePeriodSeconds": int(seconds)} if seconds and seconds.isdigit() else {}
 
 
 async def kubectl_delete(session: KubectlSession, arguments: list[str]) -> int:
-    """`delete KIND NAMES…|-l …|--all | -f FILE [--ignore-not-found] [--wait=false] [--force]`."""
+    """Emulate `kubectl delete` by names, selector, `--all` or file; return the exit status."""
     call, options = session.call, session.options
     if path := options.get("-f"):
-        places = [
+        keys = [
             _get_manifest_key(session, document) for document in await _read_manifests(call, path)
         ]
-        found = [get_object_or_print_error(session, *place) for place in places]
+        objects = [get_object_or_print_error(session, *key) for key in keys]
     else:
-        found = find_specified_objects(session, "".join(arguments[:1]), arguments[1:])
-    forced, items = "--force" in options, list(filter(None, found))
+        objects = find_specified_objects(session, "".join(arguments[:1]), arguments[1:])
+    forced, items = "--force" in options, list(filter(None, objects))
     seconds = options.get("--grace-period") or ("0" if forced else "")
     if "--now" in options or (seconds == "0" and not forced):
         seconds = "1"
@@ -164,15 +165,16 @@ async def kubectl_delete(session: KubectlSession, arguments: list[str]) -> int:
             require_existing_object(session.store, *get_object_key(item)),
             build_grace_period_options(seconds),
         )
-        done = "force deleted" if seconds == "0" else "deleted"
-        where = f" from {namespace} namespace" if namespace else ""
+        outcome = "force deleted" if seconds == "0" else "deleted"
+        location = f" from {namespace} namespace" if namespace else ""
         call.print_lines(
-            f'{RESOURCE_TYPES_BY_KIND[kind].qualify_name(kind.lower())} "{name}" {done}{where}'
+            f'{RESOURCE_TYPES_BY_KIND[kind].qualify_name(kind.lower())} "{name}" '
+            f"{outcome}{location}"
         )
-    if not found:
+    if not objects:
         call.print_lines("No resources found")
     if options.get("--wait") != "false" and call.world.timeline.is_running:
         await wait_for_objects(
             session, items, parse_go_duration(options.get("--timeout") or "0") or None
         )
-    return call.rc or int(None in found and "--ignore-not-found" not in options)
+    return call.rc or int(None in objects and "--ignore-not-found" not in options)

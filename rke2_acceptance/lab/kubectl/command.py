@@ -1,4 +1,4 @@
-"""kubectl 1.36.3, as far as the suite sends or advises it (captures: kube-1.36.3.out)."""
+"""The subset of kubectl 1.36.3 that the suite runs or suggests (captures: kube-1.36.3.out)."""
 
 import json
 from itertools import pairwise
@@ -21,7 +21,7 @@ from rke2_acceptance.lab.kubectl.kubeconfig import (
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_arguments
 
-# Flags of every verb, and of each; one that takes a value ends with `=`.
+# The global flags and the flags of each verb. A flag that takes a value ends with `=`.
 _GLOBAL_FLAGS = (
     "--kubeconfig= -n|--namespace= -s|--server= --request-timeout= --insecure-skip-tls-verify"
 )
@@ -49,11 +49,11 @@ _CLIENT_VERSION_TEXT = f"Client Version: {layout.RKE2_VERSION}\nKustomize Versio
 
 
 async def kubectl(call: Invocation) -> int:
-    """`kubectl [OPTIONS] VERB …`."""
+    """Emulate `kubectl [OPTIONS] VERB …`."""
     pairs = pairwise(["", *call.arguments])
     verbs = (word for before, word in pairs if before not in ("-n", "--namespace"))
-    known = next((_FLAGS_BY_VERB[word] for word in verbs if word in _FLAGS_BY_VERB), "")
-    flags = f"{_GLOBAL_FLAGS} {known}".split()
+    verb_flags = next((_FLAGS_BY_VERB[word] for word in verbs if word in _FLAGS_BY_VERB), "")
+    flags = f"{_GLOBAL_FLAGS} {verb_flags}".split()
     options = parse_arguments(
         call.arguments,
         flags=[flag for flag in flags if not flag.endswith("=")],
@@ -61,15 +61,15 @@ async def kubectl(call: Invocation) -> int:
         name="kubectl",
         error_template="error: unknown flag: {flag}\nSee 'kubectl --help' for usage.",
     )
-    verb, *words = options.positional or [""]
+    verb, *arguments = options.positional or [""]
     if verb not in _FLAGS_BY_VERB:
         raise UsageError(f'error: unknown command "{verb}" for "kubectl"')
     if "--client" in options:
         call.print_lines(_CLIENT_VERSION_TEXT)
         return 0
     try:
-        run = await open_kubectl_session(call, options)
-        return await _dispatch_verb(run, verb, words) if run else 1
+        session = await open_kubectl_session(call, options)
+        return await _dispatch_verb(session, verb, arguments) if session else 1
     except StatusError as error:
         call.print_error(f"Error from server ({error.reason}): {error}")
     except KubectlError as error:
@@ -143,24 +143,26 @@ def _resolve_exec_pod(session: KubectlSession, target: str) -> KubeObject:
 
 
 def _kubectl_get_raw(session: KubectlSession, path: str) -> None:
-    answer = apiserver.handle_api_request(
+    response = apiserver.handle_api_request(
         session.call.world, session.host, "GET", path, session.client
     )
-    if not answer.is_modelled:
+    if not response.is_modelled:
         session.call.record_unsupported(f"API {path}")
-    if answer.status == 500:
-        body = json.dumps(answer.body.rstrip("\n"))
+    if response.status == 500:
+        body = json.dumps(response.body.rstrip("\n"))
         text = f"an error on the server ({body}) has prevented the request from succeeding"
         raise StatusError(500, "InternalError", text)
-    if answer.status == 404 and answer.content_type == PLAIN_TEXT_CONTENT_TYPE:
+    if response.status == 404 and response.content_type == PLAIN_TEXT_CONTENT_TYPE:
         raise StatusError(404, "NotFound", UNKNOWN_PATH_MESSAGE)
-    if answer.status != 200:
-        raise StatusError(answer.status, answer.json_body["reason"], answer.json_body["message"])
-    session.call.write(answer.body)
+    if response.status != 200:
+        raise StatusError(
+            response.status, response.json_body["reason"], response.json_body["message"]
+        )
+    session.call.write(response.body)
 
 
 def _kubectl_logs(session: KubectlSession, pod: KubeObject, container: str) -> None:
-    names = [each["name"] for each in pod["spec"]["containers"]]
+    names = [spec["name"] for spec in pod["spec"]["containers"]]
     if not container and len(names) > 1:
         session.call.print_error(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')
     query = {"container": container or names[0], "tailLines": session.options.get("--tail") or ""}

@@ -19,33 +19,33 @@ from rke2_acceptance.lab.tools.durations import format_go_duration, parse_go_dur
 def kubectl_cordon(session: KubectlSession, node: KubeObject, *, unschedulable: bool) -> None:
     """Make the node unschedulable, or schedulable again."""
     world, name = session.call.world, node["metadata"]["name"]
-    done = "cordoned" if unschedulable else "uncordoned"
+    outcome = "cordoned" if unschedulable else "uncordoned"
     if bool(node["spec"].get("unschedulable")) is unschedulable:
-        done = f"already {done}"
+        outcome = f"already {outcome}"
     elif unschedulable or name not in world.faults.uncordon_ignored_nodes:
         writes.patch_object(
             world, session.store, node, {"spec": {"unschedulable": unschedulable or None}}
         )
-    session.call.print_lines(f"node/{name} {done}")
+    session.call.print_lines(f"node/{name} {outcome}")
 
 
 async def kubectl_drain(session: KubectlSession, node: KubeObject) -> None:
-    """Cordon, evict, wait until the pods are gone."""
+    """Cordon the node, evict its pods, and wait until they are gone."""
     kubectl_cordon(session, node, unschedulable=True)
     call, name = session.call, node["metadata"]["name"]
-    pods, remarks = _plan_evictions(session, name)
-    if errors := [each for each in remarks if each.startswith("cannot")]:
+    pods, messages = _plan_evictions(session, name)
+    if errors := [message for message in messages if message.startswith("cannot")]:
         raise _drain_error(name, errors)
-    if remarks:
-        call.print_error(f"Warning: {'; '.join(remarks)}")
-    limit = parse_go_duration(session.options.get("--timeout") or "0s")
-    ends = await asyncio.gather(*(_evict_and_wait(session, pod, limit) for pod in pods))
-    if errors := [end for end in ends if end]:
+    if messages:
+        call.print_error(f"Warning: {'; '.join(messages)}")
+    timeout = parse_go_duration(session.options.get("--timeout") or "0s")
+    results = await asyncio.gather(*(_evict_and_wait(session, pod, timeout) for pod in pods))
+    if errors := [result for result in results if result]:
         listed = _format_errors(errors)
         call.print_error(
             f'There are pending pods in node "{name}" when an error occurred: {listed}'
         )
-        for pod in compress(pods, ends):
+        for pod in compress(pods, results):
             call.print_error(f"pod/{pod['metadata']['name']}")
         raise _drain_error(name, errors)
     call.print_lines(f"node/{name} drained")
@@ -63,20 +63,25 @@ def _drain_error(node: str, errors: list[str]) -> KubectlError:
 
 
 def _plan_evictions(session: KubectlSession, node: str) -> tuple[list[KubeObject], list[str]]:
-    """The pods to evict, and the refusals and warnings, which name pods by their reason."""
-    pods, remarks = [], defaultdict(list)
+    """Return the pods to evict, and the errors and warnings with their pods grouped by reason."""
+    pods, messages = [], defaultdict(list)
     for pod in session.store.select("Pod", node_name=node):
         if MIRROR_ANNOTATION not in pod["metadata"].get("annotations", {}):
-            remark = (
+            message = (
                 "" if is_pod_finished(pod) else _get_drain_warning_or_error(pod, session.options)
             )
-            remarks[remark].append("/".join(get_object_key(pod)[1:]))
-            if not remark.startswith("ignoring"):
+            messages[message].append("/".join(get_object_key(pod)[1:]))
+            if not message.startswith("ignoring"):
                 pods.append(pod)
-    return pods, [f"{why}: {', '.join(who)}" for why, who in sorted(remarks.items()) if why]
+    return pods, [
+        f"{reason}: {', '.join(pod_names)}"
+        for reason, pod_names in sorted(messages.items())
+        if reason
+    ]
 
 
 def _get_drain_warning_or_error(pod: KubeObject, options: ParsedOptions) -> str:
+    """Return kubectl's warning or error about draining the pod, or an empty string."""
     owner = get_controller_reference(pod)
     if owner and owner["kind"] == "DaemonSet":
         if "--ignore-daemonsets" in options:
@@ -91,29 +96,37 @@ def _get_drain_warning_or_error(pod: KubeObject, options: ParsedOptions) -> str:
 
 
 async def _evict_and_wait(session: KubectlSession, pod: KubeObject, timeout: float) -> str:
-    """Evict and wait; an error, or nothing when the pod is gone."""
+    """Evict the pod and wait until it is gone; return an error message or an empty string."""
     call, (_, namespace, name) = session.call, get_object_key(pod)
     path = f"/api/v1/namespaces/{namespace}/pods/{name}/eviction"
     body = json.dumps(
         {"deleteOptions": build_grace_period_options(session.options.get("--grace-period"))}
     ).encode()
-    what = f'error when evicting pods/"{name}" -n "{namespace}"'
+    error_prefix = f'error when evicting pods/"{name}" -n "{namespace}"'
     try:
         async with asyncio.timeout(timeout or None):
             while True:
                 call.print_lines(f"evicting pod {namespace}/{name}")
-                answer = apiserver.handle_api_request(
+                response = apiserver.handle_api_request(
                     call.world, session.host, "POST", path, session.client, body=body
                 )
-                if answer.status != 429:
+                if response.status != 429:
                     break
-                call.print_error(f"{what} (will retry after 5s): {answer.json_body['message']}")
+                call.print_error(
+                    f"{error_prefix} (will retry after 5s): {response.json_body['message']}"
+                )
                 await call.world.timeline.sleep(call.world.delays.eviction_retry)
-            if answer.status >= 400:
-                return "" if answer.status == 404 else f"{what}: {answer.json_body['message']}"
-            what = f'error when waiting for pod "{name}" in namespace "{namespace}" to terminate'
+            if response.status >= 400:
+                return (
+                    ""
+                    if response.status == 404
+                    else f"{error_prefix}: {response.json_body['message']}"
+                )
+            error_prefix = (
+                f'error when waiting for pod "{name}" in namespace "{namespace}" to terminate'
+            )
             await session.wait_until(pod)
     except TimeoutError:
-        return f"{what}: global timeout reached: {format_go_duration(timeout)}"
+        return f"{error_prefix}: global timeout reached: {format_go_duration(timeout)}"
     call.print_lines(f"pod/{name} evicted")
     return ""

@@ -1,4 +1,4 @@
-"""kubectl get and wait: what they select, and how they print it (captures: kube-1.36.3.out)."""
+"""kubectl get and kubectl wait (captures: kube-1.36.3.out)."""
 
 import asyncio
 import json
@@ -25,51 +25,53 @@ _JSONPATH_FIELD_PATTERN = re.compile(r'\{(?:\.([\w./\\-]+)|("[^"]*"))\}')
 
 
 def kubectl_get(session: KubectlSession, kinds: str, names: list[str]) -> int:
-    """`get KIND [NAMES…] | KINDS [-l …] [-o json|jsonpath=…|name|wide]`."""
-    call, form = session.call, session.options.get("-o") or ""
-    if "," in kinds and form != "json":
+    """Emulate `get KIND [NAMES…] | KINDS [-l …] [-o json|jsonpath=…|name|wide]`."""
+    call, output_format = session.call, session.options.get("-o") or ""
+    if "," in kinds and output_format != "json":
         raise UsageError("error: the lab prints several types with -o json only")
-    found = [
-        each
+    objects = [
+        item
         for kind in kinds.split(",")
-        for each in find_objects(session, kind, names, track_missing_secrets=True)
+        for item in find_objects(session, kind, names, track_missing_secrets=True)
     ]
-    items = [each for each in found if each]
+    items = [item for item in objects if item]
     single = len(names) + ("/" in kinds) == 1
-    if form == "json":
+    if output_format == "json":
         listed = {"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": ""}}
-        for each in items if single else [listed | {"items": items}]:
-            call.print_lines(json.dumps(each, indent=4, sort_keys=True))
-    elif form == "name":
+        for item in items if single else [listed | {"items": items}]:
+            call.print_lines(json.dumps(item, indent=4, sort_keys=True))
+    elif output_format == "name":
         call.print_lines(*map(format_object_name, items))
-    elif form.startswith("jsonpath="):
-        call.write(_render_jsonpath(form.removeprefix("jsonpath="), items, single=single))
-    elif form not in ("", "wide"):
-        raise UsageError(f'error: the lab prints json, jsonpath, name and wide, not "{form}"')
+    elif output_format.startswith("jsonpath="):
+        call.write(_render_jsonpath(output_format.removeprefix("jsonpath="), items, single=single))
+    elif output_format not in ("", "wide"):
+        raise UsageError(
+            f'error: the lab prints json, jsonpath, name and wide, not "{output_format}"'
+        )
     elif items:
-        call.write(tables.format_object_table(session, items, wide=form == "wide"))
-    elif not found:
+        call.write(tables.format_object_table(session, items, wide=output_format == "wide"))
+    elif not objects:
         namespace = session.get_namespace(require_resource_type(call, kinds).kind)
         call.print_error(
             "No resources found" + (f" in {namespace} namespace." if namespace else "")
         )
-    return int(None in found and "--ignore-not-found" not in session.options)
+    return int(None in objects and "--ignore-not-found" not in session.options)
 
 
 async def kubectl_wait(session: KubectlSession, resource_argument: str, names: list[str]) -> int:
-    """`wait --for=condition=TYPE[=STATUS]|delete KIND NAMES…|-l …|--all [--timeout=…]`."""
-    sort, *condition = (session.options.get("--for") or "").split("=")
-    if (sort, len(condition)) not in (("delete", 0), ("condition", 1), ("condition", 2)):
+    """Emulate `wait --for=condition=TYPE[=STATUS]|delete KIND NAMES…|-l …|--all [--timeout=…]`."""
+    wait_type, *condition = (session.options.get("--for") or "").split("=")
+    if (wait_type, len(condition)) not in (("delete", 0), ("condition", 1), ("condition", 2)):
         raise UsageError("error: the lab waits --for=condition=… and --for=delete only")
-    if sort == "delete":
+    if wait_type == "delete":
         session.options.values["--ignore-not-found"] = ""
-    found = find_specified_objects(session, resource_argument, names)
-    if condition and not found:
+    objects = find_specified_objects(session, resource_argument, names)
+    if condition and not objects:
         raise KubectlError("error: no matching resources found")
-    if condition and None in found:
+    if condition and None in objects:
         return 1
-    limit = parse_go_duration(session.options.get("--timeout") or "30s")
-    for item in await wait_for_objects(session, list(filter(None, found)), limit, *condition):
+    timeout = parse_go_duration(session.options.get("--timeout") or "30s")
+    for item in await wait_for_objects(session, list(filter(None, objects)), timeout, *condition):
         session.call.print_lines(f"{format_object_name(item)} condition met")
     return session.call.rc
 
@@ -77,7 +79,10 @@ async def kubectl_wait(session: KubectlSession, resource_argument: str, names: l
 async def wait_for_objects(
     session: KubectlSession, items: list[KubeObject], timeout: float | None, *condition: str
 ) -> list[KubeObject]:
-    """Those that meet the condition, or are gone, within the limit; the others cost status 1."""
+    """Wait for the objects to meet the condition, or to be deleted, and return those that do.
+
+    Each object that times out prints an error and sets the exit status to 1.
+    """
     deadline, met = None if timeout is None else asyncio.get_running_loop().time() + timeout, []
     for item in items:
         try:
@@ -85,20 +90,23 @@ async def wait_for_objects(
                 await session.wait_until(item, *condition)
             met.append(item)
         except TimeoutError:
-            where = f"{RESOURCE_TYPES_BY_KIND[item['kind']].plural}/{item['metadata']['name']}"
-            session.call.fail(f"error: timed out waiting for the condition on {where}")
+            resource_name = (
+                f"{RESOURCE_TYPES_BY_KIND[item['kind']].plural}/{item['metadata']['name']}"
+            )
+            session.call.fail(f"error: timed out waiting for the condition on {resource_name}")
     return met
 
 
 def format_object_name(item: KubeObject) -> str:
-    """As in `deployment.apps/web`."""
-    return f"{RESOURCE_TYPES_BY_KIND[item['kind']].qualify_name(item['kind'].lower())}/{item['metadata']['name']}"
+    """Return the object's name as `-o name` prints it, such as `deployment.apps/web`."""
+    kind, name = item["kind"], item["metadata"]["name"]
+    return f"{RESOURCE_TYPES_BY_KIND[kind].qualify_name(kind.lower())}/{name}"
 
 
 def find_specified_objects(
     session: KubectlSession, resource_argument: str, names: list[str]
 ) -> list[KubeObject | None]:
-    """`find_objects` for the verbs that must be told which objects they mean."""
+    """Call `find_objects` for a verb that requires names, a selector or `--all`."""
     if not (
         names or "/" in resource_argument or "-l" in session.options or "--all" in session.options
     ):
@@ -107,7 +115,7 @@ def find_specified_objects(
 
 
 def require_resource_type(call: Invocation, kind: str) -> ResourceType:
-    """The type of that name, if this API has one."""
+    """Return the resource type with this name, or raise `KubectlError` if it is not served."""
     if (resource := find_resource_type(kind)) is None:
         call.record_unsupported(f"resource {kind}")
     elif call.world.phase.has_reached(resource.installed_in_phase):
@@ -123,7 +131,7 @@ def find_objects(
     *,
     track_missing_secrets: bool,
 ) -> Iterator[KubeObject | None]:
-    """The objects of these names, None for each that is missing; without names, the selected."""
+    """Yield the named objects, with None for a missing one, or else the selected objects."""
     word, *slashed = resource_argument.split("/", 1)
     kind, options = require_resource_type(session.call, word).kind, session.options
     if not slashed + names:
@@ -151,7 +159,7 @@ def find_objects(
 def get_object_or_print_error(
     session: KubectlSession, kind: str, namespace: str, name: str
 ) -> KubeObject | None:
-    """The object; None, with kubectl's complaint, if it is missing."""
+    """Return the object, or print kubectl's NotFound error and return None."""
     try:
         return require_existing_object(session.store, kind, namespace, name)
     except StatusError as error:
@@ -161,14 +169,17 @@ def get_object_or_print_error(
 
 
 def _render_jsonpath(template: str, items: list[KubeObject], *, single: bool) -> str:
-    """Fields and texts, as in `{.metadata.uid}{" "}`; of a list, inside one range over it."""
+    """Render a JSONPath template of fields and literals, such as `{.metadata.uid}{" "}`.
+
+    For a list, the whole template must be one `range` over its items.
+    """
     loop = re.fullmatch(r"\{range \.items\[\*\]\}(.*)\{end\}", template)
     template = loop[1] if loop else template
     if single == bool(loop) or "{" in _JSONPATH_FIELD_PATTERN.sub("", template):
         raise UsageError("error: the lab fills in plain fields only, of a list in a `range`")
 
     def value(item: KubeObject, match: re.Match[str]) -> str:
-        found = get_nested_field(item, match[1]) if match[1] else json.loads(match[2])
-        return found if isinstance(found, str) else format_compact_json(found)
+        field_value = get_nested_field(item, match[1]) if match[1] else json.loads(match[2])
+        return field_value if isinstance(field_value, str) else format_compact_json(field_value)
 
     return "".join(_JSONPATH_FIELD_PATTERN.sub(partial(value, item), template) for item in items)

@@ -11,57 +11,65 @@ _NO_OVERWRITE_MESSAGE = "and --overwrite is false"
 
 
 def kubectl_label_or_taint(session: KubectlSession, verb: str, arguments: list[str]) -> None:
-    """`label KIND NAME KEY=VALUE… KEY-…`, `taint node NAME KEY[=VALUE]:EFFECT… KEY[:EFFECT]-…`."""
+    """Emulate `kubectl label` or `kubectl taint` for one object.
+
+    The forms are `label KIND NAME KEY=VALUE… KEY-…` and `taint node NAME KEY[=VALUE]:EFFECT…
+    KEY[:EFFECT]-…`.
+    """
     kind, name, *changes = *arguments[0].split("/", 1), *arguments[1:]
-    if not changes or not all({"=", ":"} & set(each) or each[-1:] == "-" for each in changes):
+    if not changes or not all({"=", ":"} & set(change) or change[-1:] == "-" for change in changes):
         raise UsageError(f"error: the lab knows `{verb}` of one object, with one change at least")
     item = session.get_object(
         require_resource_type(session.call, kind).kind if verb == "label" else "Node",
         f"{kind}/{name}",
     )
-    patch, done = (_build_label_patch if verb == "label" else _build_taint_patch)(
+    patch, outcome = (_build_label_patch if verb == "label" else _build_taint_patch)(
         session, item, changes
     )
     writes.patch_object(session.call.world, session.store, item, patch)
-    session.call.print_lines(f"{format_object_name(item)} {done}")
+    session.call.print_lines(f"{format_object_name(item)} {outcome}")
 
 
 def _build_label_patch(
     session: KubectlSession, item: KubeObject, changes: list[str]
 ) -> tuple[KubeObject, str]:
-    own, patch = item["metadata"].get("labels") or {}, dict[str, str | None]()
+    """Return the patch for these label changes, and the outcome that kubectl prints."""
+    labels, patch = item["metadata"].get("labels") or {}, dict[str, str | None]()
     for change in changes:
         key, sets, value = change.removesuffix("-").partition("=")
-        if not sets and key not in own:
+        if not sets and key not in labels:
             session.call.print_lines(f'label "{key}" not found.')
-        if sets and own.get(key, value) != value and "--overwrite" not in session.options:
+        if sets and labels.get(key, value) != value and "--overwrite" not in session.options:
             raise KubectlError(
-                f"error: '{key}' already has a value ({own[key]}), {_NO_OVERWRITE_MESSAGE}"
+                f"error: '{key}' already has a value ({labels[key]}), {_NO_OVERWRITE_MESSAGE}"
             )
         patch[key] = value if sets else None
-    changed = {value for key, value in patch.items() if own.get(key) != value}
-    done = "labeled" if changed - {None} else "unlabeled" if changed else "not labeled"
-    return {"metadata": {"labels": patch}}, done
+    changed = {value for key, value in patch.items() if labels.get(key) != value}
+    outcome = "labeled" if changed - {None} else "unlabeled" if changed else "not labeled"
+    return {"metadata": {"labels": patch}}, outcome
 
 
 def _build_taint_patch(
     session: KubectlSession, node: KubeObject, changes: list[str]
 ) -> tuple[KubeObject, str]:
-    left, done = taints.get_taints(node), "tainted"
+    """Return the patch for these taint changes, and the outcome that kubectl prints."""
+    remaining, outcome = taints.get_taints(node), "tainted"
     for change in changes:
-        place, _, effect = change.removesuffix("-").partition(":")
-        key, _, value = place.partition("=")
-        same = [each for each in left if each["key"] == key and effect in ("", each["effect"])]
-        left = [each for each in left if each not in same]
+        key_and_value, _, effect = change.removesuffix("-").partition(":")
+        key, _, value = key_and_value.partition("=")
+        matching = [
+            taint for taint in remaining if taint["key"] == key and effect in ("", taint["effect"])
+        ]
+        remaining = [taint for taint in remaining if taint not in matching]
         if change.endswith("-"):
-            done = "untainted"
-            if not same:
+            outcome = "untainted"
+            if not matching:
                 raise KubectlError(f'error: taint "{change[:-1]}" not found')
         elif effect not in ("PreferNoSchedule", *taints.BLOCKING_EFFECTS):
             raise KubectlError(f"error: invalid taint effect: {effect}, unsupported taint effect")
-        elif same and "--overwrite" not in session.options:
-            why = f"already has {key} taint(s) with same effect(s) {_NO_OVERWRITE_MESSAGE}"
-            raise KubectlError(f"error: node {node['metadata']['name']} {why}")
+        elif matching and "--overwrite" not in session.options:
+            message = f"already has {key} taint(s) with same effect(s) {_NO_OVERWRITE_MESSAGE}"
+            raise KubectlError(f"error: node {node['metadata']['name']} {message}")
         else:
-            left.append({"effect": effect, "key": key} | ({"value": value} if value else {}))
-    return {"spec": {"taints": left or None}}, done
+            remaining.append({"effect": effect, "key": key} | ({"value": value} if value else {}))
+    return {"spec": {"taints": remaining or None}}, outcome

@@ -14,7 +14,7 @@ _NONE = "<none>"
 
 
 def format_object_table(session: KubectlSession, items: list[KubeObject], *, wide: bool) -> str:
-    """Rows padded as kubectl pads them: three spaces between columns."""
+    """Format the objects as kubectl's table, with three spaces between columns."""
     cells = [list(_build_row_cells(session, item, wide=wide)) for item in items]
     rows = [[value for _, value in row] for row in cells]
     if "--no-headers" not in session.options:
@@ -32,13 +32,16 @@ def _build_row_cells(
     if kind == "Namespace":
         yield "STATUS", item["status"]["phase"]
     elif kind == "CiliumNode":
-        # No column has the podCIDR, which the runbook looks for here (facts, 11.4).
+        # kubectl has no column for the podCIDR, although the runbook looks for it here.
         addresses = {
-            each["type"].upper(): each["ip"] for each in get_nested_field(item, "spec.addresses")
+            address["type"].upper(): address["ip"]
+            for address in get_nested_field(item, "spec.addresses")
         }
-        yield from ((each, addresses.get(each, "")) for each in ("CILIUMINTERNALIP", "INTERNALIP"))
-    own = {"Node": _build_node_cells, "Pod": _build_pod_cells}.get(kind)
-    yield from own(item, wide=wide) if own else [("AGE", _format_age(item))]
+        yield from (
+            (title, addresses.get(title, "")) for title in ("CILIUMINTERNALIP", "INTERNALIP")
+        )
+    build_cells = {"Node": _build_node_cells, "Pod": _build_pod_cells}.get(kind)
+    yield from build_cells(item, wide=wide) if build_cells else [("AGE", _format_age(item))]
     labels = item["metadata"].get("labels", {})
     for label in filter(None, (session.options.get("-L") or "").split(",")):
         yield label.rpartition("/")[2].upper(), labels.get(label, "")
@@ -75,11 +78,14 @@ def _format_roles(node: KubeObject) -> str:
 
 def _build_pod_cells(item: KubeObject, *, wide: bool) -> Iterator[tuple[str, str]]:
     status, statuses = item["status"], item["status"].get("containerStatuses", [])
-    states = [*(state for each in statuses for state in each["state"].values()), status]
+    states = [*(state for container in statuses for state in container["state"].values()), status]
     reason = next((state["reason"] for state in states if state.get("reason")), status["phase"])
-    yield "READY", f"{sum(each['ready'] for each in statuses)}/{len(item['spec']['containers'])}"
+    yield (
+        "READY",
+        f"{sum(container['ready'] for container in statuses)}/{len(item['spec']['containers'])}",
+    )
     yield "STATUS", "Terminating" if is_terminating(item) else reason
-    yield "RESTARTS", str(sum(each["restartCount"] for each in statuses))
+    yield "RESTARTS", str(sum(container["restartCount"] for container in statuses))
     yield "AGE", _format_age(item)
     if wide:
         yield "IP", status.get("podIP", _NONE)
@@ -100,7 +106,7 @@ def _format_age(item: KubeObject) -> str:
 
 
 def format_node_description(node: KubeObject) -> str:
-    """The part of `kubectl describe node` that operators read in phases B and C."""
+    """Return the part of `kubectl describe node` that operators read in phases B and C."""
     metadata, spec, status = node["metadata"], node["spec"], node["status"]
     taints = [
         f"{taint['key']}{'=' + taint['value'] if taint.get('value') else ''}:{taint['effect']}"

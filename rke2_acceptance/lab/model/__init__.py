@@ -1,1 +1,1 @@
-"""The state of the lab: its world, its machines, its time."""
+"""The lab's state: the world, its hosts and its timeline."""

@@ -1,4 +1,4 @@
-"""The texts of the configuration files the runbook's roles render."""
+"""The configuration files that the runbook's Ansible roles render."""
 
 from collections.abc import Sequence
 
@@ -49,10 +49,10 @@ def render_keepalived_conf(
     script_user: str | None = "root",
     nopreempt: bool = False,
 ) -> str:
-    """keepalived.conf of one control plane; the defaults are the runbook's design."""
+    """Return a control-plane node's keepalived.conf. The defaults follow the runbook."""
     user = f"    script_user {script_user}\n" if script_user else ""
     weighted = f"    weight {weight}\n" if weight is not None else ""
-    stays = "    nopreempt\n" if nopreempt else ""
+    nopreempt_line = "    nopreempt\n" if nopreempt else ""
     peer_lines = "".join(f"        {peer}\n" for peer in peers)
     return f"""\
 # Managed by Ansible
@@ -74,7 +74,7 @@ vrrp_instance VI_1 {{
     virtual_router_id {vrid}
     priority {machine.priority if priority is None else priority}
     advert_int {advert_int}
-{stays}    unicast_src_ip {source or machine.address}
+{nopreempt_line}    unicast_src_ip {source or machine.address}
     unicast_peer {{
 {peer_lines}    }}
     virtual_ipaddress {{
@@ -88,7 +88,7 @@ vrrp_instance VI_1 {{
 
 
 def render_server_config(token: str, *, bootstrap: bool) -> str:
-    """/etc/rancher/rke2/config.yaml of a control plane; the first one has no `server:`."""
+    """Return a server's /etc/rancher/rke2/config.yaml. The first one has no `server:`."""
     join = "" if bootstrap else f"server: https://{layout.VIP}:9345\n"
     names = "".join(f"  - {name}\n" for name in layout.TLS_SAN)
     return f"""\
@@ -102,7 +102,7 @@ cni: none
 
 
 def render_agent_config(token: str) -> str:
-    """/etc/rancher/rke2/config.yaml of a worker."""
+    """Return a worker's /etc/rancher/rke2/config.yaml."""
     return f"""\
 # Managed by Ansible
 token: {token}
@@ -113,7 +113,7 @@ node-label:
 
 
 def render_kubeconfig(server_url: str, ca_certificate: str, certificate: str, key: str) -> str:
-    """An admin kubeconfig; the three arguments after the URL are base64 data."""
+    """Return an admin kubeconfig. The certificates and the key must be base64-encoded."""
     return f"""\
 apiVersion: v1
 clusters:
@@ -137,7 +137,7 @@ users:
 
 
 def render_rke2_unit(role: str) -> str:
-    """The systemd unit of `render_server_config` or `render_agent_config`."""
+    """Return the systemd unit file for the RKE2 role `server` or `agent`."""
     return f"""\
 [Unit]
 Description=Rancher Kubernetes Engine v2 ({role})

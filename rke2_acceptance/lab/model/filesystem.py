@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class FileType(StrEnum):
-    """What stands at a path, as `stat -c %F` names it."""
+    """The type of a file, as `stat -c %F` prints it."""
 
     FILE = "regular file"
     DIRECTORY = "directory"
@@ -25,7 +25,7 @@ class FileType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FileEntry:
-    """One path."""
+    """A file, directory, link or device."""
 
     kind: FileType
     mode: int  # permission bits
@@ -35,21 +35,23 @@ class FileEntry:
     # Name of the tool that runs when the file is executed, if it is a binary.
     program: str | None = None
     target: str = ""  # where a link points
-    size: int | None = None  # bytes, when the content is only pretended (binaries)
+    # The reported size in bytes, for binaries that have no real content.
+    size: int | None = None
     modified: float | None = None  # seconds since the epoch; None is before the lab began
-    created: float | None = None  # the same of its making; None where nothing asks
+    # The creation time in seconds since the epoch, or None if no check reads it.
+    created: float | None = None
 
     def read(self) -> bytes:
-        """The whole content."""
+        """Return the file's content."""
         return self.content if isinstance(self.content, bytes) else self.content()
 
     @property
     def length(self) -> int:
-        """Bytes, as `stat` tells them."""
+        """Return the size in bytes, as `stat` reports it."""
         return self.size if self.size is not None else len(self.read())
 
     def allows(self, user: str, permission_bits: int) -> bool:
-        """Whether `user` has the bits `permission_bits` (4 read, 2 write, 1 execute)."""
+        """Return whether `user` has the bits `permission_bits` (4 read, 2 write, 1 execute)."""
         if user == "root":
             return (
                 permission_bits != 1 or self.kind is FileType.DIRECTORY or bool(self.mode & 0o111)
@@ -59,7 +61,7 @@ class FileEntry:
 
 
 class FileError(Exception):
-    """An errno of a path: the text is what `strerror` says."""
+    """A file operation failed. `reason` is the text of `strerror`."""
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(f"{path}: {reason}")
@@ -74,9 +76,9 @@ NOT_A_DIRECTORY = "Not a directory"
 
 
 class FileSystem:
-    """Paths to entries; folders above a path come to be with it, 0755 root.
+    """An in-memory file system. Missing parent directories are created as 0755 root.
 
-    What takes a `user` raises `FileError` where the kernel would refuse.
+    Methods that take a `user` raise `FileError` where the kernel would deny access.
     """
 
     def __init__(self) -> None:
@@ -84,7 +86,7 @@ class FileSystem:
         self._entries: dict[str, FileEntry] = {"/": FileEntry(FileType.DIRECTORY, 0o755)}
 
     def put(self, path: str, entry: FileEntry) -> None:
-        """Place an entry, and the folders above it where they are missing."""
+        """Store an entry, creating any missing parent directories."""
         parent = posixpath.dirname(path)
         if parent not in self._entries:
             self.put(parent, FileEntry(FileType.DIRECTORY, 0o755))
@@ -100,15 +102,15 @@ class FileSystem:
         owner: str = "root",
         group: str | None = None,
     ) -> None:
-        """Place a regular file."""
+        """Create or replace a regular file."""
         self.put(path, FileEntry(FileType.FILE, mode, owner, group or owner, content))
 
     def add_directory(self, path: str, mode: int = 0o755, owner: str = "root") -> None:
-        """Place a folder."""
+        """Create or replace a directory entry."""
         self.put(path, FileEntry(FileType.DIRECTORY, mode, owner, owner))
 
     def add_binary(self, path: str, program: str, size: int = 1_234_560) -> None:
-        """Place an executable that runs the lab's tool `program`."""
+        """Create an executable that runs the emulated `program`."""
         self.put(path, FileEntry(FileType.FILE, 0o755, program=program, size=size))
 
     def update_entry(self, path: str, **fields: object) -> None:
@@ -118,49 +120,54 @@ class FileSystem:
         self._entries[path] = replace(self._entries[path], **fields)  # type: ignore[arg-type]
 
     def remove(self, path: str) -> None:
-        """Take away the path and everything below it."""
-        for known in self._list_subtree(path):
-            del self._entries[known]
+        """Remove the path and everything below it."""
+        for entry_path in self._list_subtree(path):
+            del self._entries[entry_path]
 
     def copy_missing_from(self, other: FileSystem, path: str) -> None:
-        """Copy what is below the path in `other` and not here."""
-        for known, entry in other._entries.items():
-            if known.startswith(path + "/"):
-                self._entries.setdefault(known, entry)
+        """Copy the entries below `path` that `other` has and this file system lacks."""
+        for entry_path, entry in other._entries.items():
+            if entry_path.startswith(path + "/"):
+                self._entries.setdefault(entry_path, entry)
 
     def move(self, source: str, target: str) -> None:
-        """Give the path and everything below it another name; the target must not be there."""
-        for known in self._list_subtree(source):
-            self._entries[target + known.removeprefix(source)] = self._entries.pop(known)
+        """Rename the path and everything below it. The target must not exist."""
+        for entry_path in self._list_subtree(source):
+            self._entries[target + entry_path.removeprefix(source)] = self._entries.pop(entry_path)
 
     def _list_subtree(self, path: str) -> list[str]:
-        return [known for known in self._entries if f"{known}/".startswith(f"{path}/")]
+        return [
+            entry_path for entry_path in self._entries if f"{entry_path}/".startswith(f"{path}/")
+        ]
 
     def resolve(self, path: str, user: str, *, follow: bool = True) -> tuple[str, FileEntry]:
-        """The real path and its entry, as `user` may reach it."""
+        """Return the real path and its entry, checking that `user` may traverse the path."""
         walked, rest, hops = "/", posixpath.normpath(path), 0
         while rest := rest.lstrip("/"):
             part, _, rest = rest.partition("/")
-            above, here = self._entries[walked], posixpath.join(walked, part)
-            if above.kind is not FileType.DIRECTORY:
+            parent, current_path = self._entries[walked], posixpath.join(walked, part)
+            if parent.kind is not FileType.DIRECTORY:
                 raise FileError(path, NOT_A_DIRECTORY)
-            if not above.allows(user, 1):
+            if not parent.allows(user, 1):
                 raise FileError(path, PERMISSION_DENIED)
-            if (entry := self._entries.get(here)) is None:
+            if (entry := self._entries.get(current_path)) is None:
                 raise FileError(path, NO_SUCH_FILE)
             if entry.kind is FileType.LINK and (follow or rest):
                 if (hops := hops + 1) > 9:
                     raise FileError(path, "Too many levels of symbolic links")
-                here, rest = "/", posixpath.normpath(posixpath.join(walked, entry.target, rest))
-            walked = here
+                current_path, rest = (
+                    "/",
+                    posixpath.normpath(posixpath.join(walked, entry.target, rest)),
+                )
+            walked = current_path
         return walked, self._entries[walked]
 
     def get_entry(self, path: str, user: str = "root", *, follow: bool = True) -> FileEntry:
-        """The entry at `path`."""
+        """Return the entry at `path`."""
         return self.resolve(path, user, follow=follow)[1]
 
     def exists(self, path: str) -> bool:
-        """Whether root finds something at `path`."""
+        """Return whether the path exists, as seen by root."""
         try:
             self.get_entry(path)
         except FileError:
@@ -168,13 +175,13 @@ class FileSystem:
         return True
 
     def read(self, path: str, user: str = "root") -> bytes:
-        """The content of a regular file."""
+        """Return the content of a regular file."""
         return self._open(path, user, 4)[1].read()
 
     def write(
         self, path: str, content: bytes, user: str, *, append: bool = False, mode: int = 0o644
     ) -> None:
-        """Replace or extend a file's content; a new file is `user`'s and has that mode."""
+        """Overwrite or append to a file. A new file belongs to `user` and gets `mode`."""
         try:
             real, entry = self._open(path, user, 2)
         except FileError as error:
@@ -187,6 +194,7 @@ class FileSystem:
             self.update_entry(real, content=entry.read() + content if append else content)
 
     def _open(self, path: str, user: str, permission_bits: int) -> tuple[str, FileEntry]:
+        """Return a file's real path and entry; raise unless `user` has these permissions."""
         real, entry = self.resolve(path, user)
         if entry.kind is FileType.DIRECTORY:
             raise FileError(path, IS_A_DIRECTORY)
@@ -195,24 +203,27 @@ class FileSystem:
         return real, entry
 
     def require_writable_parent(self, path: str, user: str) -> None:
-        """Make sure that `user` may add and remove entries beside `path`."""
+        """Raise `FileError` unless `user` may write to the parent directory of `path`."""
         if not self.get_entry(posixpath.dirname(path) or "/", user).allows(user, 2):
             raise FileError(path, PERMISSION_DENIED)
 
     def list_directory(self, path: str) -> list[str]:
-        """The names in a folder, sorted."""
-        folder, parts = path.rstrip("/"), (known.rpartition("/") for known in self._entries)
-        return sorted(name for parent, _, name in parts if name and parent == folder)
+        """Return the sorted names in a directory."""
+        directory, parts = (
+            path.rstrip("/"),
+            (entry_path.rpartition("/") for entry_path in self._entries),
+        )
+        return sorted(name for parent, _, name in parts if name and parent == directory)
 
     def walk(self, path: str) -> Iterator[str]:
-        """The path and everything below it, folders before their content."""
+        """Yield the path and everything below it, each directory before its contents."""
         yield path
         for name in self.list_directory(path):
             yield from self.walk(posixpath.join(path, name))
 
 
 def format_ls_mode(entry: FileEntry) -> str:
-    """The entry's type and permissions as `ls -l` prints them."""
+    """Return the entry's type and permissions as `ls -l` prints them."""
     letters = {
         FileType.FILE: "-",
         FileType.DIRECTORY: "d",

@@ -34,7 +34,7 @@ class SshdState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class SystemdUnit:
-    """A systemd unit as `systemctl show` tells it."""
+    """A systemd unit as `systemctl show` reports it."""
 
     name: str
     description: str
@@ -51,19 +51,19 @@ class SystemdUnit:
 
     @property
     def is_transient(self) -> bool:
-        """Whether `systemd-run` made it; it is gone as soon as nothing needs it."""
+        """Return whether `systemd-run` created the unit, which is then unloaded when unused."""
         return self.file_state == "transient"
 
     def as_stopped(self) -> SystemdUnit:
-        """The unit after a clean stop."""
+        """Return a copy of the unit in the state after a clean stop."""
         return replace(self, active="inactive", sub="dead", result="success", pid=0)
 
     def as_failed(self, result: str) -> SystemdUnit:
-        """The unit after its main process ended by itself."""
+        """Return a copy of the unit in the failed state with this result."""
         return replace(self, active="failed", sub="failed", result=result, pid=0)
 
     def as_running(self, since: datetime, pid: int) -> SystemdUnit:
-        """The unit after a start."""
+        """Return a copy of the unit in the running state."""
         return replace(
             self, active="active", sub="running", result="success", started=since, pid=pid
         )
@@ -71,7 +71,7 @@ class SystemdUnit:
 
 @dataclass(frozen=True, slots=True)
 class VrrpSettings:
-    """keepalived on one control plane."""
+    """The keepalived settings of one control-plane node."""
 
     priority: int
     weight: int = 0  # the check script's; 0 means that a failing check is a fault of the instance
@@ -80,7 +80,7 @@ class VrrpSettings:
 
 @dataclass(frozen=True, slots=True)
 class InterfaceAddress:
-    """An IPv4 address that is not the machine's own one."""
+    """An IPv4 address on a network interface."""
 
     address: str
     prefix: int
@@ -89,7 +89,7 @@ class InterfaceAddress:
 
 @dataclass(frozen=True, slots=True)
 class EncryptionState:
-    """What a server says of the encryption of Secrets: its own view, not the cluster's."""
+    """The Secrets encryption status that one server reports, which may differ from others."""
 
     enabled: bool = True
     stage: str = "start"
@@ -99,14 +99,14 @@ class EncryptionState:
 
 @dataclass(slots=True)
 class Host:
-    """One machine."""
+    """The state of one simulated machine."""
 
     machine: Machine
     files: FileSystem
     machine_id: str
     boot_id: str
     units: dict[str, SystemdUnit] = field(default_factory=dict)
-    # What runs beside systemd's own: `etcd`, `kube-apiserver`, `supervisor`, …
+    # Running processes other than units, such as `etcd`, `kube-apiserver` and `supervisor`.
     processes: set[str] = field(default_factory=set)
     addresses: list[InterfaceAddress] = field(default_factory=list)
     vrrp: VrrpSettings | None = None
@@ -118,45 +118,46 @@ class Host:
     key_generation: int = 0  # 0 is the host key of the known_hosts file
     key_known: bool = True
     api_hangs: bool = False
-    # Addresses in the API's serving certificate, when not the designed ones.
+    # Overrides the names and addresses in the API's serving certificate.
     certificate_names: tuple[str, ...] | None = None
     has_foreign_certificate: bool = False
     jobs: BackgroundJobs = field(default_factory=BackgroundJobs)
     journal: list[JournalEntry] = field(default_factory=list)
-    # Paths of the etcd pod's log files, one a container, the last one in use.
+    # The etcd pod's log files, one per container. The last one is in use.
     etcd_logs: list[str] = field(default_factory=list)
     free_disk_bytes: int = 71_940_702_208  # bytes free on the root file system
     encryption: EncryptionState = field(default_factory=EncryptionState)
     mounts: list[str] = field(default_factory=list)  # lines of `/proc/mounts` beyond the usual ones
-    # When its kubelet last stopped and began to write to the API, on the host's own clock; None is
-    # before this lab's time.
+    # When the kubelet last stopped and started reporting, by the host's clock. None means before
+    # the lab started.
     kubelet_stopped_at: datetime | None = None
     kubelet_started_at: datetime | None = None
-    # Namespace and name of the pod, if this is what runs in a container sees as its host.
+    # The namespace and name of the pod, if this host represents a container.
     pod: tuple[str, str] | None = None
 
     @property
     def is_kubelet_reporting(self) -> bool:
-        """Whether its kubelet runs and can tell the API so."""
+        """Return whether the host's kubelet is running and can reach the API."""
         return "kubelet" in self.processes and self.link is LinkState.UP
 
     @property
     def name(self) -> str:
-        """The host name."""
+        """Return the host name."""
         return self.machine.name
 
     def is_unit_active(self, unit: str) -> bool:
-        """Whether the unit is there and active."""
-        known = self.units.get(unit)
-        return known is not None and known.active == "active"
+        """Return whether the unit exists and is active."""
+        state = self.units.get(unit)
+        return state is not None and state.active == "active"
 
 
 @dataclass(frozen=True, slots=True)
 class JournalEntry:
-    """One entry."""
+    """An entry of the systemd journal."""
 
     timestamp: datetime
-    unit: str  # whose `-u` shows it
+    # The unit under which `journalctl -u` shows the entry.
+    unit: str
     program: str  # SYSLOG_IDENTIFIER; `systemd` speaks about the unit
     pid: int
     message: str

@@ -1,4 +1,4 @@
-"""What goes wrong only when something is changed: stops, saves, resets, rejoins."""
+"""Faults that take effect only on a later action, such as a stop, save, reset or rejoin."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from rke2_acceptance.lab.api.objects import KubeObject, has_labels
 
 
 class SnapshotSaveOutcome(StrEnum):
-    """What becomes of `etcd-snapshot save`."""
+    """The outcome of `etcd-snapshot save`."""
 
     SUCCESS = "well"
     SILENT = "silent"
@@ -23,7 +23,7 @@ class SnapshotSaveOutcome(StrEnum):
 
 
 class ClusterResetOutcome(StrEnum):
-    """What becomes of a cluster-reset that would succeed."""
+    """The outcome of a cluster reset that would otherwise succeed."""
 
     SUCCESS = "well"
     OLD_WORDING = "old-wording"
@@ -44,7 +44,7 @@ class ClusterResetOutcome(StrEnum):
 
 
 class RejoinOutcome(StrEnum):
-    """How a peer comes up whose database was moved aside."""
+    """The outcome of restarting a peer whose database was moved aside."""
 
     SUCCESS = "well"
     STAYS_LEARNER = "stays-learner"
@@ -55,12 +55,13 @@ class RejoinOutcome(StrEnum):
 
 
 class RebootOutcome(StrEnum):
-    """What becomes of a machine that is told to restart."""
+    """The outcome of rebooting a node."""
 
     IGNORED = "ignored"  # the command's rc is 0, and nothing happens
     NEVER_RETURNS = "gone"  # it never comes back
     NOT_READY = "not-ready"
-    UNNOTICED = "unnoticed"  # its node never reads NotReady, so fast it is
+    # The reboot is so fast that the node is never reported NotReady.
+    UNNOTICED = "unnoticed"
     LABEL_LOST = "label-lost"  # its node registers without wetopi.io/role
     AGENT_DOWN = "agent-down"  # its Cilium agent does not become ready
     TAINT_STAYS = "taint-stays"
@@ -69,20 +70,20 @@ class RebootOutcome(StrEnum):
 
 @dataclass(slots=True)
 class InjectedFaults:
-    """What waits to go wrong."""
+    """The injected faults that wait for the action that triggers them."""
 
-    # Nodes whose `rke2-killall.sh` ends nothing and says nothing.
+    # Nodes where `rke2-killall.sh` silently does nothing.
     killall_ignored_nodes: set[str] = field(default_factory=set)
     # Nodes whose keepalived leaves the VIP behind when it stops.
     stale_vip_nodes: set[str] = field(default_factory=set)
-    # Nodes where `systemctl stop rke2-server` ends with an error.
+    # Nodes where `systemctl stop rke2-server` fails.
     stop_failure_nodes: set[str] = field(default_factory=set)
     # Seconds that `systemctl stop rke2-server` takes on a node.
     stop_seconds: dict[str, float] = field(default_factory=dict)
     # Nodes whose rke2-server never becomes active again.
     start_failure_nodes: set[str] = field(default_factory=set)
     rejoin_outcomes: dict[str, RejoinOutcome] = field(default_factory=dict)  # per node
-    # Hosts on which a byte of a copied snapshot gets lost.
+    # Hosts where one byte of a copied snapshot is corrupted.
     corrupt_copy_hosts: set[str] = field(default_factory=set)
     # Hosts where a copy of another snapshot has the name and size of the next one.
     snapshot_name_clash_hosts: set[str] = field(default_factory=set)
@@ -90,24 +91,24 @@ class InjectedFaults:
     reset_outcome: ClusterResetOutcome = ClusterResetOutcome.SUCCESS
     # Per node, a pod that only the container runtime knows.
     orphaned_pods: dict[str, str] = field(default_factory=dict)
-    # Pods whose containers crash, and pods that never go once deleted.
+    # Pods whose containers crash, and pods that stay Terminating forever.
     crashing_pods: list[PodFilter] = field(default_factory=list)
     stuck_terminating_pods: list[PodFilter] = field(default_factory=list)
-    # Parts of names of images that no registry has.
+    # Substrings of the names of images that cannot be pulled.
     unpullable_images: list[str] = field(default_factory=list)
-    # Nodes that become Ready only after so many seconds.
+    # Seconds until each of these nodes becomes Ready.
     ready_delay_seconds: dict[str, float] = field(default_factory=dict)
     # Nodes that are Ready and NotReady in turn, and for how many seconds each.
     flapping_nodes: dict[str, tuple[float, float]] = field(default_factory=dict)
     # Per node, what goes wrong when it restarts.
     reboot_outcomes: dict[str, RebootOutcome] = field(default_factory=dict)
-    # Per node, seconds until a machine that restarts answers again.
+    # Seconds until each of these nodes is reachable after a reboot.
     boot_seconds: dict[str, float] = field(default_factory=dict)
-    # Nodes that `kubectl uncordon` leaves as they are, and says nothing.
+    # Nodes where `kubectl uncordon` reports success but does nothing.
     uncordon_ignored_nodes: set[str] = field(default_factory=set)
-    # Nodes whose taints of the controllers stay when they are Ready again.
+    # Nodes that keep their automatic taints after becoming Ready again.
     stuck_taint_nodes: set[str] = field(default_factory=set)
-    # Controllers (kind, namespace, name) that make up for nothing.
+    # Controllers (kind, namespace, name) that do not replace missing pods.
     stalled_controllers: set[tuple[str, str, str]] = field(default_factory=set)
     certificate_days: dict[str, int] = field(default_factory=dict)
     waivers: list[dict[str, str]] = field(default_factory=list)
@@ -118,20 +119,20 @@ class InjectedFaults:
     repeated_log_lines: dict[str, list[RepeatedLogLine]] = field(default_factory=dict)
 
     def should_crash(self, pod: KubeObject) -> bool:
-        """Whether the pod's containers crash as often as they are started."""
+        """Return whether a fault makes the pod's containers crash on every start."""
         return any(pods.matches(pod) for pods in self.crashing_pods)
 
 
 @dataclass(frozen=True, slots=True)
 class PodFilter:
-    """Pods that a fault is about; what is empty does not matter."""
+    """Selects the pods that a fault applies to. An empty field matches every pod."""
 
     namespace: str = ""
     labels: dict[str, str] = field(default_factory=dict)
     node: str = ""
 
     def matches(self, pod: KubeObject) -> bool:
-        """Whether the pod is one of them."""
+        """Return whether the pod matches the filter."""
         metadata = pod["metadata"]
         return (
             self.namespace in ("", metadata.get("namespace"))
@@ -142,7 +143,7 @@ class PodFilter:
 
 @dataclass(frozen=True, slots=True)
 class RepeatedLogLine:
-    """A line that a unit writes again and again."""
+    """A line that a unit logs repeatedly."""
 
     text: str
     times: int = 1  # how often; 0 is for ever

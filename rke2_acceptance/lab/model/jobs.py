@@ -1,4 +1,4 @@
-"""What runs on a host beyond its units: transient services, timers, a server that starts."""
+"""A host's background work: transient services, timers and the start of rke2-server."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -10,19 +10,17 @@ class TransientService:
 
     name: str  # with `.service`
     argv: tuple[str, ...]  # what it runs; the program is a path
-    remain_after_exit: bool = (
-        False  # RemainAfterExit: it stays `active (exited)` until it is stopped
-    )
+    # With RemainAfterExit, the service stays `active (exited)` until it is stopped.
+    remain_after_exit: bool = False
     # Files that stdout and stderr are appended to; empty is the journal.
     output_paths: tuple[str, str] = ("", "")
-    restart_delay: float | None = (
-        None  # Restart=on-failure: seconds until one that failed is started again
-    )
+    # With Restart=on-failure, the seconds until a failed service is restarted.
+    restart_delay: float | None = None
 
 
 @dataclass(slots=True)
 class BackgroundJobs:
-    """The work of one host that goes on by itself."""
+    """The background tasks, timers and locks of one host."""
 
     # Transient services that run now.
     services: dict[str, asyncio.Task[int]] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""What units write: the journal of a host, and the log files of its etcd pod."""
+"""Writes a host's journal and the log files of its etcd pod."""
 
 from datetime import datetime, timedelta
 
@@ -36,56 +36,58 @@ _STARTUP_ENTRIES = (
 
 
 def write_startup_journal(world: World, host: Host, since: datetime) -> None:
-    """What a control plane wrote when it was applied, from `since` on."""
+    """Write the journal entries of a control-plane node's first start, beginning at `since`."""
     for seconds, unit, program, message in _STARTUP_ENTRIES:
-        at = since + timedelta(seconds=seconds)
+        timestamp = since + timedelta(seconds=seconds)
         pid = 1 if program == "systemd" else host.units[unit].pid
-        text = f'time="{at:%Y-%m-%dT%H:%M:%SZ}" {message}' if program == "rke2" else message
-        host.journal.append(JournalEntry(at, unit, program, pid, text))
+        text = f'time="{timestamp:%Y-%m-%dT%H:%M:%SZ}" {message}' if program == "rke2" else message
+        host.journal.append(JournalEntry(timestamp, unit, program, pid, text))
     write_etcd_log(world, host, '{"level":"info","msg":"ready to serve client requests"}')
 
 
 def write_journal_entry(
     world: World, host: Host, unit: str, message: str, *, program: str = ""
 ) -> None:
-    """Add an entry at the host's present time."""
-    known = host.units.get(unit)
+    """Add a journal entry at the host's current time."""
+    unit_state = host.units.get(unit)
     program = program or unit.partition("-")[0].partition(".")[0]
-    pid = 1 if program == "systemd" else (known.pid if known else 0) or 2877
+    pid = 1 if program == "systemd" else (unit_state.pid if unit_state else 0) or 2877
     host.journal.append(JournalEntry(world.now(host), unit, program, pid, message))
 
 
 def write_rke2_journal_entry(world: World, host: Host, level: str, message: str) -> None:
-    """Add a line of rke2-server itself."""
+    """Add a logrus line from rke2-server to the journal."""
     write_journal_entry(
         world, host, RKE2_SERVER_JOURNAL_UNIT, format_logrus_line(world, host, level, message)
     )
 
 
 def format_logrus_line(world: World, host: Host, level: str, message: str) -> str:
-    """A logrus line as RKE2 prints it to a file or a pipe."""
+    """Return a logrus line as RKE2 prints it to a file or a pipe."""
     quoted = message.replace("\\", "\\\\").replace('"', '\\"')
     return f'time="{world.now(host):%Y-%m-%dT%H:%M:%SZ}" level={level} msg="{quoted}"'
 
 
 def print_logrus_line(call: Invocation, level: str, message: str) -> None:
-    """A logrus line of an rke2 command, on its stderr."""
+    """Print a logrus line on the stderr of an rke2 command."""
     call.print_error(format_logrus_line(call.world, call.host, level, message))
 
 
 def fail_with_fatal_log(call: Invocation, text: str) -> int:
-    """The last line of an rke2 command that fails; its status, 1."""
+    """Print the fatal log line of a failed rke2 command and return exit status 1."""
     print_logrus_line(call, "fatal", f"Error: {text}")
     return 1
 
 
 def write_etcd_log(world: World, host: Host, line: str, *, new_container: bool = False) -> None:
-    """Add a line to the etcd pod's log; `new_container` begins the file of a new container."""
+    """Append a line to the etcd pod's log. `new_container` starts a new log file."""
     manifest = world.seed.derive_hex("static", f"etcd-{host.name}", digits=32)
-    folder = f"/var/log/pods/kube-system_etcd-{host.name}_{manifest}/etcd"
-    at = f"{world.now(host):%Y-%m-%dT%H:%M:%S.%f}000Z"
+    directory = f"/var/log/pods/kube-system_etcd-{host.name}_{manifest}/etcd"
+    timestamp = f"{world.now(host):%Y-%m-%dT%H:%M:%S.%f}000Z"
     if new_container or not host.etcd_logs:
-        path = f"{folder}/{len(host.etcd_logs)}.log"
+        path = f"{directory}/{len(host.etcd_logs)}.log"
         host.files.add_file(path, b"", 0o640)
         host.etcd_logs.append(path)
-    host.files.write(host.etcd_logs[-1], f"{at} stderr F {line}\n".encode(), "root", append=True)
+    host.files.write(
+        host.etcd_logs[-1], f"{timestamp} stderr F {line}\n".encode(), "root", append=True
+    )

@@ -1,4 +1,4 @@
-"""Which machines the lab has: names, addresses and roles of the runbook's table of VMs."""
+"""The names, addresses and roles of the lab's machines, from the runbook's table of VMs."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class MachineRole(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """One VM, or a Proxmox node, which lives on itself and has no id."""
+    """A VM, or a Proxmox node, which is its own `proxmox_node` and has no VM ID."""
 
     name: str
     address: str
@@ -48,7 +48,7 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """All machines; nodes are the control planes and then the workers."""
+    """All machines of the lab. `nodes` lists the control-plane nodes before the workers."""
 
     bastion: Machine
     gateway: Machine
@@ -56,22 +56,22 @@ class Layout:
 
     @property
     def control_planes(self) -> tuple[Machine, ...]:
-        """The three control planes, the bootstrapping one first."""
+        """Return the three control-plane nodes, starting with the bootstrap node."""
         return tuple(node for node in self.nodes if node.role is MachineRole.CONTROL_PLANE)
 
     @property
     def workers(self) -> tuple[Machine, ...]:
-        """The platform workers."""
+        """Return the platform workers."""
         return tuple(node for node in self.nodes if node.role is MachineRole.WORKER)
 
     @property
     def machines(self) -> tuple[Machine, ...]:
-        """Every machine with an address on the node LAN."""
+        """Return every machine with an address on the node LAN."""
         return (self.bastion, self.gateway, *self.nodes)
 
     @property
     def hypervisors(self) -> tuple[Machine, ...]:
-        """The Proxmox nodes that the machines live on: servers at a provider, outside the LAN."""
+        """Return the Proxmox nodes that host the VMs. They are outside the node LAN."""
         names = dict.fromkeys(machine.proxmox_node for machine in self.machines)
         first = IPv4Address("203.0.113.11")
         return tuple(
@@ -81,7 +81,10 @@ class Layout:
 
     @classmethod
     def from_node_count(cls, node_count: int) -> Layout:
-        """Three control planes and `nodes - 3` workers; ValueError if the lab cannot have them."""
+        """Return a layout with three control-plane nodes and workers for the rest.
+
+        Raise ValueError unless `node_count` is between 3 and 300.
+        """
         if not 3 <= node_count <= 300:
             raise ValueError(f"the lab has 3 to 300 nodes, not {node_count}")
         return cls(
@@ -101,5 +104,6 @@ _CONTROL_PLANES = (
 def _build_worker(number: int) -> Machine:
     address = str(IPv4Address("10.72.0.40") + number)
     hypervisor = ("ns31826929", "ns3226931", "ns31826925")[(number - 1) % 3]
-    vm_id = number + (8020 if number <= 10 else 8090)  # The gateway's sits among the workers'.
+    # Skip the gateway's VM ID, which lies in the workers' range.
+    vm_id = number + (8020 if number <= 10 else 8090)
     return Machine(f"rke-platform{number:02}", address, MachineRole.WORKER, hypervisor, vm_id)

@@ -6,7 +6,7 @@ from enum import Enum
 
 
 class Phase(Enum):
-    """The runbook's phases in their executable order; a world at a phase has all earlier ones."""
+    """The runbook's phases in execution order. Each phase includes all earlier ones."""
 
     ZERO = "0"
     B = "b"
@@ -21,16 +21,16 @@ class Phase(Enum):
 
     @property
     def position(self) -> int:
-        """Place in the executable order, from 0."""
+        """Return the phase's zero-based position in execution order."""
         return list(Phase).index(self)
 
     def has_reached(self, other: Phase) -> bool:
-        """Whether a world at this phase has `other` applied."""
+        """Return whether this phase is `other` or a later one."""
         return self.position >= other.position
 
     @classmethod
     def from_name(cls, text: str) -> Phase:
-        """The phase of that name, in any case; ValueError if there is none."""
+        """Return the phase with this name, ignoring case, or raise ValueError."""
         try:
             return cls(text.strip().lower())
         except ValueError:

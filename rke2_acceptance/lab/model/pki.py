@@ -33,7 +33,7 @@ _CA_KEY_USAGE = x509.KeyUsage(
 
 @dataclass(frozen=True, slots=True)
 class IssuedCertificate:
-    """A certificate (leaf alone) and its key, PEM."""
+    """A certificate without its chain, and its private key, both in PEM format."""
 
     certificate: bytes
     key: bytes
@@ -41,56 +41,60 @@ class IssuedCertificate:
 
 @dataclass(frozen=True, slots=True)
 class ClientIdentity:
-    """Who a client certificate names, and whether it counts now."""
+    """The user in a client certificate, and whether the certificate is currently valid."""
 
     user: str
     is_valid: bool
 
 
 class Pki:
-    """Issues what RKE2 would have issued on the cluster of this seed."""
+    """Issues the certificates that RKE2 would have issued, derived from the seed."""
 
     def __init__(self, seed: Seed) -> None:
         self._seed = seed
 
     @cached_property
     def server_ca(self) -> IssuedCertificate:
-        """Signs what the API serves."""
+        """Return the CA that signs the API's serving certificates."""
         return self._issue_ca_certificate("rke2-server-ca")
 
     @cached_property
     def client_ca(self) -> IssuedCertificate:
-        """Signs who may ask the API."""
+        """Return the CA that signs the certificates of the API's clients."""
         return self._issue_ca_certificate("rke2-client-ca")
 
     @cached_property
     def etcd_ca(self) -> IssuedCertificate:
-        """Signs etcd's servers and clients."""
+        """Return the CA that signs etcd's server and client certificates."""
         return self._issue_ca_certificate("etcd-server-ca")
 
     @cached_property
     def foreign_ca(self) -> IssuedCertificate:
-        """An authority that is not the cluster's."""
+        """Return a CA that does not belong to the cluster."""
         return self._issue_ca_certificate("some-other-ca")
 
     def issue_serving_certificate(
         self, node: str, names: tuple[str, ...], *, use_foreign_ca: bool = False
     ) -> IssuedCertificate:
-        """The API's certificate of one control plane, valid for these names and addresses."""
-        by = "some-other-ca" if use_foreign_ca else "rke2-server-ca"
-        more = [x509.SubjectAlternativeName(map(_build_subject_alt_name, names))] if names else []
-        return self._issue(f"serving {node}", by, "CN=kube-apiserver", _SERVER_AUTH_USAGE, *more)
+        """Return a node's API serving certificate, valid for these names and addresses."""
+        issuer = "some-other-ca" if use_foreign_ca else "rke2-server-ca"
+        extensions = (
+            [x509.SubjectAlternativeName(map(_build_subject_alt_name, names))] if names else []
+        )
+        return self._issue(
+            f"serving {node}", issuer, "CN=kube-apiserver", _SERVER_AUTH_USAGE, *extensions
+        )
 
     def issue_admin_certificate(self, *, expired: bool = False) -> IssuedCertificate:
-        """system:admin of group system:masters, as in rke2.yaml."""
+        """Return the certificate in rke2.yaml, for system:admin in the group system:masters."""
         return self._issue_client_certificate("system:admin", expired=expired)
 
     def issue_apiserver_client_certificate(self) -> IssuedCertificate:
-        """What client-kube-apiserver.crt holds."""
+        """Return the certificate in client-kube-apiserver.crt."""
         return self._issue_client_certificate("system:apiserver")
 
     def issue_etcd_client_certificate(self, name: str) -> IssuedCertificate:
-        """A certificate etcd accepts."""
+        """Return a client certificate that etcd accepts."""
         return self._issue(f"etcd {name}", "etcd-server-ca", f"CN={name}", _CLIENT_AUTH_USAGE)
 
     def _issue_client_certificate(self, user: str, *, expired: bool = False) -> IssuedCertificate:
@@ -110,12 +114,12 @@ class Pki:
         *extensions: x509.ExtensionType,
         days: float = 365,
     ) -> IssuedCertificate:
-        """A certificate signed by the authority of that name; without a subject, its own."""
+        """Return a certificate signed by the named CA, or the CA's own if `subject` is empty."""
         seed, issuer = self._seed, f"CN={issuer_name}@{int(self._seed.created_at.timestamp())}"
         key = Ed25519PrivateKey.from_private_bytes(seed.derive_bytes("pki", label))
         signer = Ed25519PrivateKey.from_private_bytes(seed.derive_bytes("pki", issuer_name))
-        # Issued a day before the cluster came to be: a controller whose clock is behind still
-        # accepts it, and a one-minute lifetime is long over.
+        # Backdate by a day, so that a workstation whose clock is behind accepts the certificate and
+        # a one-minute lifetime has already expired.
         begin = seed.created_at - timedelta(days=1)
         builder = (
             x509.CertificateBuilder()
@@ -139,7 +143,7 @@ class Pki:
 
 @lru_cache(maxsize=64)
 def parse_client_identity(certificate: bytes) -> ClientIdentity:
-    """Who a PEM client certificate names; ValueError if it is none."""
+    """Return the identity in a PEM client certificate; raise ValueError if it is malformed."""
     parsed = x509.load_pem_x509_certificate(certificate)
     user = parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     valid = parsed.not_valid_before_utc <= datetime.now(UTC) <= parsed.not_valid_after_utc

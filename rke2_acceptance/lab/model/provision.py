@@ -1,4 +1,4 @@
-"""The files each machine has: the base system, and what the runbook's roles put on it."""
+"""Installs each machine's files: the base system and those from the runbook's roles."""
 
 from base64 import b64encode
 from collections.abc import Callable
@@ -52,7 +52,7 @@ ID_LIKE=debian
 
 
 def provision_base_system(host: Host) -> None:
-    """A fresh Ubuntu machine."""
+    """Install the files of a fresh Ubuntu system on the host."""
     files = host.files
     for program, path in UBUNTU_PROGRAM_PATHS.items():
         files.add_binary(path, program)
@@ -83,19 +83,19 @@ def _render_proc_mounts(host: Host) -> bytes:
 
 
 def provision_hypervisors(world: World) -> None:
-    """What a Proxmox node has beyond an Ubuntu machine, as far as it is asked."""
+    """Install `qm` on the Proxmox nodes."""
     for machine in world.layout.hypervisors:
         world.hosts[machine.name].files.add_binary("/usr/sbin/qm", "qm", size=115)
 
 
 def provision_netstat_counters(world: World) -> None:
-    """What each machine's kernel counts."""
+    """Add `/proc/net/netstat` to every host."""
     for host in world.hosts.values():
         host.files.add_file("/proc/net/netstat", partial(render_proc_netstat, world, host), 0o444)
 
 
 def provision_control_plane(world: World, host: Host, *, bootstrap: bool) -> None:
-    """What the roles keepalived and rke2-server leave on a control plane."""
+    """Install the files of the keepalived and rke2-server roles on a control-plane node."""
 
     def pair(name: str, issue: Callable[[], IssuedCertificate]) -> None:
         files.add_file(f"{SERVER_TLS_DIR}/{name}.crt", lambda: issue().certificate)
@@ -104,8 +104,8 @@ def provision_control_plane(world: World, host: Host, *, bootstrap: bool) -> Non
     files, pki = host.files, world.pki
     _install_keepalived(world, host)
     _install_rke2(host, configs.render_server_config(_get_server_token(world), bootstrap=bootstrap))
-    for folder in ("", "/tls", "/tls/etcd", "/db", "/db/etcd", "/db/snapshots"):
-        files.add_directory(f"{RKE2_DATA_DIR}/server{folder}", 0o700)
+    for directory in ("", "/tls", "/tls/etcd", "/db", "/db/etcd", "/db/snapshots"):
+        files.add_directory(f"{RKE2_DATA_DIR}/server{directory}", 0o700)
     files.add_file(
         RKE2_KUBECONFIG_PATH, partial(_render_admin_kubeconfig, world, "127.0.0.1"), 0o600
     )
@@ -126,7 +126,7 @@ def provision_control_plane(world: World, host: Host, *, bootstrap: bool) -> Non
 
 
 def provision_worker(world: World, host: Host) -> None:
-    """What the role rke2-agent leaves on a worker."""
+    """Install the files of the rke2-agent role on a worker."""
     _install_rke2(host, configs.render_agent_config(_get_server_token(world)))
     host.files.add_file(
         f"{RKE2_DATA_DIR}/agent/kubelet.kubeconfig", b"apiVersion: v1\nkind: Config\n", 0o600
@@ -134,7 +134,7 @@ def provision_worker(world: World, host: Host) -> None:
 
 
 def provision_bastion(world: World) -> None:
-    """What ops01 has by that phase (runbook, 0 item 9 and phase E)."""
+    """Install the bastion's kubeconfig and tools from phase E on (runbook, 0 item 9 and E)."""
     if world.phase.has_reached(Phase.E):
         files, content = world.bastion.files, partial(_render_admin_kubeconfig, world, layout.VIP)
         files.add_directory("/home/ubuntu/secrets", 0o700, "ubuntu")
@@ -150,7 +150,7 @@ def _render_admin_kubeconfig(world: World, address: str) -> bytes:
 
 
 def get_join_secret(world: World) -> str:
-    """What a joining node must know; the controller's token file holds just this."""
+    """Return the secret part of the join token, which the workstation's token file holds."""
     return world.seed.derive_hex("token", digits=32)
 
 
@@ -161,7 +161,9 @@ def _get_server_token(world: World) -> str:
 
 def _install_keepalived(world: World, host: Host) -> None:
     files = host.files
-    peers = [each.address for each in world.layout.control_planes if each is not host.machine]
+    peers = [
+        machine.address for machine in world.layout.control_planes if machine is not host.machine
+    ]
     conf = configs.render_keepalived_conf(host.machine, peers)
     files.add_file(KEEPALIVED_CONF_PATH, conf.encode())
     files.add_file(CHECK_SCRIPT_PATH, configs.CHECK_SCRIPT_TEXT.encode(), 0o755)

@@ -1,7 +1,7 @@
-"""Where every identity of the lab comes from: one seed kept under the reports folder.
+"""The seed, stored in the reports directory, from which all of the lab's identities derive.
 
-Keys, certificates, ids and UIDs are derived from it, so the runs of one rehearsal meet one cluster
-and nothing else has to be stored (contract: design, section 4).
+Keys, certificates, IDs and UIDs are derived from it, so all runs of a rehearsal see the same
+cluster and nothing else has to be stored.
 """
 
 from __future__ import annotations
@@ -24,31 +24,30 @@ _NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 @dataclass(frozen=True, slots=True)
 class Seed:
-    """32 random bytes and when they were drawn."""
+    """32 random bytes and the time at which they were generated."""
 
     value: bytes  # the secret everything is derived from
-    created_at: (
-        datetime  # when the lab cluster came to be; certificates and creation times count from it
-    )
+    # When the cluster was created. Certificates and creation times are relative to it.
+    created_at: datetime
 
     def derive_bytes(self, *names: str, size: int = 32) -> bytes:
-        """`size` bytes that belong to these names alone."""
+        """Return `size` bytes derived from the seed and these names."""
         return hashlib.shake_256(self.value + "\0".join(names).encode()).digest(size)
 
     def derive_hex(self, *names: str, digits: int) -> str:
-        """Lower-case hexadecimal digits."""
+        """Return lowercase hexadecimal digits derived from the seed and these names."""
         return self.derive_bytes(*names, size=(digits + 1) // 2).hex()[:digits]
 
     def derive_integer(self, *names: str) -> int:
-        """An unsigned 64-bit number beyond 2**53, as etcd's ids are."""
+        """Return a derived unsigned 64-bit integer above 2**53, like etcd's IDs."""
         return int.from_bytes(self.derive_bytes(*names, size=8), "big") | 1 << 62
 
     def derive_uuid(self, *names: str) -> str:
-        """A version-4 UUID as text."""
+        """Return a version 4 UUID derived from the seed and these names."""
         return str(uuid.UUID(bytes=self.derive_bytes(*names, size=16), version=4))
 
     def derive_name_suffix(self, *names: str, digits: int) -> str:
-        """Letters as the API server generates them: without vowels and look-alikes."""
+        """Return a derived name suffix in the alphabet that the API server uses for them."""
         return "".join(
             _NAME_SUFFIX_ALPHABET[byte % len(_NAME_SUFFIX_ALPHABET)]
             for byte in self.derive_bytes("suffix", *names, size=digits)
@@ -56,14 +55,14 @@ class Seed:
 
     @classmethod
     def load_or_create(cls, folder: Path) -> Seed:
-        """The folder's seed, drawn now if it has none. Labs that start together agree on one."""
+        """Load the directory's seed, creating it if needed. Concurrent labs get the same seed."""
         path = folder / "seed.json"
         if not path.exists():
-            born = datetime.now(UTC).isoformat(timespec="seconds")
+            created_at = datetime.now(UTC).isoformat(timespec="seconds")
             with tempfile.NamedTemporaryFile("w", dir=folder) as draft, suppress(FileExistsError):
-                draft.write(json.dumps({"seed": secrets.token_hex(32), "born": born}) + "\n")
+                draft.write(json.dumps({"seed": secrets.token_hex(32), "born": created_at}) + "\n")
                 draft.flush()
-                # A hard link appears whole or not at all, and never replaces another lab's seed.
+                # Creating a hard link is atomic and never replaces another lab's seed.
                 path.hardlink_to(draft.name)
         try:
             stored = json.loads(path.read_text(encoding="utf-8"))

@@ -1,4 +1,4 @@
-"""What happens later in the world, and who is told when it has changed."""
+"""Schedules later events in the world and notifies watchers of changes."""
 
 import asyncio
 import math
@@ -7,9 +7,9 @@ from typing import Any
 
 
 class Timeline:
-    """Runs what outlives the command that began it: timers, services, servers that start.
+    """Runs what outlives the command that started it: timers, services and server starts.
 
-    Before `start` the world stands still: faults and scenarios find every consequence at once.
+    No time passes before `start`, so faults and scenarios take full effect immediately.
     """
 
     def __init__(self) -> None:
@@ -19,11 +19,11 @@ class Timeline:
         self.is_running = False
 
     def start(self) -> None:
-        """Let time pass from now on."""
+        """Start the timeline, so that delayed actions can be scheduled."""
         self.is_running = True
 
     def close(self) -> None:
-        """Stop everything; nothing of this world happens any more."""
+        """Stop the timeline and cancel all its timers and tasks."""
         self.is_running = False
         for event in self._events:
             event.cancel()
@@ -36,7 +36,7 @@ class Timeline:
         self._watchers.append(watcher)
 
     def notify_watchers(self) -> None:
-        """Tell the watchers."""
+        """Call every watcher, if the timeline is running."""
         if self.is_running:
             for watcher in list(self._watchers):
                 watcher()
@@ -44,7 +44,7 @@ class Timeline:
     def call_later(
         self, seconds: float, action: Callable[[], object]
     ) -> asyncio.TimerHandle | None:
-        """Do something after so many seconds; cancel it by the handle. None never happens."""
+        """Schedule `action` after `seconds` and return its handle, or None if it will never run."""
         if not self.is_running or math.isinf(seconds):
             return None
 
@@ -58,7 +58,7 @@ class Timeline:
         return handle
 
     def fast_forward(self, min_delay: float = 1.0) -> None:
-        """Let what is due later than so many seconds from now happen at once, in its order."""
+        """Run now, in order, all actions that are due more than `min_delay` seconds from now."""
         horizon = asyncio.get_running_loop().time() + min_delay
         for handle, fire in sorted(self._events.items(), key=lambda event: event[0].when()):
             if handle.when() > horizon and not handle.cancelled():
@@ -66,7 +66,7 @@ class Timeline:
                 fire()
 
     def start_task(self, coroutine: Coroutine[Any, Any, int]) -> asyncio.Task[int]:
-        """Begin work that nobody's connection can end."""
+        """Start a background task that keeps running when its client disconnects."""
         task = asyncio.get_running_loop().create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._handle_task_done)
@@ -77,6 +77,6 @@ class Timeline:
         self.notify_watchers()
 
     async def sleep(self, seconds: float) -> None:
-        """Let time pass; what was changed until now is seen by all."""
+        """Notify the watchers of the changes so far, and then sleep."""
         self.notify_watchers()
         await asyncio.sleep(seconds)

@@ -1,4 +1,4 @@
-"""Transient systemd units: one-shot services and timers that outlive whoever asked for them."""
+"""Transient systemd services and timers, which outlive the command that created them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SIGTERM_STATUS = 15
 
 
 class ServiceOutputStream(bytearray):
-    """A stream whose bytes are in a file, or as lines in the journal, once they are written."""
+    """An output stream that writes directly to a file, or line by line to the journal."""
 
     def __init__(self, world: World, host: Host, service: TransientService, path: str) -> None:
         super().__init__()
@@ -51,7 +51,7 @@ class ServiceOutputStream(bytearray):
 def start_transient_service(
     world: World, host: Host, service: TransientService
 ) -> asyncio.Task[int]:
-    """Run it in the background; the task's result is its exit status."""
+    """Run the service in the background and return a task that yields its exit status."""
     host.units[service.name] = replace(
         _build_unit(service), active="activating", sub="start", started=world.now(host), pid=5120
     )
@@ -63,7 +63,7 @@ def start_transient_service(
 def start_transient_timer(
     world: World, host: Host, service: TransientService, seconds: float
 ) -> None:
-    """Start it after so many seconds unless its timer is stopped before."""
+    """Create a timer that starts the service after `seconds`, unless it is stopped first."""
     host.units[service.name] = _build_unit(service).as_stopped()
     timer = f"{service.name.removesuffix('.service')}.timer"
     described = _build_unit(service).description
@@ -79,7 +79,7 @@ def start_transient_timer(
 
 
 def stop_transient_unit(host: Host, name: str) -> None:
-    """`systemctl stop` of a transient unit; nothing is left of one that had not failed."""
+    """Stop a transient unit as `systemctl stop` does, and unload it unless it has failed."""
     if name.endswith(".timer"):
         handle = host.jobs.timers.pop(name, None)
         if handle is not None:
@@ -99,7 +99,7 @@ def stop_transient_unit(host: Host, name: str) -> None:
 
 
 def unload_transient_unit(host: Host, name: str) -> None:
-    """Unload it."""
+    """Remove a transient unit from the host."""
     host.units.pop(name, None)
     host.jobs.services.pop(name, None)
 
@@ -135,6 +135,6 @@ async def _run_service(world: World, host: Host, service: TransientService) -> i
 
 
 def _restart_unless_stopped(world: World, host: Host, service: TransientService) -> None:
-    """Start it again, unless somebody has stopped it meanwhile."""
+    """Restart the service, unless it has been stopped in the meantime."""
     if service.name in host.units:
         start_transient_service(world, host, service)

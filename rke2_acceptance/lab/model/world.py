@@ -1,7 +1,7 @@
-"""The state of the whole lab cluster, and what follows from it.
+"""The state of the whole simulated cluster, and the behaviour that follows from it.
 
-Commands and API calls read this state and change it: a stopped keepalived moves the VIP, a dead
-etcd member makes its own API not ready. Answers are never canned (contract: design, section 4).
+Commands and API calls read and change this state: stopping keepalived moves the VIP, and a dead
+etcd member makes its node's API not ready. Responses are computed from the state, not canned.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ PROCESS_BY_PORT = {
 
 
 class TcpOutcome(Enum):
-    """What a TCP connection attempt meets."""
+    """The outcome of a TCP connection attempt."""
 
     OPEN = auto()
     REFUSED = auto()
@@ -73,7 +73,7 @@ class TcpOutcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ConnectionAttempt:
-    """Where a connection attempt ended; `host` is set when a machine answered, also with RST."""
+    """The result of a connection attempt. `host` is the machine at the address, if any."""
 
     outcome: TcpOutcome
     host: Host | None = None
@@ -97,31 +97,33 @@ class ClusterControllers(Protocol):
 
 @dataclass(slots=True)
 class World:
-    """Everything the lab knows."""
+    """The complete state of the lab."""
 
     seed: Seed
     layout: Layout
     phase: Phase
     hosts: dict[str, Host]
-    # One cluster in health; a split makes more. Every control plane belongs to one.
+    # A healthy world has one etcd cluster, and a split brain has more. Every control-plane node
+    # belongs to one.
     etcd: list[EtcdCluster]
     objects: ObjectStore
     pki: Pki
     cluster: ClusterControllers  # scheduler, kubelets and controllers of the Kubernetes objects
-    # Holders that a fault decrees whatever the election says.
+    # VIP holders that a fault sets regardless of the election.
     vip_override: tuple[str, ...] | None = None
-    # Wire-level answers that come before the model's.
+    # Canned replies, which take precedence over the simulation.
     replies: list[CannedReply] = field(default_factory=list)
-    # New connections the bastion still takes; None is no limit.
+    # How many more connections the bastion accepts. None means no limit.
     bastion_connections_remaining: int | None = None
     bastion_resets: bool = False
-    admin_expired: bool = False  # the admin certificate in every rke2.yaml is out of date
+    # Whether the admin certificate in every rke2.yaml has expired.
+    admin_expired: bool = False
     lost_ping_count: int = 0  # how many pings to the VIP are lost, whoever sends them
-    # What commands print on stderr beside their answers.
+    # Extra text that commands print on stderr.
     stderr_noises: list[StderrNoise] = field(default_factory=list)
-    # Links that break when a command has done its work.
+    # Connections that drop after a command has run.
     pending_link_cuts: list[PendingLinkCut] = field(default_factory=list)
-    # What is wrong with single requests to the API.
+    # Faults in individual API requests.
     api_rules: list[ApiFaultRule] = field(default_factory=list)
     # Limits of the inventory that a fault or a scenario changes.
     limits: dict[str, float] = field(default_factory=dict)
@@ -129,29 +131,30 @@ class World:
     timeline: Timeline = field(default_factory=Timeline)
     election: VipElection = field(default_factory=VipElection)
     controllers: NodeControllers = field(default_factory=NodeControllers)
-    # What goes wrong when something is changed, not before.
+    # Faults that take effect on a later action.
     faults: InjectedFaults = field(default_factory=InjectedFaults)
-    # What runs in pods, and what it has printed.
+    # The containers of all pods, with their logs.
     containers: ContainerRuntime = field(default_factory=ContainerRuntime)
-    # Where what the lab does not know is recorded when no command waits for it.
+    # Where background jobs record commands that the lab does not model.
     log: CommandLog | None = None
-    serial: int = 0  # counts what came to be after the build, so that it gets names of its own
-    flows: FlowState = field(default_factory=FlowState)  # what passed between pods, for Hubble
+    # Counts objects created after the build, to give them unique names.
+    serial: int = 0
+    # The traffic between pods, for Hubble.
+    flows: FlowState = field(default_factory=FlowState)
     cilium: CiliumState = field(default_factory=CiliumState)  # what faults have done to Cilium
-    # What lies on ops01 and is more than files.
+    # The bastion's state apart from its files.
     operations: BastionState = field(default_factory=BastionState)
-    # What the next connectivity tests find, by decree.
+    # The injected results of the next connectivity tests.
     connectivity: ConnectivityFaults = field(default_factory=ConnectivityFaults)
     ceph_lan: CephLan = field(default_factory=CephLan)  # the network beyond the gateway
-    # The storage beyond the nodes, and Secrets as etcd keeps them.
+    # The Ceph storage, and the format in which etcd stores Secrets.
     storage: StorageState = field(default_factory=StorageState)
     gitops: ArgoCdState = field(default_factory=ArgoCdState)  # what Argo CD does
-    proxmox: ProxmoxState = field(
-        default_factory=ProxmoxState
-    )  # the VMs as their Proxmox nodes know them
+    # The VMs as their Proxmox nodes report them.
+    proxmox: ProxmoxState = field(default_factory=ProxmoxState)
 
     def start(self) -> None:
-        """Let time pass: from now on, consequences take as long as `pace` says."""
+        """Start the timeline and the controllers. From now on, changes take `delays` to happen."""
         self.timeline.start()
         for host in self.hosts.values():
             host.files.clock = lambda host=host: self.now(host).timestamp()
@@ -163,37 +166,37 @@ class World:
 
     @property
     def bastion(self) -> Host:
-        """The host with the public address."""
+        """Return the bastion host."""
         return self.hosts[self.layout.bastion.name]
 
     @property
     def control_planes(self) -> list[Host]:
-        """The control planes, applied or not."""
+        """Return the control-plane hosts, including those that have not joined yet."""
         return [self.hosts[machine.name] for machine in self.layout.control_planes]
 
     @property
     def first_control_plane(self) -> Host:
-        """The one that bootstraps."""
+        """Return the control-plane host that bootstraps the cluster."""
         return self.control_planes[0]
 
     def now(self, host: Host | None = None) -> datetime:
-        """The time on that host's clock."""
+        """Return the current time on the host's clock, or the true time without a host."""
         return datetime.now(UTC) + timedelta(seconds=host.clock_offset if host else 0.0)
 
     def next_serial(self) -> str:
-        """A number that nothing in this world has had, to derive a name or UID from."""
+        """Return a new number that is unique in this world, for deriving a name or a UID."""
         self.serial += 1
         return str(self.serial)
 
     def get_etcd_cluster(self, host: Host) -> EtcdCluster | None:
-        """The etcd cluster whose member runs, or ran, on that host."""
+        """Return the etcd cluster whose member runs, or ran, on that host."""
         for cluster in self.etcd:
             if any(member.node == host.name for member in cluster.members):
                 return self.refresh_live_members(cluster)
         return None
 
     def refresh_live_members(self, cluster: EtcdCluster) -> EtcdCluster:
-        """The cluster, knowing which of its members run now."""
+        """Update which members of the etcd cluster are running, and return the cluster."""
         cluster.alive_nodes = frozenset(
             host.name
             for host in self.control_planes
@@ -202,19 +205,19 @@ class World:
         return cluster
 
     def get_cluster_store(self, cluster: EtcdCluster) -> ObjectStore:
-        """The objects in that cluster: its own, else the world's."""
+        """Return the etcd cluster's own object store, or else the world's main store."""
         store = self.objects if cluster.objects is None else cluster.objects
         if not store.read_hooks:
             node_heartbeat.register_heartbeat_views(self, store)
         return store
 
     def get_host_store(self, host: Host) -> ObjectStore:
-        """The objects as the API of that control plane reads them from its own etcd."""
+        """Return the object store that the host's API server reads from its etcd member."""
         cluster = self.get_etcd_cluster(host)
         return self.objects if cluster is None else self.get_cluster_store(cluster)
 
     def is_api_ready(self, host: Host) -> bool:
-        """Whether the host's own API says `ok`: it needs its own etcd member and quorum."""
+        """Return whether the host's API server is ready, which needs its etcd member and quorum."""
         return (
             "kube-apiserver" in host.processes
             and not host.api_hangs
@@ -222,27 +225,27 @@ class World:
         )
 
     def is_etcd_available(self, host: Host) -> bool:
-        """Whether the member on that host can commit."""
+        """Return whether the host's etcd member is running and can commit writes."""
         cluster = self.get_etcd_cluster(host) if "etcd" in host.processes else None
         return cluster is not None and cluster.has_quorum and not cluster.leaderless
 
     def is_vip_check_passing(self, host: Host) -> bool:
-        """Whether keepalived's check script succeeds there (runbook, phase B)."""
+        """Return whether keepalived's check script succeeds on the host (runbook, phase B)."""
         return self.is_api_ready(host) and "supervisor" in host.processes
 
     def list_vip_holders(self) -> list[Host]:
-        """The control planes with the VIP on an interface, by keepalived's own rules."""
+        """Return the control-plane hosts that have the VIP on an interface."""
         if self.vip_override is not None:
             return [self.hosts[name] for name in self.vip_override]
         masters = self.election.get_masters(self)
         return [host for host in self.control_planes if host.has_stale_vip or host.name in masters]
 
     def has_vip(self, host: Host) -> bool:
-        """Whether the VIP is on one of the host's interfaces."""
+        """Return whether the VIP is on one of the host's interfaces."""
         return any(holder is host for holder in self.list_vip_holders())
 
     def find_host_by_address(self, address: str, source: Host) -> Host | None:
-        """The machine that answers ARP for an address, as `source` would see it."""
+        """Return the host that responds to ARP requests from `source` for an address, or None."""
         if address == layout.VIP:
             holders = [host for host in self.list_vip_holders() if host.link is LinkState.UP]
             return source if source in holders else next(iter(holders), None)
@@ -252,7 +255,7 @@ class World:
         return None
 
     def connect(self, source: Host, address: str, port: int) -> ConnectionAttempt:
-        """What a TCP connection from `source` meets."""
+        """Simulate a TCP connection from `source` and return the result."""
         local = address.startswith("127.")
         if not local and is_ceph_address(address):
             return self._connect_to_ceph_monitor(source, address, port)
@@ -274,7 +277,7 @@ class World:
         return ConnectionAttempt(TcpOutcome.OPEN if open_ else TcpOutcome.REFUSED)
 
     def is_listening(self, host: Host, port: int) -> bool:
-        """Whether something accepts on that port of the host."""
+        """Return whether a process on the host listens on this port."""
         if port == SSH_PORT:
             return host.ssh is not SshdState.REFUSED
         if port == HUBBLE_PORT:
@@ -283,6 +286,6 @@ class World:
 
 
 class WorldProvider(Protocol):
-    """Who holds the world; it is another one after each phase that is applied."""
+    """The owner of the current world, which is replaced whenever a phase is applied."""
 
     world: World

@@ -1,4 +1,4 @@
-"""The commands that belong to the shell itself."""
+"""The shell's builtin commands."""
 
 import asyncio
 import posixpath
@@ -18,15 +18,15 @@ _SET_OPTIONS_BY_LETTER = {"e": "errexit", "u": "nounset", "x": "xtrace"}
 
 
 async def _run_state_builtin(call: Invocation) -> None:
-    """The builtins that only read or change the shell's own state."""
+    """Run a builtin that only reads or changes the shell's own state."""
     shell = call.shell
     match call.argv:
         case [":", *_]:
             pass
         case ["exit", *status]:
             raise ShellExitError(int(status[0]) & 255 if status else shell.status)
-        case ["export", *words]:
-            shell.variables |= dict(word.split("=", 1) for word in words if "=" in word)
+        case ["export", *arguments]:
+            shell.variables |= dict(word.split("=", 1) for word in arguments if "=" in word)
         case ["unset", *names]:
             shell.variables = {k: value for k, value in shell.variables.items() if k not in names}
         case ["pwd", *_]:
@@ -44,12 +44,12 @@ async def _run_state_builtin(call: Invocation) -> None:
 
 
 async def _builtin_set(call: Invocation) -> None:
-    words = iter(call.arguments)
-    for word in words:
+    arguments = iter(call.arguments)
+    for word in arguments:
         if word == "--":
-            call.shell.arguments = list(words)
+            call.shell.arguments = list(arguments)
         for letter in word[1:] if word != "--" else "":
-            option = next(words, "") if letter == "o" else _SET_OPTIONS_BY_LETTER.get(letter)
+            option = next(arguments, "") if letter == "o" else _SET_OPTIONS_BY_LETTER.get(letter)
             if option not in (*_SET_OPTIONS_BY_LETTER.values(), "pipefail") or word[0] not in "-+":
                 raise UsageError(f"{call.shell.name}: the lab does not know `set {word}`", 2)
             if option != "xtrace":  # The trace is not printed.
@@ -62,9 +62,9 @@ async def _builtin_exec(call: Invocation) -> None:
 
 
 async def _builtin_cd(call: Invocation) -> None:
-    wanted = call.arguments[0] if call.arguments else call.shell.variables["HOME"]
-    path, call.name = posixpath.normpath(call.make_absolute(wanted)), call.shell.name
-    with call.report_file_errors(f"cd: {wanted}"):
+    directory = call.arguments[0] if call.arguments else call.shell.variables["HOME"]
+    path, call.name = posixpath.normpath(call.make_absolute(directory)), call.shell.name
+    with call.report_file_errors(f"cd: {directory}"):
         entry = call.files.get_entry(path, call.user)
         if entry.kind is not FileType.DIRECTORY or not entry.allows(call.user, 1):
             raise FileError(
@@ -75,11 +75,11 @@ async def _builtin_cd(call: Invocation) -> None:
 
 async def _builtin_read(call: Invocation) -> int:
     *names, last = call.parse_options("-r -s", rc=2).positional or ["REPLY"]
-    line, between = await call.streams.stdin.read_line(), call.shell.variables.get("IFS", " \t")
-    text, blanks = line.decode(errors="replace").rstrip("\n"), "".join({*between} & {*" \t"})
+    line, separators = await call.streams.stdin.read_line(), call.shell.variables.get("IFS", " \t")
+    text, blanks = line.decode(errors="replace").rstrip("\n"), "".join({*separators} & {*" \t"})
     for name in names:
         text = text.lstrip(blanks)
-        end = next((at for at, letter in enumerate(text) if letter in between), len(text))
+        end = next((index for index, letter in enumerate(text) if letter in separators), len(text))
         call.shell.variables[name], text = text[:end], text[end + 1 :]
     call.shell.variables[last] = text.strip(blanks)
     return 0 if line.endswith(b"\n") else 1

@@ -1,4 +1,4 @@
-"""Runs one command line as sshd on a host would, and logs what the lab did not know."""
+"""Runs a command line as a host's sshd would, and logs anything that the lab does not model."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,18 +21,18 @@ _INTERNAL_ERROR_EXIT_CODE = 70
 
 
 class LinkCutError(Exception):
-    """The link that its `CutLocation` names breaks in the middle of the answer."""
+    """The connection dropped during a command. The argument is its `CutLocation`."""
 
 
 class OutputChunk(NamedTuple):
-    """A piece of output; `is_stderr` says that it is of stderr."""
+    """A chunk of a command's stdout or stderr."""
 
     data: bytes
     is_stderr: bool
 
 
 class CommandExit(NamedTuple):
-    """How the command ended: a status, or a signal's name."""
+    """A command's exit status, or the name of the signal that killed it."""
 
     rc: int
     signal: str | None = None
@@ -47,64 +47,75 @@ async def run_ssh_command(
     *,
     shell: Shell | None = None,
 ) -> AsyncIterator[OutputChunk | CommandExit]:
-    """The command's output and, last, how it ended; or `LinkCutError`."""
+    """Run a command and yield its output, followed by its `CommandExit`.
+
+    Raise `LinkCutError` if a fault drops the connection.
+    """
     rc: int | None = None
-    mysteries: list[str] = []
+    unsupported: list[str] = []
     fresh, shell = shell is None, shell or Shell.login(world, host, layout.SSH_USER)
     try:
-        # Scenarios and the log speak of the command behind the preamble.
+        # Scenarios and the log refer to the command without its preamble.
         sent, line = line, line.removeprefix(COMMAND_PREAMBLE)
-        for piece in await _run_login_scripts(shell, sent) if fresh else ():
-            yield piece
+        for chunk in await _run_login_scripts(shell, sent) if fresh else ():
+            yield chunk
         if reply := next(
-            (r for r in world.replies if r.matches_host_command(host.name, line)), None
+            (
+                candidate
+                for candidate in world.replies
+                if candidate.matches_host_command(host.name, line)
+            ),
+            None,
         ):
-            async for piece in _stream_canned_reply(reply):
-                yield piece
+            async for chunk in _stream_canned_reply(reply):
+                yield chunk
             rc = reply.rc
             yield CommandExit(reply.rc, reply.signal)
             return
         for noise in world.stderr_noises:
             for _ in range(noise.count_blocks(host.name, line)):
                 yield OutputChunk(noise.block, is_stderr=True)
-        mysteries = shell.session.unsupported
-        news = asyncio.Event()
-        streams = Streams(stdin or Stdin(), flush=news.set)
-        work = asyncio.create_task(_run_line_catching_errors(shell, line, streams))
-        async for piece in _stream_flushed_output(work, streams, news):
-            yield piece
-        rc = work.result()
+        unsupported = shell.session.unsupported
+        flushed = asyncio.Event()
+        streams = Streams(stdin or Stdin(), flush=flushed.set)
+        task = asyncio.create_task(_run_line_catching_errors(shell, line, streams))
+        async for chunk in _stream_flushed_output(task, streams, flushed):
+            yield chunk
+        rc = task.result()
         world.timeline.notify_watchers()
-        for severing in world.pending_link_cuts:
-            if severing.consume_if_matches(host.name, line):
-                raise LinkCutError(severing.location)
-        for piece in _drain_streams(streams):
-            yield piece
+        for link_cut in world.pending_link_cuts:
+            if link_cut.consume_if_matches(host.name, line):
+                raise LinkCutError(link_cut.location)
+        for chunk in _drain_streams(streams):
+            yield chunk
         yield CommandExit(rc)
     finally:
-        log.write(host.name, line, rc, mysteries)
+        log.write(host.name, line, rc, unsupported)
 
 
 async def run_ssh_command_batch(
     world: World, host: Host, line: str, log: CommandLog, stdin: Stdin
 ) -> AsyncIterator[OutputChunk | CommandExit]:
-    """The same; of a bundle of commands, a scenario may answer each by itself."""
+    """Run a command line like `run_ssh_command`, but split a bundle into its commands.
+
+    This lets a scenario reply to each bundled command separately.
+    """
     if BUNDLED_COMMAND_SUFFIX not in line:
-        async for piece in run_ssh_command(world, host, line, log, stdin):
-            yield piece
+        async for chunk in run_ssh_command(world, host, line, log, stdin):
+            yield chunk
         return
     shell, streams = Shell.login(world, host, layout.SSH_USER), Streams()
-    for piece in await _run_login_scripts(shell, line):
-        yield piece
+    for chunk in await _run_login_scripts(shell, line):
+        yield chunk
     for command in line.split(BUNDLED_COMMAND_SUFFIX)[:-1]:
-        async for piece in run_ssh_command(world, host, command, log, shell=shell):
-            if isinstance(piece, CommandExit):
-                streams.out += f"{EXIT_STATUS_MARKER}{piece.rc}\n".encode()
+        async for chunk in run_ssh_command(world, host, command, log, shell=shell):
+            if isinstance(chunk, CommandExit):
+                streams.out += f"{EXIT_STATUS_MARKER}{chunk.rc}\n".encode()
                 streams.err += f"{EXIT_STATUS_MARKER}0\n".encode()
             else:
-                (streams.err if piece.is_stderr else streams.out).extend(piece.data)
-    for piece in _drain_streams(streams):
-        yield piece
+                (streams.err if chunk.is_stderr else streams.out).extend(chunk.data)
+    for chunk in _drain_streams(streams):
+        yield chunk
     yield CommandExit(0)
 
 
@@ -120,7 +131,7 @@ async def _run_login_scripts(shell: Shell, command_line: str) -> list[OutputChun
 async def _stream_flushed_output(
     task: asyncio.Task[int], streams: Streams, flushed: asyncio.Event
 ) -> AsyncIterator[OutputChunk]:
-    """What is flushed before the command ends. A client that goes away ends it."""
+    """Yield the output that a running command flushes. Cancel it if the client disconnects."""
     try:
         while not task.done():
             waiting = asyncio.create_task(flushed.wait())
@@ -128,14 +139,15 @@ async def _stream_flushed_output(
             waiting.cancel()
             if flushed.is_set() and not task.done():
                 flushed.clear()
-                for piece in _drain_streams(streams):
-                    yield piece
+                for chunk in _drain_streams(streams):
+                    yield chunk
     finally:
         task.cancel()
         await asyncio.wait({task})
 
 
 def _drain_streams(streams: Streams) -> list[OutputChunk]:
+    """Return the buffered stdout and stderr as chunks, and clear the buffers."""
     taken = [OutputChunk(bytes(streams.out), False), OutputChunk(bytes(streams.err), True)]
     streams.out.clear()
     streams.err.clear()
@@ -143,11 +155,12 @@ def _drain_streams(streams: Streams) -> list[OutputChunk]:
 
 
 async def _run_line_catching_errors(shell: Shell, line: str, streams: Streams) -> int:
+    # A bug in the lab must not leave the client waiting.
     try:
         return await shell.run_line(line, streams)
-    except Exception as defect:  # a client must not wait for what the lab got wrong
-        shell.session.unsupported.append(f"defect: {type(defect).__name__}: {defect}")
-        streams.err += f"the lab failed: {type(defect).__name__}: {defect}\n".encode()
+    except Exception as error:
+        shell.session.unsupported.append(f"defect: {type(error).__name__}: {error}")
+        streams.err += f"the lab failed: {type(error).__name__}: {error}\n".encode()
         return _INTERNAL_ERROR_EXIT_CODE
 
 

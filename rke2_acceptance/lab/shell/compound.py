@@ -1,4 +1,4 @@
-"""What the shell's constructs do. Each takes its parts, a shell and streams, and gives a status."""
+"""The shell's compound commands. Each takes its parts, a shell and streams."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ _FIRST_PID = 41_000
 
 
 async def run_script(chains: list[ShellCommand], shell: Shell, io: Streams) -> int:
-    """`A; B`."""
-    for each in chains:
-        shell.status = await each(shell, io)
+    """Run the commands in sequence, as in `A; B`, and return the last exit status."""
+    for command in chains:
+        shell.status = await command(shell, io)
     return shell.status
 
 
 async def run_and_or_list(
     links: list[tuple[str, bool, ShellCommand]], shell: Shell, io: Streams
 ) -> int:
-    """`A && ! B || C`; only a failure that nothing tests ends a shell under `set -e`."""
+    """Run a list such as `A && ! B || C`. Under `set -e`, an untested failure exits the shell."""
     for operator, negated, command in links:
         tested = True
         if not operator or (operator == "&&") == (shell.status == 0):
@@ -42,7 +42,7 @@ async def run_and_or_list(
 
 
 async def run_pipeline(commands: list[ShellCommand], shell: Shell, io: Streams) -> int:
-    """`A | B`, one after the other."""
+    """Run the commands of a pipeline one after the other, and return its exit status."""
     stdin, rc = io.stdin, 0
     for command in commands:
         out = io.out if command is commands[-1] else bytearray()
@@ -52,12 +52,12 @@ async def run_pipeline(commands: list[ShellCommand], shell: Shell, io: Streams) 
 
 
 async def run_subshell(command: ShellCommand, shell: Shell, io: Streams) -> int:
-    """`( A )`."""
+    """Run the command in a subshell, as in `( A )`."""
     return await shell.fork().run(command, io)
 
 
 async def run_in_background(command: ShellCommand, shell: Shell, io: Streams) -> int:
-    """`A &`; the end of the shell does not end it."""
+    """Start the command as a background job, as in `A &`. It outlives the shell."""
     jobs = shell.session.background_jobs
     jobs[str(_FIRST_PID + len(jobs))] = shell.world.timeline.start_task(
         shell.fork().run(command, io)
@@ -66,7 +66,7 @@ async def run_in_background(command: ShellCommand, shell: Shell, io: Streams) ->
 
 
 async def run_command_substitution(command: ShellCommand, shell: Shell, io: Streams) -> str:
-    """What `$(A)` stands for."""
+    """Run `$(A)` and return its output without trailing newlines."""
     inner = Streams(io.stdin, err=io.err)
     shell.substitution_status = await run_subshell(command, shell, inner)
     return inner.out.decode(errors="surrogateescape").rstrip("\n")
@@ -86,7 +86,7 @@ async def run_if(
     shell: Shell,
     io: Streams,
 ) -> int:
-    """`if`."""
+    """Run an `if` statement and return its exit status."""
     chosen = then_body if await _evaluate_condition(condition, shell, io) else else_body
     return await chosen(shell, io) if chosen else 0
 
@@ -94,7 +94,7 @@ async def run_if(
 async def run_for_loop(
     name: str, items: list[Word], body: ShellCommand, shell: Shell, io: Streams
 ) -> int:
-    """`for`."""
+    """Run a `for` loop and return its exit status."""
     rc = 0
     for value in await expand_to_arguments(items, shell, io):
         shell.variables[name] = value
@@ -105,7 +105,7 @@ async def run_for_loop(
 async def run_while_loop(
     keyword: str, condition: ShellCommand, body: ShellCommand, shell: Shell, io: Streams
 ) -> int:
-    """`while` or `until`."""
+    """Run a `while` or `until` loop and return its exit status."""
     rc = 0
     for _ in range(_MAX_LOOP_ITERATIONS):
         if await _evaluate_condition(condition, shell, io) == (keyword == "until"):
@@ -115,7 +115,7 @@ async def run_while_loop(
 
 
 async def define_function(name: str, body: ShellCommand, shell: Shell, _io: Streams) -> int:
-    """`name() body`."""
+    """Define a shell function, as in `name() body`."""
     shell.functions = {**shell.functions, name: body}
     return 0
 
@@ -127,7 +127,7 @@ async def run_simple_command(
     shell: Shell,
     io: Streams,
 ) -> int:
-    """`NAME=value WORDS… >file`: a function, a builtin or a program."""
+    """Run a function, builtin or program with its assignments and redirections."""
     shell.substitution_status = 0
     argv = await expand_to_arguments(arguments, shell, io)
     assigned = {name: await expand_to_string(word, shell, io) for name, word in assignments.items()}

@@ -16,57 +16,61 @@ if TYPE_CHECKING:
 
 WordPart = str | Callable[["Shell", Streams], Awaitable[str]]
 Word = list[tuple[WordPart, bool]]
-"""Texts and what yields a text, each with whether it is quoted."""
+"""The literal and expandable parts of a word, each with whether it is quoted."""
 _GLOB_CHARACTERS = re.compile(r"[*?\[]")
 
 
 async def expand_variable(name: str, fallback: str | None, shell: Shell, io: Streams) -> str:
-    """What `${name:-fallback}` stands for."""
-    known = {str(at): each for at, each in enumerate([shell.script_name, *shell.arguments])}
-    known |= dict.fromkeys("@*", " ".join(shell.arguments))
-    known |= {"?": str(shell.status), "#": str(len(shell.arguments)), "$": "40999"}
-    known["!"] = max(shell.session.background_jobs, default="")
-    if shell.nounset and fallback is None and name not in known | shell.variables:
+    """Return the value of `${name:-fallback}`."""
+    special_variables = {
+        str(index): argument for index, argument in enumerate([shell.script_name, *shell.arguments])
+    }
+    special_variables |= dict.fromkeys("@*", " ".join(shell.arguments))
+    special_variables |= {"?": str(shell.status), "#": str(len(shell.arguments)), "$": "40999"}
+    special_variables["!"] = max(shell.session.background_jobs, default="")
+    if shell.nounset and fallback is None and name not in special_variables | shell.variables:
         raise ShellExitError(shell.fail(io, f"{name}: unbound variable"))
-    return known.get(name) or shell.variables.get(name) or fallback or ""
+    return special_variables.get(name) or shell.variables.get(name) or fallback or ""
 
 
 ALL_ARGUMENTS: Word = [(partial(expand_variable, "@", ""), True)]
 
 
 async def expand_to_string(word: Word, shell: Shell, io: Streams) -> str:
-    """One word as one string, as in an assignment: neither split nor globbed."""
-    return "".join([each if isinstance(each, str) else await each(shell, io) for each, _ in word])
+    """Expand a word to one string without splitting or globbing, as in an assignment."""
+    return "".join([part if isinstance(part, str) else await part(shell, io) for part, _ in word])
 
 
 async def expand_to_arguments(unexpanded: list[Word], shell: Shell, io: Streams) -> list[str]:
-    """The arguments these words become: each may be none, one or several."""
+    """Expand words to arguments. Each word may yield any number of them."""
     result: list[str] = []
     for word in unexpanded:
-        found: list[list[str]] = [[]]
+        fields: list[list[str]] = [[]]
         pattern = False
         for piece, quoted in word:
             text = piece if isinstance(piece, str) else await piece(shell, io)
             first, *others = [text] if quoted else re.split(r"[ \t\n]+", text)
-            found[-1] += [first] if first or quoted else []
-            found += [[each] if each else [] for each in others]
+            fields[-1] += [first] if first or quoted else []
+            fields += [[field] if field else [] for field in others]
             pattern |= isinstance(piece, str) and not quoted and bool(_GLOB_CHARACTERS.search(text))
-        for text in shell.arguments if word is ALL_ARGUMENTS else map("".join, filter(None, found)):
+        for text in (
+            shell.arguments if word is ALL_ARGUMENTS else map("".join, filter(None, fields))
+        ):
             result += _expand_glob(shell, text) if pattern else [text]
     return result
 
 
 def _expand_glob(shell: Shell, pattern: str) -> list[str]:
-    """The paths that match, sorted; the pattern itself when none does."""
-    found = ["/" if pattern.startswith("/") else ""]
+    """Return the sorted paths that match, or the pattern itself if none does."""
+    matches = ["/" if pattern.startswith("/") else ""]
     for part in pattern.strip("/").split("/"):
         paths = (
             posixpath.join(base, name)
-            for base in found
+            for base in matches
             for name in _list_matching_names(shell, base, part)
         )
-        found = list(filter(shell.exists, paths))
-    return sorted(found) or [pattern]
+        matches = list(filter(shell.exists, paths))
+    return sorted(matches) or [pattern]
 
 
 def _list_matching_names(shell: Shell, folder: str, pattern: str) -> list[str]:

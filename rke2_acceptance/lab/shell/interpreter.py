@@ -1,4 +1,4 @@
-"""One shell process on one host; texts and exit codes are those of `bash -c LINE`."""
+"""A shell process on one host, with the messages and exit statuses of `bash -c LINE`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,11 @@ USER_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/g
 
 @dataclass(slots=True)
 class Shell:
-    """Its errors begin with `name`; `status` is `$?`, `substitution_status` that of the last `$(…)`."""
+    """The state of a shell process.
+
+    `name` prefixes its error messages, `status` is `$?`, and `substitution_status` is the exit
+    status of the last `$(…)`.
+    """
 
     world: World
     host: Host
@@ -52,25 +56,25 @@ class Shell:
 
     @classmethod
     def login(cls, world: World, host: Host, user: str) -> Shell:
-        """The shell sshd starts for a command."""
+        """Return the shell that sshd starts for a command."""
         home = f"/home/{user}" if user != "root" else "/root"
         variables = {"HOME": home, "USER": user, "LOGNAME": user, "PATH": USER_PATH, "PWD": home}
         variables |= {"SHELL": "/bin/bash", "LANG": "C.UTF-8"}
         return cls(world, host, user, variables, ShellSession(), cwd=home)
 
     def fork(self, **changes: Any) -> Shell:
-        """A subshell or a new process: what it changes does not reach this one."""
+        """Return a copy for a subshell or a new process, whose changes do not affect this shell."""
         child = replace(self, exit_trap="", **changes)
         child.variables = dict(child.variables)
         return child
 
     def fail(self, streams: Streams, text: str, rc: int = 1) -> int:
-        """Complain in the shell's name; `rc`."""
+        """Print an error prefixed with the shell's name, and return `rc`."""
         streams.err += f"{self.name}: {text}\n".encode()
         return rc
 
     async def run_line(self, line: str, streams: Streams) -> int:
-        """Run a command line or a script text; its exit status."""
+        """Parse and run a command line or a script, and return its exit status."""
         try:
             return await self.run(parse_shell_script(line), streams)
         except UnsupportedSyntaxError as error:
@@ -78,11 +82,11 @@ class Shell:
             return self.fail(streams, f"syntax error: {error}", 2)
 
     async def run(self, command: ShellCommand, streams: Streams) -> int:
-        """Run it to its end or to an `exit`, then what `trap` has set."""
+        """Run the command until it finishes or calls `exit`, and then run the EXIT trap."""
         try:
             return await command(self, streams)
-        except ShellExitError as leave:
-            return leave.rc
+        except ShellExitError as exit_request:
+            return exit_request.rc
         finally:
             trapped, self.exit_trap = self.exit_trap, ""
             if trapped:
@@ -99,7 +103,7 @@ class Shell:
         return self.fail(streams, f"{name}: {reason}", 127)
 
     async def execute_path(self, path: str, argv: Sequence[str], streams: Streams) -> int:
-        """Run the file that `find` gave."""
+        """Run the executable or script at `path` and return its exit status."""
         entry = self.find_entry(path)
         if entry and entry.kind is FileType.DIRECTORY:
             return self.fail(streams, f"{argv[0]}: Is a directory", 126)
@@ -114,31 +118,31 @@ class Shell:
         return await script.run_line(entry.read().decode(errors="replace"), streams)
 
     def find_executable(self, name: str) -> str | None:
-        """The path that `name` runs, by PATH."""
+        """Return the path of the command `name`, searching PATH, or None."""
         if "/" in name:
             return name if self.exists(name) else None
-        for folder in self.variables.get("PATH", "").split(":"):
-            entry = self.find_entry(path := posixpath.join(folder, name))
+        for directory in self.variables.get("PATH", "").split(":"):
+            entry = self.find_entry(path := posixpath.join(directory, name))
             if entry and entry.kind is FileType.FILE and entry.allows(self.user, 1):
                 return path
         return None
 
     def find_entry(self, path: str, *, follow: bool = True) -> FileEntry | None:
-        """What is at `path`, if the user can reach it."""
+        """Return the entry at `path`, or None if it is missing or the user cannot reach it."""
         try:
             return self.host.files.get_entry(self.make_absolute(path), self.user, follow=follow)
         except FileError:
             return None
 
     def make_absolute(self, path: str) -> str:
-        """A path as seen from the working directory."""
+        """Return the path made absolute against the working directory."""
         return posixpath.join(self.cwd, path)
 
     def exists(self, path: str) -> bool:
-        """Whether something is at `path`, as far as the user can tell."""
+        """Return whether the path exists, or might exist behind an inaccessible directory."""
         try:
             self.host.files.get_entry(self.make_absolute(path), self.user)
         except FileError as error:
-            # What lies behind a closed folder is reported by whoever opens it.
+            # The permission error is reported later, when the path is opened.
             return error.reason == PERMISSION_DENIED
         return True

@@ -1,6 +1,6 @@
-"""Reads the part of the shell language that one-liners and small scripts use.
+"""Parses the subset of the shell language that one-liners and small scripts use.
 
-Each construct becomes its function of `compound`, with its parts filled in.
+Each construct becomes the matching function of `compound` with its parts bound.
 """
 
 import re
@@ -22,27 +22,29 @@ _VARIABLE_NAME = r"[A-Za-z_]\w*|[?$#@*!\d-]"
 
 
 class UnsupportedSyntaxError(Exception):
-    """The line uses what this shell does not know, or is not shell at all."""
+    """The text is invalid or uses syntax that the lab's shell does not support."""
 
 
 @lru_cache(maxsize=256)
 def parse_shell_script(text: str) -> ShellCommand:
-    """The script in `text`, ready to run; the lab raises `UnsupportedSyntaxError` and does not guess."""
+    """Parse a script into a runnable command, or raise `UnsupportedSyntaxError`."""
     return _Parser(text).parse_script(r"\Z")
 
 
 class _Parser:
-    """Recursive descent over one text."""
+    """A recursive descent parser for one script."""
 
     def __init__(self, text: str) -> None:
         self.text, self.position = text, 0
 
     def accept(self, pattern: str, skip: str = _SKIP_BLANKS) -> re.Match[str] | None:
+        """Consume and return a match of `pattern` after `skip`, or return None."""
         if match := re.compile(f"{skip}(?:{pattern})").match(self.text, self.position):
             self.position = match.end()
         return match
 
     def expect(self, pattern: str, skip: str = _SKIP_BLANKS) -> re.Match[str]:
+        """Consume and return a match of `pattern`, or raise `UnsupportedSyntaxError`."""
         if match := self.accept(pattern, skip):
             return match
         raise UnsupportedSyntaxError(f"near `{self.text[self.position : self.position + 10]}`")
@@ -54,8 +56,8 @@ class _Parser:
             while operator := self.accept(r"(&&|\|\|)"):
                 links.append((operator[1], *self.parse_pipeline()))
             chain = partial(compound.run_and_or_list, links)
-            behind = self.expect(rf"(&)|;|\n|{_BLOCK_END}")[1]
-            chains.append(partial(compound.run_in_background, chain) if behind else chain)
+            in_background = self.expect(rf"(&)|;|\n|{_BLOCK_END}")[1]
+            chains.append(partial(compound.run_in_background, chain) if in_background else chain)
         self.expect(end_pattern)
         return partial(compound.run_script, chains)
 
@@ -74,11 +76,11 @@ class _Parser:
         if self.accept("if" + _WORD_END):
             command = self.parse_if()
         elif loop := self.accept(r"for +(\w+)\s+in" + _WORD_END):
-            words = []
+            arguments = []
             while not self.accept(r"[;\n]"):
-                words.append(self.parse_word())
+                arguments.append(self.parse_word())
             self.expect("do" + _WORD_END, _SKIP_BLANK_LINES)
-            command = partial(compound.run_for_loop, loop[1], words, self.parse_script("done"))
+            command = partial(compound.run_for_loop, loop[1], arguments, self.parse_script("done"))
         elif loop := self.accept("(while|until)" + _WORD_END):
             command = partial(
                 compound.run_while_loop,
@@ -86,8 +88,8 @@ class _Parser:
                 self.parse_script("do" + _WORD_END),
                 self.parse_script("done"),
             )
-        elif named := self.accept(r"(\w+)\(\)"):
-            command = partial(compound.define_function, named[1], self.parse_command())
+        elif function_match := self.accept(r"(\w+)\(\)"):
+            command = partial(compound.define_function, function_match[1], self.parse_command())
         elif self.accept(r"\("):
             command = partial(compound.run_subshell, self.parse_script(r"\)"))
         elif self.accept(r"\{" + _WORD_END):
@@ -104,21 +106,21 @@ class _Parser:
         return partial(compound.run_if, condition, body, otherwise)
 
     def parse_simple_command(self) -> ShellCommand:
-        words: list[Word] = []
+        arguments: list[Word] = []
         assignments, redirects = {}, self.parse_redirects()
         while not self.accept(r"(?=[\n;&|()]|\Z)"):
-            if not words and (name := self.accept(r"([A-Za-z_]\w*)=")):
+            if not arguments and (name := self.accept(r"([A-Za-z_]\w*)=")):
                 assignments[name[1]] = [] if self.accept(_WORD_END, "") else self.parse_word("")
             else:
-                words.append(self.parse_word())
+                arguments.append(self.parse_word())
             redirects += self.parse_redirects()
-        return partial(compound.run_simple_command, assignments, words, redirects)
+        return partial(compound.run_simple_command, assignments, arguments, redirects)
 
     def parse_redirects(self) -> list[Redirect]:
-        found = []
+        redirects = []
         while match := self.accept(r"(\d*|&)(<<<|>>|>&|>|<)"):
-            found.append((match[1] or "1", match[2], self.parse_word()))
-        return found
+            redirects.append((match[1] or "1", match[2], self.parse_word()))
+        return redirects
 
     def parse_word(self, skip: str = _SKIP_BLANKS) -> Word:
         self.expect(f"(?!{_WORD_END})", skip)

@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.shell.interpreter import Shell
 
 Redirect = tuple[str, str, Word]
-"""Which stream (`&` is both), the operator, the target."""
+"""A redirection: the stream (`&` means stdout and stderr), the operator and the target."""
 
 
 async def run_with_redirects(
     redirects: list[Redirect], body: ShellCommand, shell: Shell, outer_streams: Streams
 ) -> int:
-    """Run `body` with these applied from left to right; one that fails keeps it from starting."""
+    """Apply the redirections from left to right and run `body`, unless one of them fails."""
     io, files = replace(outer_streams), shell.host.files
     opened: list[tuple[str, bytearray]] = []
 
@@ -63,9 +63,10 @@ async def run_with_redirects(
 
 
 async def _open_dev_tcp(shell: Shell, address: str, port: int, io: Streams) -> None:
-    door = shell.world.connect(shell.host, address, port).outcome
-    if door is TcpOutcome.DROPPED:
+    """Connect as bash's `/dev/tcp/ADDRESS/PORT` does; raise `FileError` on failure."""
+    outcome = shell.world.connect(shell.host, address, port).outcome
+    if outcome is TcpOutcome.DROPPED:
         await asyncio.sleep(SYN_TIMEOUT_SECONDS)
-    if door is not TcpOutcome.OPEN:
-        shell.fail(io, f"connect: {CONNECT_ERROR_MESSAGES[door]}")
-        raise FileError(address, CONNECT_ERROR_MESSAGES[door])
+    if outcome is not TcpOutcome.OPEN:
+        shell.fail(io, f"connect: {CONNECT_ERROR_MESSAGES[outcome]}")
+        raise FileError(address, CONNECT_ERROR_MESSAGES[outcome])

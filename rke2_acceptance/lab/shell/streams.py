@@ -1,4 +1,4 @@
-"""The streams of a process of the lab, and what leaves its shell."""
+"""The standard streams and the session state of a simulated process."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 
 class ShellExitError(Exception):
-    """`exit`: leaves the shell with a status."""
+    """Raised to exit the shell with a status."""
 
     def __init__(self, rc: int) -> None:
         super().__init__(rc)
@@ -14,14 +14,14 @@ class ShellExitError(Exception):
 
 
 class Stdin:
-    """What a process reads: `content`, then a `source` that is waited for once somebody reads."""
+    """Standard input: first `content`, then `source`, which is awaited only when it is read."""
 
     def __init__(self, content: bytes = b"", source: AsyncIterator[bytes] | None = None) -> None:
         self._content = content
         self._source = source
 
     async def read_chunks(self) -> AsyncIterator[bytes]:
-        """The pieces as they come."""
+        """Yield the input in chunks as it arrives."""
         content, self._content = self._content, b""
         if content:
             yield content
@@ -31,17 +31,17 @@ class Stdin:
                 yield chunk
 
     async def read(self) -> bytes:
-        """Everything up to the end."""
+        """Return all remaining input."""
         return b"".join([chunk async for chunk in self.read_chunks()])
 
     async def read_up_to(self, count: int) -> bytes:
-        """The next bytes, so many at most; the others stay."""
+        """Return at most `count` bytes and keep the rest for later reads."""
         content = await self.read()
         taken, self._content = content[:count], content[count:]
         return taken
 
     async def read_line(self) -> bytes:
-        """The next line with its newline; empty at the end."""
+        """Return the next line with its newline, or empty bytes at the end of the input."""
         text = await self.read()
         line, newline, self._content = text.partition(b"\n")
         return line + newline
@@ -49,7 +49,10 @@ class Stdin:
 
 @dataclass(slots=True)
 class Streams:
-    """The same buffer twice is `2>&1`; `flush` hands on now what else waits for the end."""
+    """A process's standard streams. Using one buffer for `out` and `err` is `2>&1`.
+
+    `flush` delivers output that would otherwise be buffered until the command finishes.
+    """
 
     stdin: Stdin = field(default_factory=Stdin)
     out: bytearray = field(default_factory=bytearray)
@@ -59,7 +62,7 @@ class Streams:
 
 @dataclass(slots=True)
 class ShellSession:
-    """What one command line met that the lab does not know, and its background jobs by pid."""
+    """The unmodelled features that a command line used, and its background jobs by PID."""
 
     unsupported: list[str] = field(default_factory=list)
     background_jobs: dict[str, asyncio.Task[int]] = field(default_factory=dict)

@@ -7,7 +7,7 @@ from rke2_acceptance.lab.model.seed import Seed
 
 
 def derive_ssh_key_pair(seed: Seed, host: str = "", generation: int = 0) -> tuple[bytes, str]:
-    """The private and the public key of a host, or else of the operator."""
+    """Return the private and public key of a host, or of the operator if `host` is empty."""
     names = ("host", host, str(generation)) if host else ("user",)
     key = Ed25519PrivateKey.from_private_bytes(seed.derive_bytes("ssh", *names))
     return (

@@ -7,7 +7,7 @@ from rke2_acceptance.lab.ssh.sshlib import asyncssh
 
 
 class _SocketProtocol(asyncio.Protocol):
-    """The socket's end; it reads nothing before the channel is open."""
+    """The socket end of a pipe. It reads nothing until the channel is open."""
 
     channel: asyncssh.SSHTCPChannel[bytes] | None = None
 
@@ -43,29 +43,29 @@ class ChannelPipe(asyncssh.SSHTCPSession[bytes]):
 
     @property
     def is_closed(self) -> bool:
-        """Whether either end is gone."""
+        """Return whether the pipe is closed or closing."""
         return self._transport.is_closing()
 
     def suspend(self) -> None:
-        """Nobody answers at the address: bytes are lost on the way and sent again later."""
+        """Hold back traffic while the address is unreachable, as TCP retransmission would."""
         self._buffered_data = self._buffered_data or []
         self._transport.pause_reading()
 
     def resume(self) -> None:
-        """The peer is reached again: what was held arrives."""
-        held, self._buffered_data = self._buffered_data, None
-        if held is not None and self._socket_protocol.channel and not self.is_closed:
+        """Deliver the buffered data now that the peer is reachable again."""
+        buffered, self._buffered_data = self._buffered_data, None
+        if buffered is not None and self._socket_protocol.channel and not self.is_closed:
             self._transport.resume_reading()
-            self._transport.write(b"".join(held))
+            self._transport.write(b"".join(buffered))
 
     def reset(self) -> None:
-        """Whoever has the address now knows nothing of this connection: RST."""
+        """Abort the connection, as a new owner of the address would with a TCP RST."""
         if self._socket_protocol.channel:
             self._socket_protocol.channel.abort()
         self._transport.abort()
 
     def connection_made(self, chan: asyncssh.SSHTCPChannel[bytes]) -> None:
-        """The channel is open."""
+        """Attach the opened channel and start reading from the socket."""
         self._socket_protocol.channel = chan
         if self.is_closed:
             chan.close()
@@ -73,29 +73,29 @@ class ChannelPipe(asyncssh.SSHTCPSession[bytes]):
             self._transport.resume_reading()
 
     def data_received(self, data: bytes, _datatype: int | None) -> None:
-        """Bytes from the SSH client."""
+        """Forward data from the SSH client to the socket, or buffer it while suspended."""
         (self._transport.write if self._buffered_data is None else self._buffered_data.append)(data)
 
     def eof_received(self) -> bool:
-        """The client will send no more."""
+        """Forward the client's EOF to the socket."""
         self._transport.write_eof()
         return True
 
     def connection_lost(self, _exc: Exception | None) -> None:
-        """The channel is gone."""
+        """Close the socket when the channel closes."""
         self._transport.close()
 
     def pause_writing(self) -> None:
-        """The client does not read fast enough."""
+        """Stop reading from the socket while the client cannot keep up."""
         self._transport.pause_reading()
 
     def resume_writing(self) -> None:
-        """The client reads again."""
+        """Resume reading from the socket."""
         self._transport.resume_reading()
 
 
 async def open_channel_pipe() -> tuple[ChannelPipe, socket.socket]:
-    """A pipe and the socket at its other end."""
+    """Return a new pipe and the socket at its other end."""
     near, far = socket.socketpair()
     far.setblocking(False)
     return ChannelPipe(

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 
 async def relay_with_delay(source: socket.socket, target: socket.socket, delay: float) -> None:
-    """One direction. Latency, not bandwidth: many chunks may be under way at once."""
+    """Copy data from `source` to `target`, delaying each chunk without limiting bandwidth."""
     loop = asyncio.get_running_loop()
     queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
 

@@ -43,7 +43,7 @@ _NO_INTERACTIVE_SHELL_MESSAGE = (
 
 
 class _HostSshServer(asyncssh.SSHServer):
-    """One connection to one host."""
+    """The server side of one SSH connection to one host."""
 
     def __init__(self, servers: SshServers, name: str) -> None:
         self._servers, self._name, self._session_count = servers, name, 0
@@ -76,48 +76,50 @@ class _HostSshServer(asyncssh.SSHServer):
         return self._servers.open_tcp_channel(self._name, dest_host, dest_port)
 
     async def _handle_session(self, process: SSHServerProcess[bytes]) -> None:
-        work = asyncio.create_task(self._execute(process))
-        gone = asyncio.create_task(process.wait_closed())
+        command_task = asyncio.create_task(self._execute(process))
+        disconnect_task = asyncio.create_task(process.wait_closed())
         try:
-            await asyncio.wait({work, gone}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({command_task, disconnect_task}, return_when=asyncio.FIRST_COMPLETED)
         finally:
             self._session_count -= 1
-            for task in (work, gone):
+            for task in (command_task, disconnect_task):
                 task.cancel()
-            await asyncio.gather(work, gone, return_exceptions=True)
+            await asyncio.gather(command_task, disconnect_task, return_exceptions=True)
 
     async def _execute(self, process: SSHServerProcess[bytes]) -> None:
         if (line := process.command) is None:
             process.stdout.write(_NO_INTERACTIVE_SHELL_MESSAGE.encode())
             process.exit(1)
             return
-        fleet, world, stdin = (
+        servers, world, stdin = (
             self._servers,
             self._servers.world_provider.world,
             Stdin(source=_read_stdin_chunks(process)),
         )
         try:
-            async for piece in run_ssh_command_batch(
-                world, world.hosts[self._name], line, fleet.log, stdin
+            async for chunk in run_ssh_command_batch(
+                world, world.hosts[self._name], line, servers.log, stdin
             ):
-                if not isinstance(piece, CommandExit):
-                    stream = process.stderr if piece.is_stderr else process.stdout
-                    stream.write(piece.data)
+                if not isinstance(chunk, CommandExit):
+                    stream = process.stderr if chunk.is_stderr else process.stdout
+                    stream.write(chunk.data)
                     await stream.drain()
         except LinkCutError as cut:
-            for victim in [self._conn] if CutLocation.NODE in cut.args else list(fleet.connections):
-                victim.abort()
+            for connection in (
+                [self._conn] if CutLocation.NODE in cut.args else list(servers.connections)
+            ):
+                connection.abort()
             return
-        # Only now, with the command in the log, does the client hear of its end.
-        assert isinstance(piece, CommandExit)
-        if piece.signal:
-            process.exit_with_signal(piece.signal)
+        # Report the exit only after the command has been logged.
+        assert isinstance(chunk, CommandExit)
+        if chunk.signal:
+            process.exit_with_signal(chunk.signal)
         else:
-            process.exit(piece.rc)
+            process.exit(chunk.rc)
 
 
 class SshServers:
-    """All machines of one lab behind one port, `rtt` seconds of a round trip away."""
+    """The SSH servers of all hosts, behind one port with a round-trip time of `rtt` seconds."""
 
     def __init__(
         self, world_provider: WorldProvider, log: CommandLog, api_server: ApiTlsServer, rtt: float
@@ -138,7 +140,7 @@ class SshServers:
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=128)
 
     async def listen(self) -> int:
-        """Serve the bastion's port on loopback; the port."""
+        """Start serving the bastion on a loopback port, and return the port."""
         self._listener.setblocking(False)
         await self._get_server_options(self.world_provider.world.bastion)
         self._start_task(self._accept_connections())
@@ -168,8 +170,8 @@ class SshServers:
             if world.bastion_connections_remaining <= 0:
                 reset, silent = world.bastion_resets, True
             world.bastion_connections_remaining = max(0, world.bastion_connections_remaining - 1)
-        # On loopback a dropped SYN cannot be played: a connection that is accepted and left
-        # alone, or reset at once, is what the client can tell of a rate limit.
+        # A dropped SYN cannot be simulated on loopback. To the client, a rate limit looks like a
+        # connection that is accepted and ignored, or reset immediately.
         if reset:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
             client.close()
@@ -178,10 +180,10 @@ class SshServers:
                 while await asyncio.get_running_loop().sock_recv(client, 4096):
                     pass
         elif self._rtt:
-            inner, ours = socket.socketpair()
-            ours.setblocking(False)
-            self._start_task(relay_with_delay(client, ours, self._rtt / 2))
-            self._start_task(relay_with_delay(ours, client, self._rtt / 2))
+            inner, relay_socket = socket.socketpair()
+            relay_socket.setblocking(False)
+            self._start_task(relay_with_delay(client, relay_socket, self._rtt / 2))
+            self._start_task(relay_with_delay(relay_socket, client, self._rtt / 2))
             await self._serve(bastion, inner)
         else:
             await self._serve(bastion, client)
@@ -215,19 +217,19 @@ class SshServers:
     async def open_tcp_channel(
         self, source: str, address: str, port: int
     ) -> asyncssh.SSHTCPSession[bytes]:
-        """What a direct-tcpip channel from a host meets."""
+        """Open a direct-tcpip channel from the host `source`, or fail as the network would."""
         world = self.world_provider.world
-        reached = world.connect(world.hosts[source], address, port)
-        if reached.outcome is TcpOutcome.DROPPED:
+        attempt = world.connect(world.hosts[source], address, port)
+        if attempt.outcome is TcpOutcome.DROPPED:
             await asyncio.get_running_loop().create_future()
-        if reached.outcome is not TcpOutcome.OPEN or reached.host is None:
+        if attempt.outcome is not TcpOutcome.OPEN or attempt.host is None:
             reason = (
                 "No route to host"
-                if reached.outcome is TcpOutcome.NO_ROUTE
+                if attempt.outcome is TcpOutcome.NO_ROUTE
                 else "Connection refused"
             )
             raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, reason)
-        host = reached.host
+        host = attempt.host
         if port == SSH_PORT and host.ssh is not SshdState.SILENT:
             pipe, far = await open_channel_pipe()
             self._start_task(self._serve(host, far))
@@ -237,21 +239,23 @@ class SshServers:
             await self._api_server.serve(host.name, far)
             self._api_pipes[pipe] = source, address, host.name
             return pipe
-        # It accepts and never says anything.
+        # The port accepts the connection but never responds.
         return asyncssh.SSHTCPSession()
 
     def update_open_connections(self) -> None:
-        """Let open connections feel what has become of the address they were made to."""
+        """Abort, suspend or resume open connections according to the state of their targets."""
         world = self.world_provider.world
         for connection, name in list(self.connections.items()):
             if world.hosts[name].link is LinkState.DOWN:
                 connection.abort()
-        self._api_pipes = {pipe: way for pipe, way in self._api_pipes.items() if not pipe.is_closed}
+        self._api_pipes = {
+            pipe: route for pipe, route in self._api_pipes.items() if not pipe.is_closed
+        }
         for pipe, (source, address, name) in self._api_pipes.items():
-            reached = world.connect(world.hosts[source], address, API_PORT)
-            if reached.host is None or reached.outcome is TcpOutcome.DROPPED:
+            attempt = world.connect(world.hosts[source], address, API_PORT)
+            if attempt.host is None or attempt.outcome is TcpOutcome.DROPPED:
                 pipe.suspend()
-            elif reached.outcome is TcpOutcome.OPEN and reached.host.name == name:
+            elif attempt.outcome is TcpOutcome.OPEN and attempt.host.name == name:
                 pipe.resume()
             else:
                 pipe.reset()

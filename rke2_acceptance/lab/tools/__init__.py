@@ -1,4 +1,4 @@
-"""The programs of the lab's hosts, by the file that plays them; a lab imports those it uses."""
+"""The emulated programs of the lab's hosts. Each module is imported on first use."""
 
 from importlib import import_module
 
@@ -60,11 +60,11 @@ MODELLED_PROGRAMS = _MODULE_BY_PROGRAM.keys() - {
     "rke2-killall.sh",
     "tofu",
 }
-"""Programs whose absence from the PATH is a fact of the model, not a gap of the lab."""
+"""Programs that the lab models, so that "command not found" is a real result for them."""
 
 
 async def run_program(program: str, call: Invocation) -> int:
-    """Run one program; its exit status."""
+    """Run an emulated program and return its exit status."""
     if program not in _MODULE_BY_PROGRAM:
         call.record_unsupported(f"program {program}")
         return call.fail(f"{call.argv[0]}: not part of the lab")

@@ -1,4 +1,4 @@
-"""What a program of the lab sees of its process: arguments, streams, host, and who runs it."""
+"""The interface between an emulated program and its arguments, streams, host and user."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _SPANISH_TRANSLATIONS = {
 
 
 class UsageError(Exception):
-    """An argument the real tool refuses, or that the lab's tool does not know."""
+    """An argument that the real program rejects or that the lab does not model."""
 
     def __init__(self, text: str, rc: int = 1) -> None:
         super().__init__(text)
@@ -34,13 +34,13 @@ class UsageError(Exception):
 
 
 def gnu_quote(text: str) -> str:
-    """Text in the quotation marks that GNU tools print in a UTF-8 locale."""
+    """Return the text in the quotation marks that GNU tools use in a UTF-8 locale."""
     return f"\u2018{text}\u2019"
 
 
 @dataclass
 class Invocation:
-    """One program that runs; `rc` is its exit status unless it returns one."""
+    """One run of a program. `rc` is its exit status unless the program returns one."""
 
     shell: Shell
     argv: tuple[str, ...]
@@ -53,7 +53,7 @@ class Invocation:
         self.rc = 0
 
     async def run(self, program: Callable[[Invocation], Awaitable[int | None]]) -> int:
-        """The program's exit status; what it refuses is logged as unknown to the lab."""
+        """Run the program and return its exit status. A `UsageError` is logged as unmodelled."""
         try:
             rc = await program(self)
         except UsageError as error:
@@ -71,7 +71,7 @@ class Invocation:
         *,
         stop_at_first: bool = False,
     ) -> ParsedOptions:
-        """Its arguments by `parse_arguments`, of flags as in `-a -q|--quiet`."""
+        """Parse the program's arguments. Flags are specified as in `-a -q|--quiet`."""
         return parse_arguments(
             self.arguments,
             flags=flags.split(),
@@ -83,33 +83,33 @@ class Invocation:
         )
 
     def print_lines(self, *lines: str) -> None:
-        """Lines on stdout."""
+        """Print each line on stdout, followed by a newline."""
         self.write("".join(f"{line}\n" for line in lines))
 
     def write(self, text: str | bytes) -> None:
-        """Text on stdout as it is."""
+        """Write text or bytes to stdout unchanged."""
         self.streams.out += text.encode(errors="surrogateescape") if isinstance(text, str) else text
 
     def print_error(self, text: str) -> None:
-        """One line on stderr."""
+        """Print a line on stderr, translated for the locale."""
         self.streams.err += f"{self.translate(text)}\n".encode()
 
     def fail(self, text: str, rc: int = 1) -> int:
-        """Complain, and make `rc` the exit status."""
+        """Print an error on stderr, set the exit status to `rc`, and return it."""
         self.print_error(text)
         self.rc = rc
         return rc
 
     @contextmanager
     def report_file_errors(self, description: str, rc: int = 1) -> Iterator[None]:
-        """Tell a file's error as GNU tools do, and go on behind the block."""
+        """Report a `FileError` in the block as GNU tools do, and continue after the block."""
         try:
             yield
         except FileError as error:
             self.fail(f"{self.name}: {description}: {error.reason}", rc)
 
     def translate(self, text: str) -> str:
-        """In the language of its environment, as far as the lab knows one."""
+        """Translate the known messages in the text if the locale is Spanish."""
         variables = self.shell.variables
         if (variables.get("LC_ALL") or variables.get("LANG", "")).startswith("es"):
             for english, spanish in _SPANISH_TRANSLATIONS.items():
@@ -117,21 +117,21 @@ class Invocation:
         return text
 
     def record_unsupported(self, description: str) -> None:
-        """Record that the lab met something it does not know."""
+        """Record that the command used something that the lab does not model."""
         self.shell.session.unsupported.append(description)
 
     def make_absolute(self, path: str) -> str:
-        """A path as seen from the working directory."""
+        """Return the path made absolute against the working directory."""
         return self.shell.make_absolute(path)
 
     def read_file(self, path: str) -> bytes:
-        """A file's content, if its user may read it."""
+        """Return a file's content; raise `FileError` if the user cannot read it."""
         return self.files.read(self.make_absolute(path), self.user)
 
 
 @dataclass(slots=True)
 class ParsedOptions:
-    """Each flag's last value (empty if it takes none), the other arguments, all flags in order."""
+    """Parsed arguments. `values` has each flag's last value, which is empty if it takes none."""
 
     values: dict[str, str]
     positional: list[str]
@@ -141,11 +141,11 @@ class ParsedOptions:
         return flag in self.values
 
     def get(self, *flags: str) -> str | None:
-        """The value of the first of these flags that was given."""
+        """Return the value of the first of these flags that was given."""
         return next((self.values[flag] for flag in flags if flag in self.values), None)
 
     def get_all(self, flag: str) -> list[str]:
-        """All values of a flag that may be repeated."""
+        """Return all values of a repeatable flag."""
         return [value for name, value in self.flags_in_order if name == flag]
 
 
@@ -160,13 +160,13 @@ def parse_arguments(
     clustered: bool = True,
     stop_at_first: bool = False,
 ) -> ParsedOptions:
-    """Sort arguments as getopt does: `-abc` (if `clustered`), `-nVALUE`, `--long=VALUE`, `--`.
+    """Parse arguments as getopt does: `-abc` (if `clustered`), `-nVALUE`, `--long=VALUE`, `--`.
 
-    A flag of several spellings, `-q|--quiet`, is found under its first.
-    An unknown flag is a `UsageError` with the text `error_template` and the status `rc`.
+    A flag with several spellings, such as `-q|--quiet`, is stored under the first. An unknown flag
+    raises a `UsageError` with the text `error_template` and the status `rc`.
     """
     flags, value_flags = _map_flag_aliases(flags), _map_flag_aliases(value_flags)
-    given: list[tuple[str, str]] = []
+    parsed_flags: list[tuple[str, str]] = []
     rest: list[str] = []
     queue = list(arguments)
     while queue and not (stop_at_first and rest) and (word := queue.pop(0)) != "--":
@@ -176,25 +176,27 @@ def parse_arguments(
         flag, mark, value = word.partition("=")
         if clustered and word not in flags and flag not in value_flags:
             while word[:2] in flags and word[2:3] not in ("", "-"):
-                given.append((word[:2], ""))
+                parsed_flags.append((word[:2], ""))
                 word = "-" + word[2:]
         if word in flags:
-            given.append((word, ""))
+            parsed_flags.append((word, ""))
         elif mark and flag in value_flags and word[2:] != "=":
-            given.append((flag, value))
+            parsed_flags.append((flag, value))
         elif word in value_flags:
             if not queue:
                 raise UsageError(f"{name}: option requires an argument -- '{word.lstrip('-')}'")
-            given.append((word, queue.pop(0)))
+            parsed_flags.append((word, queue.pop(0)))
         elif word[:2] in value_flags:
-            given.append((word[:2], word[2:]))
+            parsed_flags.append((word[:2], word[2:]))
         else:
             raise UsageError(
                 error_template.format(name=name, flag=flag, letter=flag.lstrip("-")[:1]), rc
             )
-    given = [((flags | value_flags)[flag], value) for flag, value in given]
-    return ParsedOptions(dict(given), rest + queue, given)
+    parsed_flags = [((flags | value_flags)[flag], value) for flag, value in parsed_flags]
+    return ParsedOptions(dict(parsed_flags), rest + queue, parsed_flags)
 
 
 def _map_flag_aliases(flags: Collection[str]) -> dict[str, str]:
-    return {name: each.partition("|")[0] for each in flags for name in each.split("|")}
+    return {
+        name: spellings.partition("|")[0] for spellings in flags for name in spellings.split("|")
+    }

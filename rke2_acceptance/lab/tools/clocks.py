@@ -11,7 +11,7 @@ _SECONDS_PER_UNIT = {"": 1.0, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 
 
 async def date(call: Invocation) -> None:
-    """`date [-u] [-Is] [+FORMAT]`."""
+    """Emulate `date [-u] [-Is] [+FORMAT]`."""
     options = call.parse_options("-u|--utc -Is|--iso-8601=seconds")
     now = call.world.now(call.host).astimezone(UTC)
     form = "%Y-%m-%dT%H:%M:%S+00:00" if "-Is" in options else "%a %b %e %H:%M:%S UTC %Y"
@@ -22,32 +22,34 @@ async def date(call: Invocation) -> None:
 
 
 async def sleep(call: Invocation) -> None:
-    """`sleep TIME…`, in real time."""
+    """Emulate `sleep TIME…`, in real time."""
     if not call.arguments:
         raise UsageError("sleep: missing operand\nTry 'sleep --help' for more information.")
     await asyncio.sleep(sum(parse_time_interval("sleep", word) for word in call.arguments))
 
 
 async def timeout(call: Invocation) -> int:
-    """`timeout [-k TIME] TIME COMMAND …`; 124 when the time is over."""
-    valued = "-k|--kill-after -s|--signal"
-    words = call.parse_options("--foreground", valued, rc=125, stop_at_first=True).positional
-    if len(words) < 2:
+    """Emulate `timeout [-k TIME] TIME COMMAND …`, which exits with status 124 on a timeout."""
+    value_flags = "-k|--kill-after -s|--signal"
+    arguments = call.parse_options(
+        "--foreground", value_flags, rc=125, stop_at_first=True
+    ).positional
+    if len(arguments) < 2:
         raise UsageError("timeout: missing operand", 125)
-    limit = parse_time_interval("timeout", words[0])
-    if call.shell.find_executable(words[1]) is None:
+    limit = parse_time_interval("timeout", arguments[0])
+    if call.shell.find_executable(arguments[1]) is None:
         return call.fail(
-            f"timeout: failed to run command {gnu_quote(words[1])}: {NO_SUCH_FILE}", 127
+            f"timeout: failed to run command {gnu_quote(arguments[1])}: {NO_SUCH_FILE}", 127
         )
     try:
         async with asyncio.timeout(limit or None):
-            return await call.shell.execute(words[1:], call.streams)
+            return await call.shell.execute(arguments[1:], call.streams)
     except TimeoutError:
         return 124
 
 
 def parse_time_interval(program: str, text: str) -> float:
-    """Seconds of `3`, `0.5s` or `2m`."""
+    """Convert an interval such as `3`, `0.5s` or `2m` to seconds."""
     match = re.fullmatch(r"(\d+(?:\.\d*)?|\.\d+)([smhd]?)", text)
     if not match:
         rc = 125 if program == "timeout" else 1

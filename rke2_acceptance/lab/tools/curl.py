@@ -25,11 +25,11 @@ _CA_FILE_ERROR_TEMPLATE = "error setting certificate verify locations:  CAfile: 
 
 
 class _CurlError(Exception):
-    """An exit status of curl, and its text."""
+    """A curl failure. The arguments are the exit status and the message."""
 
 
 async def curl(call: Invocation) -> int:
-    """`curl [OPTIONS] URL`."""
+    """Emulate `curl [OPTIONS] URL`."""
     options = call.parse_options(
         "-s|--silent|--no-progress-meter -S|--show-error -k|--insecure -f|--fail --fail-with-body "
         "-I|--head -i|--include -L -g -v --http1.1",
@@ -42,9 +42,9 @@ async def curl(call: Invocation) -> int:
         return call.fail("curl: (2) no URL specified" + _HELP_HINT, 2)
     code = 0
     try:
-        answer = await _fetch(call, options, options.positional[0])
-        code = answer.status
-        _write_response(call, options, answer)
+        response = await _fetch(call, options, options.positional[0])
+        code = response.status
+        _write_response(call, options, response)
     except _CurlError as error:
         call.rc, text = error.args
         if "-S" in options or "-s" not in options:
@@ -75,7 +75,7 @@ def _write_response(call: Invocation, options: ParsedOptions, response: ApiRespo
 async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiResponse:
     parsed = urlsplit(url if "://" in url else f"http://{url}")
     address, port = parsed.hostname or "", parsed.port or (443 if parsed.scheme == "https" else 80)
-    limit = float(options.get("-m", "--connect-timeout") or SYN_TIMEOUT_SECONDS)
+    timeout = float(options.get("-m", "--connect-timeout") or SYN_TIMEOUT_SECONDS)
     etcd = call.world.get_etcd_cluster(call.host)
     if (address, port) == ("127.0.0.1", 2381) and etcd and "etcd" in call.host.processes:
         metrics = 200, render_etcd_metrics(etcd, call.host.name)
@@ -83,47 +83,52 @@ async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiRespo
     client = _read_pem(
         call, options.get("--cert"), options.get("--key"), 58, _CLIENT_CERT_ERROR_TEMPLATE
     )
-    trust = _read_pem(call, options.get("--cacert"), None, 77, _CA_FILE_ERROR_TEMPLATE)
-    host = await _connect(call, address, port, limit)
+    ca_certificate = _read_pem(call, options.get("--cacert"), None, 77, _CA_FILE_ERROR_TEMPLATE)
+    host = await _connect(call, address, port, timeout)
     if parsed.scheme != "https":
         raise _CurlError(52, "Empty reply from server")
     if port == API_PORT and host.api_hangs:
-        await asyncio.sleep(limit)
-        raise _CurlError(28, f"SSL connection timeout after {int(limit * 1000)} milliseconds")
+        await asyncio.sleep(timeout)
+        raise _CurlError(28, f"SSL connection timeout after {int(timeout * 1000)} milliseconds")
     if (
         (port, parsed.path) == (2380, "/members")
         and client
         and (etcd := call.world.get_etcd_cluster(host))
     ):
-        members = [{"id": m.id, "peerURLs": [m.peer_url], "name": m.name} for m in etcd.members]
+        members = [
+            {"id": member.id, "peerURLs": [member.peer_url], "name": member.name}
+            for member in etcd.members
+        ]
         return ApiResponse(200, format_compact_json(members))
     if port not in (API_PORT, SUPERVISOR_PORT):
         raise _CurlError(35, "TLS connect error: error:00000000:lib(0)::reason(0)")
     if "-k" not in options:
-        _verify_server_certificate(call, host, address, trust)
+        _verify_server_certificate(call, host, address, ca_certificate)
     target = (parsed.path or "/") + (f"?{parsed.query}" if parsed.query else "")
     if port == SUPERVISOR_PORT:
         call.record_unsupported(f"supervisor {target}")
         return build_failure_response(
             404, "NotFound", "the server could not find the requested resource"
         )
-    who = parse_client_identity(client) if client else None
-    answer = apiserver.handle_api_request(call.world, host, options.get("-X") or "GET", target, who)
-    if not answer.is_modelled:
+    identity = parse_client_identity(client) if client else None
+    response = apiserver.handle_api_request(
+        call.world, host, options.get("-X") or "GET", target, identity
+    )
+    if not response.is_modelled:
         call.record_unsupported(f"API {target}")
-    return answer
+    return response
 
 
 async def _connect(call: Invocation, address: str, port: int, timeout: float) -> Host:
-    reached = call.world.connect(call.host, address, port)
-    if reached.outcome is TcpOutcome.OPEN and reached.host is not None:
-        return reached.host
-    if reached.outcome is TcpOutcome.DROPPED:
+    attempt = call.world.connect(call.host, address, port)
+    if attempt.outcome is TcpOutcome.OPEN and attempt.host is not None:
+        return attempt.host
+    if attempt.outcome is TcpOutcome.DROPPED:
         await asyncio.sleep(timeout)
         raise _CurlError(28, f"Connection timed out after {int(timeout * 1000)} milliseconds")
     reason = (
         "No route to host"
-        if reached.outcome is TcpOutcome.NO_ROUTE
+        if attempt.outcome is TcpOutcome.NO_ROUTE
         else "Couldn't connect to server"
     )
     raise _CurlError(7, f"Failed to connect to {address} port {port} after 0 ms: {reason}")
@@ -132,6 +137,7 @@ async def _connect(call: Invocation, address: str, port: int, timeout: float) ->
 def _read_pem(
     call: Invocation, path: str | None, key_path: str | None, rc: int, error_template: str
 ) -> bytes | None:
+    """Return a PEM file's content, or None without a path; fail if it or its key is unreadable."""
     if path is None:
         return None
     try:
@@ -152,7 +158,7 @@ def _verify_server_certificate(
 
 
 def list_default_certificate_names(host: Host) -> tuple[str, ...]:
-    """What a control plane's API certificate is valid for: the tls-san, and RKE2's own names."""
+    """Return the names in a node's API certificate: the tls-san entries and RKE2's defaults."""
     service = "kubernetes.default.svc"
     names = ("localhost", "kubernetes", "kubernetes.default", service, f"{service}.cluster.local")
     return (*layout.TLS_SAN, "127.0.0.1", "10.68.0.1", host.name, *names)

@@ -9,7 +9,7 @@ _SECONDS_PER_UNIT = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
 def parse_go_duration(text: str) -> float:
-    """Seconds of `1m30s`; anything else is refused in pflag's words."""
+    """Convert a Go duration such as `1m30s` to seconds, or raise pflag's error."""
     if text != "0" and (not text or _DURATION_PART_PATTERN.sub("", text)):
         raise UsageError(
             f'invalid argument "{text}" for "--timeout" flag: time: invalid duration "{text}"'
@@ -21,9 +21,9 @@ def parse_go_duration(text: str) -> float:
 
 
 def format_go_duration(seconds: float) -> str:
-    """As Go prints it: `5m0s`, `8s`, `1.5s`."""
-    whole, rest = divmod(seconds, 60)
-    hours, minutes = divmod(int(whole), 60)
+    """Format seconds as Go prints a duration, such as `5m0s`, `8s` or `1.5s`."""
+    total_minutes, rest = divmod(seconds, 60)
+    hours, minutes = divmod(int(total_minutes), 60)
     text = f"{rest:.9f}".rstrip("0").rstrip(".") + "s"
     if hours:
         return f"{hours}h{minutes}m{text}"

@@ -10,7 +10,7 @@ _TEMP_NAME_ALPHABET = "abcdefghijkmnopqrstuvwxyzABCDEFGHJKLMNPQRSTUVWXYZ01234567
 
 
 async def mkdir(call: Invocation) -> None:
-    """`mkdir [-p] [-m MODE] PATHS…`."""
+    """Emulate `mkdir [-p] [-m MODE] PATHS…`."""
     options = call.parse_options("-p", "-m")
 
     def make(path: str, mode: str | None = None) -> None:
@@ -18,10 +18,10 @@ async def mkdir(call: Invocation) -> None:
             if call.files.get_entry(path, call.user).kind is FileType.DIRECTORY and "-p" in options:
                 return
             raise FileError(path, "File exists")
-        above = posixpath.dirname(path)
-        if "-p" in options and not call.shell.exists(above):
-            make(above)
-        if call.files.get_entry(above, call.user).kind is not FileType.DIRECTORY:
+        parent = posixpath.dirname(path)
+        if "-p" in options and not call.shell.exists(parent):
+            make(parent)
+        if call.files.get_entry(parent, call.user).kind is not FileType.DIRECTORY:
             raise FileError(path, "Not a directory")
         call.files.require_writable_parent(path, call.user)
         call.files.add_directory(
@@ -34,25 +34,25 @@ async def mkdir(call: Invocation) -> None:
 
 
 async def touch(call: Invocation) -> None:
-    """`touch PATHS…`."""
+    """Emulate `touch PATHS…`."""
     for path in call.parse_options().positional:
         with call.report_file_errors(f"cannot touch '{path}'"):
             call.files.write(call.make_absolute(path), b"", call.user, append=True)
 
 
 async def mktemp(call: Invocation) -> None:
-    """`mktemp`: an empty file of the user's own in /tmp."""
+    """Emulate `mktemp`, which creates an empty private file in /tmp."""
     call.parse_options()
     call.world.serial += 1
-    drawn = call.world.seed.derive_bytes("mktemp", str(call.world.serial), size=10)
-    name = "".join(_TEMP_NAME_ALPHABET[byte % len(_TEMP_NAME_ALPHABET)] for byte in drawn)
+    random_bytes = call.world.seed.derive_bytes("mktemp", str(call.world.serial), size=10)
+    name = "".join(_TEMP_NAME_ALPHABET[byte % len(_TEMP_NAME_ALPHABET)] for byte in random_bytes)
     path = f"/tmp/tmp.{name}"  # noqa: S108 a path on a host of the lab
     call.files.write(path, b"", call.user, mode=0o600)
     call.print_lines(path)
 
 
 async def rm(call: Invocation) -> None:
-    """`rm [-r] [-f] PATHS…`."""
+    """Emulate `rm [-r] [-f] PATHS…`."""
     options = call.parse_options("-r|-R -f")
     for path in options.positional:
         try:
@@ -68,7 +68,7 @@ async def rm(call: Invocation) -> None:
 
 
 async def mv(call: Invocation) -> int:
-    """`mv [-T] [-f] [--backup=numbered] SOURCE TARGET`."""
+    """Emulate `mv [-T] [-f] [--backup=numbered] SOURCE TARGET`."""
     options, files = call.parse_options("-T -f --backup=numbered"), call.files
     if len(options.positional) != 2:
         raise UsageError("mv: missing file operand\nTry 'mv --help' for more information.")
@@ -77,36 +77,38 @@ async def mv(call: Invocation) -> int:
         real, entry = files.resolve(call.make_absolute(source), call.user, follow=False)
     except FileError as error:
         return call.fail(f"mv: cannot stat '{source}': {error.reason}")
-    there = posixpath.normpath(call.make_absolute(target))
+    destination = posixpath.normpath(call.make_absolute(target))
     if (
         "-T" not in options
-        and files.exists(there)
-        and files.get_entry(there).kind is FileType.DIRECTORY
+        and files.exists(destination)
+        and files.get_entry(destination).kind is FileType.DIRECTORY
     ):
-        there = posixpath.join(there, posixpath.basename(real))
+        destination = posixpath.join(destination, posixpath.basename(real))
     with call.report_file_errors(f"cannot move '{source}' to '{target}'"):
         files.require_writable_parent(real, call.user)
-        files.require_writable_parent(there, call.user)
-        if files.exists(there) and "--backup=numbered" in options:
-            folder, name = posixpath.split(there)
-            beside = "\n".join(files.list_directory(folder))
-            taken = re.findall(rf"(?m)^{re.escape(name)}\.~([1-9]\d*)~$", beside)
-            files.move(there, f"{there}.~{max(map(int, taken), default=0) + 1}~")
-        elif files.exists(there) and files.get_entry(there).kind is FileType.DIRECTORY:
+        files.require_writable_parent(destination, call.user)
+        if files.exists(destination) and "--backup=numbered" in options:
+            directory, name = posixpath.split(destination)
+            siblings = "\n".join(files.list_directory(directory))
+            backup_numbers = re.findall(rf"(?m)^{re.escape(name)}\.~([1-9]\d*)~$", siblings)
+            files.move(
+                destination, f"{destination}.~{max(map(int, backup_numbers), default=0) + 1}~"
+            )
+        elif files.exists(destination) and files.get_entry(destination).kind is FileType.DIRECTORY:
             if entry.kind is not FileType.DIRECTORY:
                 return call.fail(f"mv: cannot overwrite directory '{target}' with non-directory")
-            if files.list_directory(there):
-                raise FileError(there, "Directory not empty")
-        files.move(real, there)
+            if files.list_directory(destination):
+                raise FileError(destination, "Directory not empty")
+        files.move(real, destination)
     return call.rc
 
 
 async def sync(_call: Invocation) -> None:
-    """`sync [FILES…]`: what the lab writes is written."""
+    """Emulate `sync [FILES…]`, which has nothing to do in the lab."""
 
 
 async def chmod(call: Invocation) -> None:
-    """`chmod MODE PATHS…` with an octal mode."""
+    """Emulate `chmod MODE PATHS…` with an octal mode."""
     mode, *paths = call.parse_options().positional
     for path in paths:
         with call.report_file_errors(f"cannot access '{path}'"):

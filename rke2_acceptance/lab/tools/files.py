@@ -9,13 +9,16 @@ from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
 async def read_inputs(call: Invocation, paths: list[str], rc: int = 1) -> list[tuple[str, bytes]]:
-    """Each path with its content, or stdin without any; one that cannot be read costs `rc`."""
-    found = []
+    """Return each path with its content, or stdin if there are no paths.
+
+    An unreadable file prints an error and sets the exit status to `rc`.
+    """
+    inputs = []
     for path in paths or ["-"]:
         with call.report_file_errors(f"can't read {path}" if call.name == "sed" else path, rc):
             content = await call.streams.stdin.read() if path == "-" else call.read_file(path)
-            found.append((path, content))
-    return found
+            inputs.append((path, content))
+    return inputs
 
 
 async def _read_concatenated(call: Invocation, paths: list[str]) -> bytes:
@@ -23,42 +26,42 @@ async def _read_concatenated(call: Invocation, paths: list[str]) -> bytes:
 
 
 async def cat(call: Invocation) -> None:
-    """`cat FILES…`."""
+    """Emulate `cat FILES…`."""
     call.write(await _read_concatenated(call, call.parse_options().positional))
 
 
 async def head(call: Invocation) -> None:
-    """`head [-n N|-c N] FILES…`, and `tail`."""
+    """Emulate `head [-n N|-c N] FILES…`, and `tail`."""
     # `-32` alone is a number of lines; behind `-c` or `-n` it is that option's value.
     call.arguments = tuple(
         word if before in {"-c", "-n"} else re.sub(r"^-(\d+)$", r"-n\1", word)
         for before, word in pairwise(["", *call.arguments])
     )
     options = call.parse_options("-q", "-n -c")
-    given = options.get("-c", "-n") or "10"
-    count = int(given)
+    count_argument = options.get("-c", "-n") or "10"
+    count = int(count_argument)
     if call.name == "head" and "-c" in options and not options.positional:
-        # It takes no more than that, so that whoever shares the input gets the rest.
+        # Read no more than that, so that the next reader of stdin gets the rest.
         call.write(await call.streams.stdin.read_up_to(count))
         return
     part = slice(count)
     if call.name == "tail" and count:
-        part = slice(count - 1 if given.startswith("+") else -count, None)
+        part = slice(count - 1 if count_argument.startswith("+") else -count, None)
     for _, data in await read_inputs(call, options.positional):
         call.write(data[part] if "-c" in options else b"".join(data.splitlines(True)[part]))
 
 
 async def wc(call: Invocation) -> None:
-    """`wc [-l|-c|-w] FILES…`."""
+    """Emulate `wc [-l|-c|-w] FILES…`."""
     options = call.parse_options("-l -c -w")
     for path, data in await read_inputs(call, options.positional):
         counts = {"-l": data.count(b"\n"), "-w": len(data.split()), "-c": len(data)}
-        shown = [str(counts[flag]) for flag in counts if flag in options or not options.values]
-        call.print_lines(" ".join(shown if path == "-" else [*shown, path]))
+        columns = [str(counts[flag]) for flag in counts if flag in options or not options.values]
+        call.print_lines(" ".join(columns if path == "-" else [*columns, path]))
 
 
 async def sha256sum(call: Invocation) -> None:
-    """`sha256sum FILES…`, and `md5sum`."""
+    """Emulate `sha256sum FILES…`, and `md5sum`."""
     for path, data in await read_inputs(call, call.parse_options().positional):
         call.print_lines(f"{hashlib.new(call.name.removesuffix('sum'), data).hexdigest()}  {path}")
 
@@ -67,16 +70,18 @@ tail, md5sum = head, sha256sum
 
 
 async def od(call: Invocation) -> None:
-    """`od -An -tx1 [-v] [-wWIDTH] [FILE]`."""
+    """Emulate `od -An -tx1 [-v] [-wWIDTH] [FILE]`."""
     options = call.parse_options("-v", "-A -t -w")
     if (options.get("-A"), options.get("-t")) != ("n", "x1"):
         raise UsageError("od: the lab prints with -An -tx1 only")
     data, width = await _read_concatenated(call, options.positional), int(options.get("-w") or 16)
-    call.print_lines(*(" " + data[at : at + width].hex(" ") for at in range(0, len(data), width)))
+    call.print_lines(
+        *(" " + data[offset : offset + width].hex(" ") for offset in range(0, len(data), width))
+    )
 
 
 async def xxd(call: Invocation) -> None:
-    """`xxd -p [-c COLUMNS] [FILE]`."""
+    """Emulate `xxd -p [-c COLUMNS] [FILE]`."""
     options = call.parse_options("-p", "-c")
     if "-p" not in options:
         raise UsageError("xxd: the lab prints with -p only")
@@ -85,6 +90,6 @@ async def xxd(call: Invocation) -> None:
 
 
 async def gzip(call: Invocation) -> None:
-    """`gzip -cdf FILE`: what is not compressed is passed on."""
+    """Emulate `gzip -cdf FILE`, which passes uncompressed data through."""
     for _, data in await read_inputs(call, call.parse_options("-c -d -f").positional):
         call.write(decompress(data) if data.startswith(b"\x1f\x8b") else data)

@@ -1,10 +1,10 @@
-"""Programs that tell who and where one is, and what is installed."""
+"""Programs that report the user, the host and the installed software."""
 
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, gnu_quote
 from rke2_acceptance.lab.tools.ip import list_host_addresses
 
 _USER_IDS = {"root": 0, "ubuntu": 1000, "nobody": 65534, "keepalived_script": 997}
-# A package is installed where its program is.
+# A package counts as installed if its program exists.
 _PROGRAM_BY_PACKAGE = {
     "coreutils": "cat",
     "iproute2": "ip",
@@ -14,12 +14,12 @@ _PROGRAM_BY_PACKAGE = {
 
 
 async def whoami(call: Invocation) -> None:
-    """`whoami`."""
+    """Emulate `whoami`."""
     call.print_lines(call.user)
 
 
 async def id(call: Invocation) -> None:  # noqa: A001
-    """`id [-u|-g|-G] [-n] [USER]`."""
+    """Emulate `id [-u|-g|-G] [-n] [USER]`."""
     options = call.parse_options("-u|-g -n -G")
     user = options.positional[0] if options.positional else call.user
     if user not in _USER_IDS:
@@ -31,22 +31,24 @@ async def id(call: Invocation) -> None:  # noqa: A001
     if options.values:
         call.print_lines(" ".join(groups if "-n" in options else groups.values()))
     else:
-        named = [f"{number}({name})" for name, number in groups.items()]
-        call.print_lines(f"uid={named[0]} gid={named[0]} groups={','.join(named)}")
+        entries = [f"{number}({name})" for name, number in groups.items()]
+        call.print_lines(f"uid={entries[0]} gid={entries[0]} groups={','.join(entries)}")
 
 
 async def hostname(call: Invocation) -> None:
-    """`hostname [-s|-f|-I]`."""
+    """Emulate `hostname [-s|-f|-I]`."""
     if "-I" in call.parse_options("-s|--short -f|--fqdn -I", rc=255):
         call.print_lines(
-            "".join(f"{each.address} " for each in list_host_addresses(call.world, call.host)[1:])
+            "".join(
+                f"{address.address} " for address in list_host_addresses(call.world, call.host)[1:]
+            )
         )
     else:
         call.print_lines(call.host.name)
 
 
 async def uname(call: Invocation) -> None:
-    """`uname [-a|-r|-n|-s|-m]`."""
+    """Emulate `uname [-a|-r|-n|-s|-m]`."""
     options = call.parse_options("-a -r -n -s -m -v -o")
     parts = {"-s": "Linux", "-n": call.host.name, "-r": "6.8.0-60-generic"}
     parts |= {"-v": "#63-Ubuntu SMP", "-m": "x86_64", "-o": "GNU/Linux"}
@@ -56,33 +58,33 @@ async def uname(call: Invocation) -> None:
 
 
 async def which(call: Invocation) -> int:
-    """`which NAMES…`."""
+    """Emulate `which NAMES…`."""
     paths = [call.shell.find_executable(name) for name in call.arguments]
     call.print_lines(*filter(None, paths))
     return 0 if all(paths) else 1
 
 
 async def getent(call: Invocation) -> None:
-    """`getent passwd|group|hosts [KEY]`; 2 when the key is not there."""
+    """Emulate `getent passwd|group|hosts [KEY]`, which exits with status 2 for a missing key."""
     database, *keys = call.arguments or ("",)
     if database not in ("passwd", "group", "hosts"):
         call.print_error(f"Unknown database: {database}")
         raise UsageError("Try `getent --help' or `getent --usage' for more information.")
     lines = call.files.read(f"/etc/{database}").decode().splitlines()
     names = {line: line.split() if database == "hosts" else line.split(":")[:3:2] for line in lines}
-    for found in [[line for line in lines if key in names[line]] for key in keys] or [lines]:
-        call.print_lines(*found)
-        call.rc = call.rc if found else 2
+    for matches in [[line for line in lines if key in names[line]] for key in keys] or [lines]:
+        call.print_lines(*matches)
+        call.rc = call.rc if matches else 2
 
 
 async def dpkg_query(call: Invocation) -> None:
-    """`dpkg-query -f '${Status}' -W PACKAGE`."""
+    """Emulate `dpkg-query -f '${Status}' -W PACKAGE`."""
     if call.arguments[:-1] != ("-f", "${Status}", "-W"):
-        raise UsageError("dpkg-query: the lab tells a package's status only", 2)
+        raise UsageError("dpkg-query: the lab reports a package's status only", 2)
     name = call.arguments[-1]
     if any(
-        call.files.exists(f"/usr/{each}/{_PROGRAM_BY_PACKAGE.get(name, name)}")
-        for each in ("bin", "sbin")
+        call.files.exists(f"/usr/{directory}/{_PROGRAM_BY_PACKAGE.get(name, name)}")
+        for directory in ("bin", "sbin")
     ):
         call.write("install ok installed")
     else:

@@ -23,91 +23,97 @@ _INTERFACES = {
 
 
 def list_host_addresses(world: World, host: Host) -> list[InterfaceAddress]:
-    """Every IPv4 address on the host, loopback and its own first, the VIP among the others."""
-    found = [
+    """Return all IPv4 addresses of the host, starting with loopback and its primary address."""
+    addresses = [
         InterfaceAddress("127.0.0.1", 8, "lo"),
         InterfaceAddress(host.machine.address, layout.VIP_PREFIX_LENGTH),
     ]
     if world.has_vip(host):
-        found.append(InterfaceAddress(layout.VIP, layout.VIP_PREFIX_LENGTH))
-    found += host.addresses
+        addresses.append(InterfaceAddress(layout.VIP, layout.VIP_PREFIX_LENGTH))
+    addresses += host.addresses
     if ceph_lan.is_gateway(host):
-        found.append(InterfaceAddress("203.0.113.31", 24, ceph_lan.WAN_INTERFACE))
+        addresses.append(InterfaceAddress("203.0.113.31", 24, ceph_lan.WAN_INTERFACE))
         if world.ceph_lan.has_interface:
-            found.append(
+            addresses.append(
                 InterfaceAddress(world.ceph_lan.gateway_address, 20, ceph_lan.CEPH_INTERFACE)
             )
     if world.phase.has_reached(Phase.E) and host.processes:
         node = world.objects.get("Node", "", host.name)
         if node:
             network = node["spec"]["podCIDR"].partition("/")[0]
-            found.append(InterfaceAddress(network.rpartition(".")[0] + ".117", 32, "cilium_host"))
-    return found
+            addresses.append(
+                InterfaceAddress(network.rpartition(".")[0] + ".117", 32, "cilium_host")
+            )
+    return addresses
 
 
 async def ip(call: Invocation) -> None:
-    """`ip [-4] [-j] [-o] [-br] addr [show] [[dev] NAME]`, `ip route [show|get] [ADDRESS]`."""
-    refuse = 'Option "{flag}" is unknown, try "ip -help".'
-    options = call.parse_options("-4 -j|-json -o|-oneline -br|-brief -d -s -p", "", refuse, 255)
+    """Emulate `ip addr show`, `ip route show` and `ip route get`, as text or JSON."""
+    error_template = 'Option "{flag}" is unknown, try "ip -help".'
+    options = call.parse_options(
+        "-4 -j|-json -o|-oneline -br|-brief -d -s -p", "", error_template, 255
+    )
     family, *words = options.positional or [""]
     if family and "address".startswith(family):
-        found, lines = _list_interfaces(call, words), _format_interface
+        entries, format_entry = _list_interfaces(call, words), _format_interface
     elif family and "route".startswith(family):
-        found, lines = _list_routes(call, words), _format_route
+        entries, format_entry = _list_routes(call, words), _format_route
     else:
         raise UsageError(f'Object "{family}" is unknown, try "ip help".')
     if "-j" in options and not call.rc:
-        call.print_lines(format_compact_json(found))
+        call.print_lines(format_compact_json(entries))
     else:
-        call.print_lines(*(line for each in found for line in lines(each, options)))
+        call.print_lines(*(line for entry in entries for line in format_entry(entry, options)))
 
 
 def _list_interfaces(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
-    wanted = next(
+    requested_name = next(
         (word for word in arguments if word not in ("show", "list", "ls", "s", "dev")), None
     )
-    found, addresses = [], list_host_addresses(call.world, call.host)
+    interfaces, addresses = [], list_host_addresses(call.world, call.host)
     for name, row in _INTERFACES.items():
         index, flags, mtu, qdisc, state = row
         if name == ceph_lan.CEPH_INTERFACE and call.world.ceph_lan.unplugged:
             flags, state = "NO-CARRIER,BROADCAST,MULTICAST,UP", "DOWN"
-        own = [each for each in addresses if each.interface == name]
-        if own and wanted in (None, name):
+        link_addresses = [address for address in addresses if address.interface == name]
+        if link_addresses and requested_name in (None, name):
             link = {"ifindex": index, "ifname": name, "flags": flags.split(","), "mtu": mtu}
             link |= {"qdisc": qdisc, "operstate": state, "group": "default", "txqlen": 1000}
-            found.append(link | {"addr_info": _build_address_info(own)})
-    if not found:
-        call.fail(f'Device "{wanted}" does not exist.')
-    return found
+            interfaces.append(link | {"addr_info": _build_address_info(link_addresses)})
+    if not interfaces:
+        call.fail(f'Device "{requested_name}" does not exist.')
+    return interfaces
 
 
 def _build_address_info(addresses: list[InterfaceAddress]) -> list[dict[str, Any]]:
-    """A later address in a network that is already there is secondary."""
-    found, networks = [], set()
-    for each in addresses:
-        network = ip_interface(f"{each.address}/{each.prefix}").network
-        info = {"family": "inet", "local": each.address, "prefixlen": each.prefix}
-        if each.prefix < 32 and network not in networks and each.interface == "eth0":
+    """Return the `addr_info` entries. Later addresses in the same network are secondary."""
+    entries, networks = [], set()
+    for address in addresses:
+        network = ip_interface(f"{address.address}/{address.prefix}").network
+        info = {"family": "inet", "local": address.address, "prefixlen": address.prefix}
+        if address.prefix < 32 and network not in networks and address.interface == "eth0":
             info["broadcast"] = layout.LAN_BROADCAST
-        info["scope"] = "host" if each.interface == "lo" else "global"
-        if each.prefix < 32 and network in networks:
+        info["scope"] = "host" if address.interface == "lo" else "global"
+        if address.prefix < 32 and network in networks:
             info["secondary"] = True
         networks.add(network)
-        found.append({**info, "label": each.interface, **_INFINITE_LIFETIMES})
-    return found
+        entries.append({**info, "label": address.interface, **_INFINITE_LIFETIMES})
+    return entries
 
 
 def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[str]:
     name, state = link["ifname"], link["operstate"]
     if "-br" in options:
-        listed = "".join(f"{each['local']}/{each['prefixlen']} " for each in link["addr_info"])
+        listed = "".join(
+            f"{address['local']}/{address['prefixlen']} " for address in link["addr_info"]
+        )
         return [f"{name:<17}{state:<15}{listed}"]
     lines = []
-    for each in link["addr_info"]:
-        broadcast = f" brd {each['broadcast']}" if "broadcast" in each else ""
-        scope = each["scope"] + (" secondary" if "secondary" in each else "")
+    for address in link["addr_info"]:
+        broadcast = f" brd {address['broadcast']}" if "broadcast" in address else ""
+        scope = address["scope"] + (" secondary" if "secondary" in address else "")
         lines.append(
-            f"    inet {each['local']}/{each['prefixlen']}{broadcast} scope {scope} {name}\n"
+            f"    inet {address['local']}/{address['prefixlen']}{broadcast} scope {scope} {name}\n"
             "       valid_lft forever preferred_lft forever"
         )
     head = f"{link['ifindex']}: {name}"
@@ -118,15 +124,17 @@ def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[s
 
 
 def _list_routes(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
-    verb, *wanted = arguments or ["show"]
-    if verb == "get" and wanted:
+    verb, *destinations = arguments or ["show"]
+    if verb == "get" and destinations:
         return [
-            ceph_lan.get_route(call.world, call.host, wanted[0], 0 if call.user == "root" else 1000)
+            ceph_lan.get_route(
+                call.world, call.host, destinations[0], 0 if call.user == "root" else 1000
+            )
         ]
-    if verb not in ("show", "list", "ls") or wanted[1:]:
+    if verb not in ("show", "list", "ls") or destinations[1:]:
         raise UsageError(f'Command "{" ".join(arguments)}" is unknown, try "ip route help".', 255)
     routes = ceph_lan.list_routes(call.world, call.host)
-    return [each for each in routes if not wanted or each["dst"] == wanted[0]]
+    return [route for route in routes if not destinations or route["dst"] == destinations[0]]
 
 
 def _format_route(route: dict[str, Any], _options: ParsedOptions, /) -> list[str]:

@@ -1,4 +1,4 @@
-"""Programs that look at files without reading them."""
+"""Programs that list files or inspect their metadata."""
 
 import operator
 import posixpath
@@ -19,7 +19,7 @@ _FILE_TYPES_BY_LETTER = {"f": FileType.FILE, "d": FileType.DIRECTORY, "l": FileT
 
 
 async def stat(call: Invocation) -> None:
-    """`stat [-L] -c FORMAT PATHS…`."""
+    """Emulate `stat [-L] -c FORMAT PATHS…`."""
     options = call.parse_options("-L|--dereference", "-c|--format")
     if "-c" not in options:
         raise UsageError("stat: the lab prints with -c only")
@@ -45,7 +45,7 @@ def _format_stat(call: Invocation, template: str, path: str, entry: FileEntry) -
         "A": format_ls_mode(entry),
         "N": f"'{path}'",
         "Y": str(int(entry.modified or call.world.seed.created_at.timestamp())),
-        # A file system that does not know says 0.
+        # A file system that does not record the creation time reports 0.
         "W": str(int(entry.created or 0)),
         "u": "0" if entry.owner == "root" else "1000",
         "g": "0" if entry.group == "root" else "1000",
@@ -56,7 +56,7 @@ def _format_stat(call: Invocation, template: str, path: str, entry: FileEntry) -
 
 
 async def ls(call: Invocation) -> None:
-    """`ls [-l] [-a] [-d] [-1] PATHS…`."""
+    """Emulate `ls [-l] [-a] [-d] [-1] PATHS…`."""
     options = call.parse_options("-l -a|-A -d -1 -h -n -q", rc=2)
 
     def show(name: str, entry: FileEntry) -> None:
@@ -84,7 +84,7 @@ async def ls(call: Invocation) -> None:
 
 
 async def find(call: Invocation) -> None:
-    """`find PATHS… [-maxdepth N] [-name GLOB] [-type f|d|l] [( -name GLOB -o -name GLOB … )]`."""
+    """Emulate `find` with `-maxdepth`, `-mindepth`, `-type` and one or several `-name` tests."""
     paths = list(takewhile(lambda word: not word.startswith(("-", "(")), call.arguments))
     words = [word for word in call.arguments[len(paths) :] if word != "-print"]
     globs = []
@@ -107,9 +107,11 @@ async def find(call: Invocation) -> None:
     def visit(path: str, depth: int) -> None:
         with call.report_file_errors(gnu_quote(path)):
             real, entry = call.files.resolve(call.make_absolute(path), call.user, follow=False)
-            named = any(fnmatchcase(posixpath.basename(real), glob) for glob in globs)
-            typed = "-type" not in tests or entry.kind is _FILE_TYPES_BY_LETTER.get(tests["-type"])
-            if named and typed and depth >= int(tests.get("-mindepth", 0)):
+            name_matches = any(fnmatchcase(posixpath.basename(real), glob) for glob in globs)
+            type_matches = "-type" not in tests or entry.kind is _FILE_TYPES_BY_LETTER.get(
+                tests["-type"]
+            )
+            if name_matches and type_matches and depth >= int(tests.get("-mindepth", 0)):
                 call.print_lines(path)
             if entry.kind is FileType.DIRECTORY and depth < int(tests.get("-maxdepth", 99)):
                 if not entry.allows(call.user, 5):
@@ -122,7 +124,7 @@ async def find(call: Invocation) -> None:
 
 
 async def readlink(call: Invocation) -> None:
-    """`readlink [-f] PATHS…`."""
+    """Emulate `readlink [-f] PATHS…`."""
     options = call.parse_options("-f|-e")
     for path in options.positional:
         entry = call.shell.find_entry(path, follow="-f" in options)
@@ -135,7 +137,7 @@ async def readlink(call: Invocation) -> None:
 
 
 async def test(call: Invocation) -> int:
-    """`test EXPRESSION` and `[ EXPRESSION ]` with one operator, and `!`."""
+    """Emulate `test EXPRESSION` and `[ EXPRESSION ]` with one operator, and `!`."""
     words = list(call.arguments)
     if call.name == "[" and (not words or words.pop() != "]"):
         raise UsageError("[: missing `]'", 2)

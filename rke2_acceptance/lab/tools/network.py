@@ -1,4 +1,4 @@
-"""ping and nc, answered by the model's network (captures: net.out)."""
+"""ping and nc on the simulated network (captures: net.out)."""
 
 import asyncio
 import re
@@ -10,7 +10,7 @@ from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, UsageError
 
 SYN_TIMEOUT_SECONDS = 127.0
-"""Seconds for which the kernel repeats a lost SYN."""
+"""How long the kernel retransmits a lost SYN, in seconds."""
 CONNECT_ERROR_MESSAGES = {
     TcpOutcome.REFUSED: "Connection refused",
     TcpOutcome.NO_ROUTE: "No route to host",
@@ -19,7 +19,7 @@ CONNECT_ERROR_MESSAGES = {
 
 
 async def ping(call: Invocation) -> int:
-    """`ping -c N [-W S] [-i S] [-s SIZE] [-M do] ADDRESS`, without waiting between packets."""
+    """Emulate `ping -c N [OPTIONS] ADDRESS`, without waiting between packets."""
     usage = INVALID_OPTION_TEMPLATE + "\nUsage\n  ping [options] <destination>\n"
     options = call.parse_options("-n -q -4 -O", "-c -W -w -i -s -M -I", usage, 2)
     if len(options.positional) != 1:
@@ -43,18 +43,21 @@ async def ping(call: Invocation) -> int:
         return statistics(0, errors=True)
     host = call.host if target.startswith("127.") else world.find_host_by_address(target, call.host)
     alive = host is not None and (host is call.host or host.link is LinkState.UP)
-    # Who finds that nobody is there: the host itself on its own link, the gateway behind it.
-    finder, absent, ttl = call.host.machine, host is None, 64
+    # The host itself reports an unreachable target on its own link, and the gateway reports one
+    # beyond it.
+    reporter, absent, ttl = call.host.machine, host is None, 64
     if is_ceph_address(target):
         alive = world.ceph_lan.can_reach_monitor(world, call.host, target)
-        finder, absent, ttl = (
+        reporter, absent, ttl = (
             world.layout.gateway,
             world.ceph_lan.is_monitor_powered_off(target),
             63,
         )
     if absent and "-q" not in options:
         for index in range(1, count + 1):
-            call.print_lines(f"From {finder.address} icmp_seq={index} Destination Host Unreachable")
+            call.print_lines(
+                f"From {reporter.address} icmp_seq={index} Destination Host Unreachable"
+            )
         return statistics(0, "pipe 3", errors=True)
     lost = world.lost_ping_count if target == layout.VIP else 0
     if not alive or lost >= count:
@@ -69,20 +72,20 @@ async def ping(call: Invocation) -> int:
 
 
 async def nc(call: Invocation) -> int:
-    """OpenBSD's `nc -z [-v] [-w S] ADDRESS PORT`; every text is on stderr."""
+    """Emulate OpenBSD's `nc -z [-v] [-w S] ADDRESS PORT`, which prints only on stderr."""
     options = call.parse_options("-z -v -n -4", "-w", INVALID_OPTION_TEMPLATE)
     if len(options.positional) != 2 or "-z" not in options:
         raise UsageError("usage: nc [-46CDdFhklNnrStUuvZz] [destination] [port]")
     address, port = options.positional
-    door = call.world.connect(call.host, address, int(port)).outcome
+    outcome = call.world.connect(call.host, address, int(port)).outcome
     text = f"{call.name}: connect to {address} port {port} (tcp) "
-    if door is TcpOutcome.OPEN:
+    if outcome is TcpOutcome.OPEN:
         text = f"Connection to {address} {port} port [tcp/*] succeeded!"
-    elif door is TcpOutcome.DROPPED:
+    elif outcome is TcpOutcome.DROPPED:
         await asyncio.sleep(float(options.get("-w") or SYN_TIMEOUT_SECONDS))
         text += "timed out: Operation now in progress"
     else:
-        text += f"failed: {CONNECT_ERROR_MESSAGES[door]}"
+        text += f"failed: {CONNECT_ERROR_MESSAGES[outcome]}"
     if "-v" in options:
         call.print_error(text)
-    return 0 if door is TcpOutcome.OPEN else 1
+    return 0 if outcome is TcpOutcome.OPEN else 1

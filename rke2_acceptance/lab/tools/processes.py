@@ -1,4 +1,4 @@
-"""ss and pgrep: who listens, and what runs."""
+"""ss and pgrep, which list listening ports and running processes."""
 
 import re
 
@@ -23,14 +23,14 @@ _COMMAND_BY_UNIT = {
 
 
 async def ss(call: Invocation) -> None:
-    """`ss -Hltn ['( sport = :A or sport = :B )']`."""
+    """Emulate `ss -Hltn ['( sport = :A or sport = :B )']`."""
     options = call.parse_options(
         "-H -l|--listening -t|--tcp -n|--numeric -p -4", error_template=INVALID_OPTION_TEMPLATE
     )
     if {"-l", "-t", "-n"} - options.values.keys():
         raise UsageError("ss: the lab lists with -ltn only")
-    wanted = " ".join(options.positional).strip("() ")
-    if wanted and not re.fullmatch(r"sport = :\d+( +or +sport = :\d+)*", wanted):
+    port_filter = " ".join(options.positional).strip("() ")
+    if port_filter and not re.fullmatch(r"sport = :\d+( +or +sport = :\d+)*", port_filter):
         raise UsageError('ss: bison bellows (while parsing filter): "syntax error!"')
     if "-H" not in options:
         call.print_lines("State  Recv-Q Send-Q Local Address:Port Peer Address:PortProcess")
@@ -38,7 +38,7 @@ async def ss(call: Invocation) -> None:
         22,
         *sorted(port for port in PROCESS_BY_PORT if PROCESS_BY_PORT[port] in call.host.processes),
     ]:
-        if not wanted or f":{port}" in wanted.split():
+        if not port_filter or f":{port}" in port_filter.split():
             bound = PROCESS_BY_PORT.get(port) == "etcd"
             peer = "0.0.0.0:*" if bound else "*:*"
             for address in ("127.0.0.1", call.host.machine.address) if bound else ("*",):
@@ -46,7 +46,7 @@ async def ss(call: Invocation) -> None:
 
 
 async def pgrep(call: Invocation) -> int:
-    """`pgrep [-a|-l] [-x] [-f] PATTERN`: 1 when nothing matches."""
+    """Emulate `pgrep [-a|-l] [-x] [-f] PATTERN`, which exits with status 1 without a match."""
     options = call.parse_options("-a -x -f -l", error_template=INVALID_OPTION_TEMPLATE, rc=2)
     if len(options.positional) != 1:
         raise UsageError("pgrep: no matching criteria specified", 2)
@@ -65,7 +65,7 @@ async def pgrep(call: Invocation) -> int:
         line = command.format(address=call.host.machine.address)
         name = line.split()[0].rpartition("/")[2][:15]
         if matches(options.positional[0], line if "-f" in options else name):
-            shown = f" {line}" if "-a" in options else f" {name}" if "-l" in options else ""
-            call.print_lines(f"{pid}{shown}")
+            suffix = f" {line}" if "-a" in options else f" {name}" if "-l" in options else ""
+            call.print_lines(f"{pid}{suffix}")
             rc = 0
     return rc

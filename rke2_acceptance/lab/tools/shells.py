@@ -1,4 +1,4 @@
-"""Programs that run other commands, and the two that only end."""
+"""Programs that run other commands, and `true` and `false`."""
 
 import asyncio
 
@@ -8,16 +8,19 @@ _SECURE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/sn
 
 
 async def true(_call: Invocation) -> None:
-    """`true`."""
+    """Emulate `true`."""
 
 
 async def false(_call: Invocation) -> int:
-    """`false`."""
+    """Emulate `false`."""
     return 1
 
 
 async def bash(call: Invocation) -> int:
-    """`bash -c LINE [NAME ARGS…]`, `bash FILE` or a script on stdin; `sh` but for its texts."""
+    """Emulate `bash -c LINE [NAME ARGS…]`, `bash FILE` or a script on stdin.
+
+    `sh` behaves the same except for its error messages.
+    """
     flags = "-e -u -x -l|--login --norc --noprofile -s"
     options = call.parse_options(
         flags, "-c -o", "{name}: {flag}: invalid option", 2, stop_at_first=True
@@ -25,18 +28,18 @@ async def bash(call: Invocation) -> int:
     shell = call.shell.fork(name="bash: line 1" if call.name == "bash" else f"{call.name}: 1")
     shell.errexit, shell.pipefail = "-e" in options, options.get("-o") == "pipefail"
     shell.nounset = "-u" in options
-    words = (
+    arguments = (
         options.positional
         if options.positional and "-s" not in options
         else [call.name, *options.positional]
     )
-    shell.script_name, *shell.arguments = words
+    shell.script_name, *shell.arguments = arguments
     if "-c" in options:
         return await shell.run_line(options.values["-c"], call.streams)
     with call.report_file_errors(shell.script_name, 127):
         text = (
             call.read_file(shell.script_name)
-            if words == options.positional
+            if arguments == options.positional
             else await call.streams.stdin.read()
         )
     return call.rc or await shell.run_line(text.decode(errors="replace"), call.streams)
@@ -46,33 +49,36 @@ dash = bash
 
 
 async def env(call: Invocation) -> int:
-    """`env [-0] [NAME=VALUE…] [COMMAND …]`."""
+    """Emulate `env [-0] [NAME=VALUE…] [COMMAND …]`."""
     options = call.parse_options("-0", rc=125, stop_at_first=True)
-    words, end = options.positional, "\0" if "-0" in options else "\n"
-    shell = call.shell.fork(variables=call.shell.variables | _pop_assignments(words))
-    if not words:
+    arguments, end = options.positional, "\0" if "-0" in options else "\n"
+    shell = call.shell.fork(variables=call.shell.variables | _pop_assignments(arguments))
+    if not arguments:
         call.write("".join(f"{key}={value}{end}" for key, value in shell.variables.items()))
         return 0
-    if path := shell.find_executable(words[0]):
-        return await shell.execute_path(path, words, call.streams)
-    return call.fail(f"env: {gnu_quote(words[0])}: No such file or directory", 127)
+    if path := shell.find_executable(arguments[0]):
+        return await shell.execute_path(path, arguments, call.streams)
+    return call.fail(f"env: {gnu_quote(arguments[0])}: No such file or directory", 127)
 
 
 def _pop_assignments(arguments: list[str]) -> dict[str, str]:
-    taken = {}
+    assignments = {}
     while arguments and "=" in arguments[0]:
         key, _, value = arguments.pop(0).partition("=")
-        taken[key] = value
-    return taken
+        assignments[key] = value
+    return assignments
 
 
 async def sudo(call: Invocation) -> int:
-    """`sudo [-n] [-u USER] COMMAND …` 1.9; ubuntu needs no password unless a fault says so."""
+    """Emulate sudo 1.9's `sudo [-n] [-u USER] COMMAND …`.
+
+    The user ubuntu needs no password unless a fault requires one.
+    """
     flags, usage = "-n|--non-interactive -E -H -i -l -v|-k", "\nusage: sudo -h | -K | -k | -V"
     options = call.parse_options(
         flags, "-u|--user", INVALID_OPTION_TEMPLATE + usage, stop_at_first=True
     )
-    user, words = options.get("-u") or "root", options.positional
+    user, arguments = options.get("-u") or "root", options.positional
     if not call.host.sudo and call.user != "root":
         if "-n" not in options:
             call.print_error(
@@ -91,22 +97,22 @@ async def sudo(call: Invocation) -> int:
     home, before = "/root" if user == "root" else f"/home/{user}", call.shell.variables
     variables = {"HOME": home, "USER": user, "LOGNAME": user, "PATH": _SECURE_PATH}
     variables |= {key: before[key] for key in before if key.startswith(("LANG", "LC_"))}
-    variables |= {"SUDO_USER": call.user} | _pop_assignments(words)
+    variables |= {"SUDO_USER": call.user} | _pop_assignments(arguments)
     shell = call.shell.fork(user=user, variables=variables, name="bash: line 1")
-    if words and (path := shell.find_executable(words[0])):
-        return await shell.execute_path(path, words, call.streams)
-    return call.fail(f"sudo: {words[0]}: command not found") if words else 1
+    if arguments and (path := shell.find_executable(arguments[0])):
+        return await shell.execute_path(path, arguments, call.streams)
+    return call.fail(f"sudo: {arguments[0]}: command not found") if arguments else 1
 
 
 async def xargs(call: Invocation) -> None:
-    """`xargs [-r] [-0] [-n N|-I MARK] [COMMAND …]`."""
+    """Emulate `xargs [-r] [-0] [-n N|-I MARK] [COMMAND …]`."""
     options = call.parse_options("-r -0", "-n -I -P", stop_at_first=True)
     text = (await call.streams.stdin.read()).decode(errors="surrogateescape")
     mark = options.get("-I")
     items = list(filter(None, text.split("\0" if "-0" in options else "\n" if mark else None)))
     size, command = int(options.get("-n") or len(items) or 1), options.positional or ["echo"]
     starts = range(0, len(items) or (0 if "-r" in options else 1), size)
-    lines = [command + items[at : at + size] for at in starts]
+    lines = [command + items[start : start + size] for start in starts]
     if mark:
         lines = [[word.replace(mark, item) for word in command] for item in items]
     for line in lines:
@@ -115,7 +121,7 @@ async def xargs(call: Invocation) -> None:
 
 
 async def flock(call: Invocation) -> int:
-    """`flock [-o] [-w SECONDS] [-E STATUS] FILE COMMAND…`."""
+    """Emulate `flock [-o] [-w SECONDS] [-E STATUS] FILE COMMAND…`."""
     options = call.parse_options("-o", "-w -E", stop_at_first=True)
     lock = call.host.jobs.locks.setdefault(
         call.make_absolute(options.positional[0]), asyncio.Lock()

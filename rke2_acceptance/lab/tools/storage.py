@@ -1,4 +1,4 @@
-"""dd, df and findmnt: copying pieces of files, and what room there is."""
+"""dd, df and findmnt, which copy parts of files and report disk space and mounts."""
 
 import re
 
@@ -7,29 +7,35 @@ from rke2_acceptance.lab.shell.streams import Stdin
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 ROOT_FILESYSTEM_BYTES = 103_865_303_040
-"""Bytes of a host's root file system."""
+"""The size of a host's root file system."""
 _DD_OPERAND_PATTERN = (
     r"[io]f=.+|(bs|skip|count)=\d+|iflag=skip_bytes|oflag=append|conv=notrunc|status=none"
 )
 
 
 async def dd(call: Invocation) -> None:
-    """`dd status=none` as it reads a file from some byte on, or appends to one."""
-    words = dict(word.partition("=")[::2] for word in call.arguments)
-    if "status" not in words or not all(
-        re.fullmatch(_DD_OPERAND_PATTERN, each) for each in call.arguments
+    """Emulate `dd status=none` for reading a file from an offset or appending to one."""
+    operands = dict(word.partition("=")[::2] for word in call.arguments)
+    if "status" not in operands or not all(
+        re.fullmatch(_DD_OPERAND_PATTERN, argument) for argument in call.arguments
     ):
         raise UsageError(f"dd: the lab needs status=none, and knows only {_DD_OPERAND_PATTERN}")
-    skip = int(words.get("skip", 0)) * (1 if "iflag" in words else int(words.get("bs", 512)))
+    skip = int(operands.get("skip", 0)) * (
+        1 if "iflag" in operands else int(operands.get("bs", 512))
+    )
     try:
-        if target := words.get("of"):
-            kept, mode = "oflag" in words or "conv" in words, 0o666 & ~call.shell.umask
-            call.files.write(call.make_absolute(target), b"", call.user, append=kept, mode=mode)
-        source = Stdin(call.read_file(words["if"])[skip:]) if "if" in words else call.streams.stdin
-        if "count" in words:
-            source = Stdin(await source.read_up_to(int(words["count"]) * int(words.get("bs", 512))))
+        if target := operands.get("of"):
+            append, mode = "oflag" in operands or "conv" in operands, 0o666 & ~call.shell.umask
+            call.files.write(call.make_absolute(target), b"", call.user, append=append, mode=mode)
+        source = (
+            Stdin(call.read_file(operands["if"])[skip:]) if "if" in operands else call.streams.stdin
+        )
+        if "count" in operands:
+            source = Stdin(
+                await source.read_up_to(int(operands["count"]) * int(operands.get("bs", 512)))
+            )
         async for chunk in source.read_chunks():
-            # What has arrived is in the file, also when the link breaks before the rest comes.
+            # Write each chunk as it arrives, so a dropped connection leaves a partial file.
             _write_dd_output(call, target, chunk)
     except FileError as error:
         call.fail(f"dd: failed to open '{error.path}': {error.reason}")
@@ -46,7 +52,7 @@ def _write_dd_output(call: Invocation, target: str | None, content: bytes) -> No
 
 
 async def df(call: Invocation) -> None:
-    """`df [-B1] [--output=avail[,…]] [-P] PATHS…`."""
+    """Emulate `df [-B1] [--output=avail[,…]] [-P] PATHS…`."""
     options = call.parse_options("-P -k", "--output -B|--block-size")
     unit, free = 1 if options.get("-B") == "1" else 1024, call.host.free_disk_bytes
     cells = {
@@ -59,20 +65,22 @@ async def df(call: Invocation) -> None:
         "iavail": ("IFree", "12655109"),
         "target": ("Mounted on", "/"),
     }
-    wanted = (options.get("--output") or ",".join(cells)).split(",")
-    if unknown := [name for name in wanted if name not in cells]:
+    columns = (options.get("--output") or ",".join(cells)).split(",")
+    if unknown := [name for name in columns if name not in cells]:
         raise UsageError(f"df: option --output: field '{unknown[0]}' unknown")
-    widths = {key: max(map(len, cells[key])) for key in wanted}
-    header = " ".join(cells[key][0].rjust(widths[key]) for key in wanted)
+    widths = {key: max(map(len, cells[key])) for key in columns}
+    header = " ".join(cells[key][0].rjust(widths[key]) for key in columns)
     targets = [line.split()[1] for line in call.files.read("/proc/mounts").decode().splitlines()]
     rows = []
     for path in options.positional or ["/"]:
         if call.shell.exists(path) or path in targets:
-            above = [
-                t for t in targets if f"{call.make_absolute(path)}/".startswith(t.rstrip("/") + "/")
+            mount_points = [
+                target
+                for target in targets
+                if f"{call.make_absolute(path)}/".startswith(target.rstrip("/") + "/")
             ]
-            cells["target"] = "Mounted on", max(above, key=len, default="/")
-            rows.append(" ".join(cells[key][1].rjust(widths[key]) for key in wanted))
+            cells["target"] = "Mounted on", max(mount_points, key=len, default="/")
+            rows.append(" ".join(cells[key][1].rjust(widths[key]) for key in columns))
         else:
             call.fail(f"df: {path}: {NO_SUCH_FILE}")
     if rows:
@@ -80,20 +88,22 @@ async def df(call: Invocation) -> None:
 
 
 async def findmnt(call: Invocation) -> int:
-    """`findmnt [-n] [-o COLUMNS] [-t TYPES] [-T PATH|MOUNTPOINT]`: what `/proc/mounts` says."""
+    """Emulate `findmnt [-n] [-o COLUMNS] [-t TYPES] [-T PATH|MOUNTPOINT]` from `/proc/mounts`."""
     options = call.parse_options("-n|--noheadings -r -l", "-o|--output -T|--target -t|--types")
     columns = (options.get("-o") or "TARGET").upper().split(",")
-    known = {"SOURCE": 0, "TARGET": 1, "FSTYPE": 2, "OPTIONS": 3}
-    if unknown := [name for name in columns if name not in known]:
+    column_indexes = {"SOURCE": 0, "TARGET": 1, "FSTYPE": 2, "OPTIONS": 3}
+    if unknown := [name for name in columns if name not in column_indexes]:
         raise UsageError(f"findmnt: unknown column: {unknown[0]}")
     rows = [line.split() for line in call.files.read("/proc/mounts").decode().splitlines()]
     rows = [row for row in rows if row[2] in (options.get("-t") or row[2]).split(",")]
     rows = [row for row in rows if options.positional in ([], [row[1]])]
     if path := options.get("-T"):
         rows = [
-            r for r in rows if f"{call.make_absolute(path)}/".startswith(r[1].rstrip("/") + "/")
+            row
+            for row in rows
+            if f"{call.make_absolute(path)}/".startswith(row[1].rstrip("/") + "/")
         ][-1:]
     if "-n" not in options and rows:
         call.print_lines(" ".join(columns))
-    call.print_lines(*(" ".join(row[known[name]] for name in columns) for row in rows))
+    call.print_lines(*(" ".join(row[column_indexes[name]] for name in columns) for row in rows))
     return 0 if rows else 1

@@ -45,7 +45,7 @@ async def _read_input_lines(call: Invocation, options: ParsedOptions) -> list[st
 
 
 def _translate_posix_regex(pattern: str, options: ParsedOptions) -> str:
-    """A POSIX regular expression as Python's `re` wants it."""
+    """Convert a POSIX regular expression to the syntax of Python's `re`."""
     for name, characters in _POSIX_CHARACTER_CLASSES.items():
         pattern = pattern.replace(name, characters)
     if "-E" in options:
@@ -55,45 +55,46 @@ def _translate_posix_regex(pattern: str, options: ParsedOptions) -> str:
 
 
 def _pop_expressions(call: Invocation, options: ParsedOptions) -> list[str]:
-    """Those of `-e`, or else the first argument, which is taken from the files."""
+    """Return the `-e` expressions, or else remove and return the first positional argument."""
     if "-e" not in options and not options.positional:
         raise UsageError(f"Usage: {call.name} [OPTION]... PATTERNS [FILE]...", 2)
     return options.get_all("-e") or [options.positional.pop(0)]
 
 
 async def echo(call: Invocation) -> None:
-    """`echo [-n] [-e] WORDS…`."""
-    words, flags = list(call.arguments), ""
-    while words and re.fullmatch("-[neE]+", words[0]):
-        flags += words.pop(0)
-    text = " ".join(words) + ("" if "n" in flags else "\n")
+    """Emulate `echo [-n] [-e] WORDS…`."""
+    arguments, flags = list(call.arguments), ""
+    while arguments and re.fullmatch("-[neE]+", arguments[0]):
+        flags += arguments.pop(0)
+    text = " ".join(arguments) + ("" if "n" in flags else "\n")
     call.write(_expand_escapes(text) if "e" in flags else text)
 
 
 async def printf(call: Invocation) -> None:
-    """`printf FORMAT WORDS…` with %s, %d and escapes."""
-    form, *words = call.arguments or ("%",)
+    """Emulate `printf FORMAT WORDS…` with %s, %d and escapes."""
+    form, *arguments = call.arguments or ("%",)
 
     def filled(match: re.Match[str]) -> str:
         if (absent := {"s": "", "d": "0", "%": "%"}.get(match[1])) is None:
             raise UsageError(f"printf: {match[0]}: invalid directive")
-        return words.pop(0) if words and match[1] != "%" else absent
+        return arguments.pop(0) if arguments and match[1] != "%" else absent
 
     while True:
-        before = len(words)
+        before = len(arguments)
         call.write(re.sub("%(.?)", filled, _expand_escapes(form)))
-        if len(words) in (0, before):
+        if len(arguments) in (0, before):
             return
 
 
 async def grep(call: Invocation) -> int:
-    """`grep [OPTIONS] PATTERN FILES…`; 1 without a match."""
+    """Emulate `grep [OPTIONS] PATTERN FILES…`, which exits with status 1 without a match."""
     options = call.parse_options(
         "-E -F -i -v -q -c -o -w -x -n -s -h -r -a --color=never", "-e -m", rc=2
     )
-    wanted = _pop_expressions(call, options)
+    expressions = _pop_expressions(call, options)
     pattern = "|".join(
-        re.escape(e) if "-F" in options else _translate_posix_regex(e, options) for e in wanted
+        re.escape(expression) if "-F" in options else _translate_posix_regex(expression, options)
+        for expression in expressions
     )
     if "-x" in options:
         pattern = f"^(?:{pattern})$"
@@ -104,7 +105,9 @@ async def grep(call: Invocation) -> int:
     paths = options.positional
     if "-r" in options:
         paths = [
-            each for path in paths or ["."] for each in _list_files_recursively(call, path)
+            file_path
+            for path in paths or ["."]
+            for file_path in _list_files_recursively(call, path)
         ] or ["/dev/null"]
     reader = Invocation(call.shell, call.argv, replace(call.streams, err=bytearray()))
     reader = reader if "-s" in options else call
@@ -113,41 +116,61 @@ async def grep(call: Invocation) -> int:
             f"{path}:" if (paths[1:] or paths != options.positional) and "-h" not in options else ""
         )
         lines = enumerate(_decode_lines(data), 1)
-        hits = [(at, line) for at, line in lines if bool(matcher.search(line)) != ("-v" in options)]
+        hits = [
+            (number, line)
+            for number, line in lines
+            if bool(matcher.search(line)) != ("-v" in options)
+        ]
         hits = hits[: int(options.get("-m") or len(hits))]
         matched = matched or bool(hits)
         if "-c" in options:
             call.print_lines(f"{prefix}{len(hits)}")
         elif "-q" not in options:
-            for at, line in hits:
-                parts = [each[0] for each in matcher.finditer(line)] if "-o" in options else [line]
+            for number, line in hits:
+                parts = (
+                    [match[0] for match in matcher.finditer(line)] if "-o" in options else [line]
+                )
                 call.print_lines(
-                    *(prefix + (f"{at}:" if "-n" in options else "") + part for part in parts)
+                    *(prefix + (f"{number}:" if "-n" in options else "") + part for part in parts)
                 )
     return 0 if matched and "-q" in options else reader.rc or int(not matched)
 
 
 def _list_files_recursively(call: Invocation, path: str) -> list[str]:
-    """The files of a folder and its folders, without links; what is closed stands for itself."""
+    """Return the files below a directory, skipping links.
+
+    An unreadable directory is returned as its own path.
+    """
     entry = call.shell.find_entry(path)
     if not entry or entry.kind is not FileType.DIRECTORY or not entry.allows(call.user, 5):
         return [path]
     real = call.files.resolve(call.make_absolute(path), call.user)[0]
     inside = [posixpath.join(path, name) for name in call.files.list_directory(real)]
-    plain = [p for p in inside if (e := call.shell.find_entry(p, follow=False)) and not e.target]
-    return [each for below in plain for each in _list_files_recursively(call, below)]
+    non_links = [
+        child_path
+        for child_path in inside
+        if (child := call.shell.find_entry(child_path, follow=False)) and not child.target
+    ]
+    return [
+        file_path
+        for child_path in non_links
+        for file_path in _list_files_recursively(call, child_path)
+    ]
 
 
 async def sed(call: Invocation) -> None:
-    """`sed [-n] [-E] SCRIPT FILES…`: d, p and s; at a line, a range or /a pattern/, or `!` not."""
+    """Emulate `sed [-n] [-E] SCRIPT FILES…` with the commands d, p and s.
+
+    An address is a line, a range or a /pattern/, and `!` negates it.
+    """
     options = call.parse_options("-n -E|-r", "-e")
     script = ";".join(_pop_expressions(call, options))
     if unknown := _SED_COMMAND_PATTERN.sub("", script):
         raise UsageError(f"sed: -e expression #1: unknown command: `{unknown}'")
     edits = list(_SED_COMMAND_PATTERN.finditer(script))
     for _, data in await read_inputs(call, options.positional, 2):
-        for at, line in enumerate(_decode_lines(data, keep_ends=True), 1):
-            _apply_sed_commands(call, options, edits, at, line)
+        for number, line in enumerate(_decode_lines(data, keep_ends=True), 1):
+            _apply_sed_commands(call, options, edits, number, line)
 
 
 def _apply_sed_commands(
@@ -182,19 +205,19 @@ def _apply_sed_commands(
 
 
 async def cut(call: Invocation) -> None:
-    """`cut -d C -f LIST`."""
+    """Emulate `cut -d C -f LIST`."""
     options = call.parse_options(value_flags="-d -f")
     fields, delimiter = options.get("-f") or "", options.get("-d") or "\t"
     if not re.fullmatch(r"[\d,]+", fields):
         raise UsageError("cut: you must specify a list of bytes, characters, or fields")
     for line in await _read_input_lines(call, options):
         parts = line.split(delimiter)
-        chosen = [part for at, part in enumerate(parts, 1) if str(at) in fields.split(",")]
+        chosen = [part for number, part in enumerate(parts, 1) if str(number) in fields.split(",")]
         call.print_lines(delimiter.join(chosen) if len(parts) > 1 else line)
 
 
 async def sort(call: Invocation) -> None:
-    """`sort [-u] [-r] [-n]`."""
+    """Emulate `sort [-u] [-r] [-n]`."""
     options = call.parse_options("-u -r -n", rc=2)
     lines = await _read_input_lines(call, options)
     lines = sorted(set(lines) if "-u" in options else lines)
@@ -204,14 +227,14 @@ async def sort(call: Invocation) -> None:
 
 
 async def uniq(call: Invocation) -> None:
-    """`uniq [-c]`."""
+    """Emulate `uniq [-c]`."""
     options = call.parse_options("-c")
     for line, same in groupby(await _read_input_lines(call, options)):
         call.print_lines(f"{len(list(same)):7} {line}" if "-c" in options else line)
 
 
 async def tr(call: Invocation) -> None:
-    """`tr -d SET` and `tr SET SET`, without ranges."""
+    """Emulate `tr -d SET` and `tr SET SET`, without ranges."""
     options, data = call.parse_options("-d"), await call.streams.stdin.read()
     sets = [_expand_escapes(word).encode() for word in options.positional]
     if len(sets) != (1 if "-d" in options else 2) or re.search(rb"[-\[]", b"".join(sets)):

@@ -1,4 +1,4 @@
-"""What runs in containers: each is a machine of its own, with the files of its image."""
+"""Containers, each simulated as a separate host with the files of its image."""
 
 from __future__ import annotations
 
@@ -20,58 +20,58 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# What `plays` of an image lists runs by this program of the containers' own.
+# The program that dispatches to the functions in an image's `container_programs`.
 CONTAINER_PROGRAM_DISPATCHER = "in-pod"
 
 
 @dataclass(slots=True)
 class Container:
-    """One container."""
+    """The simulated host, process and log of one container."""
 
-    host: Host  # the machine that it is for what runs in it
+    # The host that processes in the container see.
+    host: Host
     node: str  # the name of the node it runs on
-    # What its own process has printed, its restarts apart.
+    # The output of the main process since its last restart.
     log: bytearray = field(default_factory=bytearray)
-    previous_log: bytearray = field(
-        default_factory=bytearray
-    )  # the log of the process before a restart
+    # The output of the main process before its last restart.
+    previous_log: bytearray = field(default_factory=bytearray)
     task: asyncio.Task[int] | None = None
-    # When what was written from a place in the log on was written.
+    # Offsets into the log, each with the time at which the text from there on was written.
     log_timestamps: list[tuple[int, datetime]] = field(default_factory=list)
 
     def append_log_line(self, line: str, timestamp: datetime) -> None:
-        """Print a line."""
+        """Append a line to the container's log and record its timestamp."""
         self.log_timestamps.append((len(self.log), timestamp))
         self.log += f"{line}\n".encode()
 
 
 @dataclass(slots=True)
 class ContainerRuntime:
-    """All containers by the UID of their pod and their own name."""
+    """All containers, keyed by pod UID and container name."""
 
     _containers: dict[tuple[str, str], Container] = field(default_factory=dict)
 
     def get_or_create(self, world: World, pod: KubeObject, name: str) -> Container:
-        """The container of that name in the pod."""
+        """Return the pod's container with this name, creating it if it is new or its IP changed."""
         key = (pod["metadata"]["uid"], name)
         address = pod["status"].get("podIP", "")
-        known = self._containers.get(key)
-        if known is None or known.host.machine.address != address:
-            log = known.log if known else bytearray()
+        container = self._containers.get(key)
+        if container is None or container.host.machine.address != address:
+            log = container.log if container else bytearray()
             node = pod["spec"].get("nodeName", "")
-            self._containers[key] = known = Container(
+            self._containers[key] = container = Container(
                 _build_container_host(world, pod, name), node, log
             )
-        return known
+        return container
 
     def stop_all_on_host(self, host: Host) -> None:
-        """End everything that runs in containers of that node."""
+        """Stop the processes of all containers on the node."""
         for container in self._containers.values():
             if container.node == host.name and container.task is not None:
                 container.task.cancel()
 
     def remove_pod(self, uid: str) -> None:
-        """End what runs in the pod; its logs are gone."""
+        """Stop the pod's containers and discard their logs."""
         for key in [key for key in self._containers if key[0] == uid]:
             container = self._containers.pop(key)
             if container.task is not None:
@@ -79,20 +79,22 @@ class ContainerRuntime:
 
 
 def get_container_command(pod: KubeObject, name: str) -> tuple[str, ...]:
-    """What the container runs; empty is a server that runs for ever."""
+    """Return the container's command, which is empty for a server that runs forever."""
     spec = get_container_spec(pod, name)
     image = find_image(spec["image"]) or Image()
     return (*(spec.get("command") or ()), *(spec.get("args") or ())) or image.default_command
 
 
 def get_container_spec(pod: KubeObject, name: str) -> KubeObject:
-    """The container's part of the pod's spec; KeyError if it has none of that name."""
-    specs: dict[str, KubeObject] = {each["name"]: each for each in pod["spec"]["containers"]}
+    """Return the spec of the named container; raise KeyError if the pod has none."""
+    specs: dict[str, KubeObject] = {
+        container["name"]: container for container in pod["spec"]["containers"]
+    }
     return specs[name]
 
 
 def build_pod_environment(pod: KubeObject) -> dict[str, str]:
-    """The environment of what runs in the pod."""
+    """Return the environment variables of processes in the pod."""
     return {
         "PATH": _DEFAULT_PATH,
         "HOSTNAME": pod["metadata"]["name"],

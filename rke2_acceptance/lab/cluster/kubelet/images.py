@@ -1,7 +1,7 @@
-"""The container images that the lab has: what is in them, and what they run by themselves.
+"""The container images that the lab models, with their programs and default commands.
 
-A program that only containers have is an async function `name(call, pod)` of a family file of
-a subject, listed in `plays`. A container whose image is not listed has nothing the lab knows.
+A program that exists only in containers is an async function `name(call, pod)` in `components/`,
+listed in `container_programs`. An image that is not listed here has no programs.
 """
 
 from dataclasses import dataclass, field
@@ -14,22 +14,22 @@ _SHELL_PROGRAMS = {"/bin/sh": "dash"} | {f"/bin/{name}": name for name in _COMMO
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """What is in an image."""
+    """The programs and the behaviour of a container image."""
 
-    # Path to the program of the lab's hosts that plays it as well.
+    # Maps a path in the image to the host program that emulates it.
     programs: dict[str, str] = field(default_factory=dict)
-    # Name of a program, and the function that plays it: `subject.file.function`.
+    # Maps a program's name to the function that emulates it, as `component.module.function`.
     container_programs: dict[str, str] = field(default_factory=dict)
-    # What it runs when the pod names nothing; nothing is a server that runs for ever.
+    # The command for a pod that specifies none. Empty means a server that runs forever.
     default_command: tuple[str, ...] = ()
-    # TCP ports that this server listens on, and what it answers to a GET.
+    # The TCP ports that the server listens on, each with its response body for a GET.
     content_by_port: dict[int, bytes] = field(default_factory=dict)
 
 
 _NGINX_WELCOME_PAGE = (
     b"<!DOCTYPE html>\n<html>\n<head>\n<title>Welcome to nginx!</title>\n</head>\n</html>\n"
 )
-# By the last part of the repository, so that a mirror's image is the same one.
+# Keyed by the last part of the repository name, so that images from a mirror match too.
 IMAGES = {
     "alpine-curl": Image(_SHELL_PROGRAMS),
     "busybox": Image(
@@ -55,6 +55,6 @@ IMAGES = {
 
 
 def find_image(reference: str) -> Image | None:
-    """The image of that reference; None if the lab has none of that name."""
+    """Return the image for this reference, or None if the lab does not model it."""
     name = reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
     return IMAGES.get(name)

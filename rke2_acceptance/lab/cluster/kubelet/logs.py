@@ -1,4 +1,4 @@
-"""The logs of containers, as the API gives them out."""
+"""Container logs as the API serves them."""
 
 from collections.abc import Callable, Iterator
 from datetime import datetime
@@ -12,8 +12,11 @@ from rke2_acceptance.lab.model.world import World
 
 
 def resolve_container_name(pod: KubeObject, requested_name: str) -> str:
-    """The container that a request names, or the pod's only one."""
-    name, names = pod["metadata"]["name"], [each["name"] for each in pod["spec"]["containers"]]
+    """Return the container that a request names, or the pod's only one."""
+    name, names = (
+        pod["metadata"]["name"],
+        [container["name"] for container in pod["spec"]["containers"]],
+    )
     if not requested_name and len(names) > 1:
         choice = f"choose one of: [{' '.join(names)}]"
         raise bad_request_error(f"a container name must be specified for pod {name}, {choice}")
@@ -23,7 +26,7 @@ def resolve_container_name(pod: KubeObject, requested_name: str) -> str:
 
 
 def read_container_log(world: World, pod: KubeObject, get_parameter: Callable[[str], str]) -> str:
-    """What a container has printed; `get_parameter` gives the request's parameters."""
+    """Return a container's log. `get_parameter` looks up the request's query parameters."""
     _, namespace, name = get_object_key(pod)
     container, previous = (
         resolve_container_name(pod, get_parameter("container")),
@@ -42,14 +45,22 @@ def read_container_log(world: World, pod: KubeObject, get_parameter: Callable[[s
     if not host.is_kubelet_reporting:
         kubelet = f"{host.machine.address}:10250"
         url = f"https://{kubelet}/containerLogs/{namespace}/{name}/{container}"
-        why = f"proxy error from 127.0.0.1:9345 while dialing {kubelet}, code 502: 502 Bad Gateway"
-        raise StatusError(500, "", f'Get "{url}": {why}')
-    known = world.containers.get_or_create(world, pod, container)
-    lines = bytes(known.previous_log if previous else known.log).splitlines(keepends=True)
+        message = (
+            f"proxy error from 127.0.0.1:9345 while dialing {kubelet}, code 502: 502 Bad Gateway"
+        )
+        raise StatusError(500, "", f'Get "{url}": {message}')
+    running_container = world.containers.get_or_create(world, pod, container)
+    lines = bytes(running_container.previous_log if previous else running_container.log).splitlines(
+        keepends=True
+    )
     since, stamped = get_parameter("sinceTime"), get_parameter("timestamps") == "true"
     if since or stamped:
-        rows = _add_timestamps(known, lines, world.now())
-        lines = [f"{at} ".encode() * stamped + line for at, line in rows if at >= since]
+        rows = _add_timestamps(running_container, lines, world.now())
+        lines = [
+            f"{timestamp} ".encode() * stamped + line
+            for timestamp, line in rows
+            if timestamp >= since
+        ]
     if (tail := get_parameter("tailLines")).isdigit():
         lines = lines[-int(tail) :] if int(tail) else []
     return b"".join(lines).decode(errors="replace")
@@ -58,9 +69,9 @@ def read_container_log(world: World, pod: KubeObject, get_parameter: Callable[[s
 def _add_timestamps(
     container: Container, lines: list[bytes], now: datetime
 ) -> Iterator[tuple[str, bytes]]:
-    """Each line, and when it was written; of what nobody dated, that is now."""
-    place = 0
+    """Yield each log line with its timestamp, using `now` where none was recorded."""
+    offset = 0
     for line in lines:
-        at = [moment for begin, moment in container.log_timestamps if begin <= place]
-        yield format_micro_timestamp(at[-1] if at else now), line
-        place += len(line)
+        timestamps = [moment for begin, moment in container.log_timestamps if begin <= offset]
+        yield format_micro_timestamp(timestamps[-1] if timestamps else now), line
+        offset += len(line)

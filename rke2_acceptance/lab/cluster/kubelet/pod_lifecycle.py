@@ -1,4 +1,4 @@
-"""The kubelets: a pod that is bound to a node runs there, ends, and goes when it is deleted."""
+"""The kubelet's handling of pods: starting, restarting and terminating them."""
 
 import asyncio
 from collections.abc import Callable
@@ -36,20 +36,20 @@ _CNI_UNAVAILABLE_MESSAGE = (
 
 
 def handle_bound_pod_change(world: World, pod: KubeObject) -> None:
-    """Act on a pod of a node that was made, bound, changed or deleted."""
-    status, pace = pod.get("status", {}), world.delays
+    """Schedule the kubelet's next step for a pod that is new or terminating."""
+    status, delays = pod.get("status", {}), world.delays
     if is_terminating(pod):
         grace = pod["metadata"].get("deletionGracePeriodSeconds", _DEFAULT_GRACE_SECONDS)
-        stubborn = any(
-            containers.get_container_command(pod, each["name"])
-            for each in pod["spec"]["containers"]
+        ignores_sigterm = any(
+            containers.get_container_command(pod, container["name"])
+            for container in pod["spec"]["containers"]
         )
         _schedule_pod_step(
             world,
             pod,
-            pace.forced_termination * grace / _DEFAULT_GRACE_SECONDS
-            if stubborn
-            else pace.graceful_termination,
+            delays.forced_termination * grace / _DEFAULT_GRACE_SECONDS
+            if ignores_sigterm
+            else delays.graceful_termination,
             _terminate_pod,
         )
     elif status.get("phase", "Pending") == "Pending" and "containerStatuses" not in status:
@@ -57,7 +57,7 @@ def handle_bound_pod_change(world: World, pod: KubeObject) -> None:
 
 
 def handle_pod_removal(world: World, pod: KubeObject) -> None:
-    """The pod's object is gone; a static pod that still runs gets a new one."""
+    """Remove a deleted pod's containers, and recreate a running static pod's mirror pod."""
 
     def mirror() -> None:
         host = world.hosts.get(pod["spec"].get("nodeName", ""))
@@ -79,17 +79,17 @@ def handle_pod_removal(world: World, pod: KubeObject) -> None:
 
 
 def resume_pods_awaiting_network(world: World, node: str) -> None:
-    """The node has its pod network: what could not start without it may."""
+    """Resume starting the node's pods that were waiting for the pod network."""
     for pod in world.cluster.pod_index.list_pods(node):
         if {
-            get_nested_field(each, "state.waiting.reason")
-            for each in pod_status.get_container_statuses(pod)
+            get_nested_field(status, "state.waiting.reason")
+            for status in pod_status.get_container_statuses(pod)
         } == {pod_status.CONTAINER_CREATING}:
             _schedule_pod_step(world, pod, 0.0, _pull_images)
 
 
 def launch_pod(world: World, pod: KubeObject) -> None:
-    """Run its containers in a sandbox with an address of its own, if the node has a network."""
+    """Assign the pod an address and start its containers, if the node has a pod network."""
     node = pod["spec"]["nodeName"]
     if not pod["spec"].get("hostNetwork"):
         if not (cidr := _get_pod_cidr(world, node)):
@@ -114,7 +114,7 @@ def _get_pod_cidr(world: World, node: str) -> str:
 
 def _find_free_pod_address(world: World, node: str, network: IPv4Network) -> str:
     taken = {pod["status"].get("podIP") for pod in world.cluster.pod_index.list_pods(node)}
-    # The agent's own ones are below; addresses are not used again at once.
+    # The lower addresses belong to the Cilium agent. Addresses are not reused immediately.
     size = network.num_addresses - 130
     for step in range(size):
         if (address := str(network[128 + (world.objects.version + step) % size])) not in taken:
@@ -125,13 +125,16 @@ def _find_free_pod_address(world: World, node: str, network: IPv4Network) -> str
 def _schedule_pod_step(
     world: World, pod: KubeObject, delay: float, step: Callable[..., None], *arguments: str
 ) -> None:
-    """Do the step after a while, if the pod is still the same, once its kubelet can talk."""
+    """Run `step` after a delay, unless the pod has been deleted or recreated.
+
+    The step is deferred while the pod's kubelet cannot reach the API.
+    """
 
     def fire() -> None:
-        found = world.objects.get_current(pod)
-        host = world.hosts.get(found["spec"]["nodeName"]) if found else None
+        current_pod = world.objects.get_current(pod)
+        host = world.hosts.get(current_pod["spec"]["nodeName"]) if current_pod else None
         if host and host.is_kubelet_reporting:
-            step(world, found, *arguments)
+            step(world, current_pod, *arguments)
         elif host:
             world.cluster.deferred_kubelet_steps[host.name].append(
                 partial(_schedule_pod_step, world, pod, 0.0, step, *arguments)
@@ -148,6 +151,7 @@ def _record_kubelet_event(world: World, pod: KubeObject, reason: str, message: s
 
 
 def _accept_pod(world: World, pod: KubeObject) -> None:
+    """Write the pod's first status and schedule the image pull."""
     pod_status.mark_pod_accepted(
         pod, world.hosts[pod["spec"]["nodeName"]].machine.address, world.now()
     )
@@ -156,9 +160,9 @@ def _accept_pod(world: World, pod: KubeObject) -> None:
 
 
 def _pull_images(world: World, pod: KubeObject) -> None:
-    for image in (each["image"] for each in pod["spec"]["containers"]):
-        known = image in world.cluster.pullable_images or find_image(image)
-        if not known or any(part in image for part in world.faults.unpullable_images):
+    for image in (container["image"] for container in pod["spec"]["containers"]):
+        is_pullable = image in world.cluster.pullable_images or find_image(image)
+        if not is_pullable or any(part in image for part in world.faults.unpullable_images):
             _report_pull_failure(world, pod, image)
             return
     if pod["spec"].get("hostNetwork") or _get_pod_cidr(world, pod["spec"]["nodeName"]):
@@ -168,50 +172,53 @@ def _pull_images(world: World, pod: KubeObject) -> None:
 
 
 def _report_pull_failure(world: World, pod: KubeObject, image: str) -> None:
+    """Set ErrImagePull on the first failure to pull, and ImagePullBackOff afterwards."""
     if (
         get_nested_field(pod_status.get_container_statuses(pod)[0], "state.waiting.reason")
         == pod_status.CONTAINER_CREATING
     ):
-        why = (
+        message = (
             f'rpc error: code = NotFound desc = failed to pull and unpack image "{image}": '
             f'failed to resolve reference "{image}": {image}: not found'
         )
-        pod_status.mark_containers_waiting(pod, "ErrImagePull", why, world.now())
-        _record_kubelet_event(world, pod, "Failed", f'Failed to pull image "{image}": {why}')
+        pod_status.mark_containers_waiting(pod, "ErrImagePull", message, world.now())
+        _record_kubelet_event(world, pod, "Failed", f'Failed to pull image "{image}": {message}')
         _schedule_pod_step(world, pod, world.delays.restart_backoff, _pull_images)
     else:
-        why = f'Back-off pulling image "{image}"'
-        pod_status.mark_containers_waiting(pod, "ImagePullBackOff", why, world.now())
-        _record_kubelet_event(world, pod, "BackOff", why)
+        message = f'Back-off pulling image "{image}"'
+        pod_status.mark_containers_waiting(pod, "ImagePullBackOff", message, world.now())
+        _record_kubelet_event(world, pod, "BackOff", message)
     world.objects.put(pod)
 
 
 def _launch_when_mounted(world: World, pod: KubeObject) -> None:
+    """Launch a pending pod, retrying until its volumes can be mounted."""
     if pod["status"].get("phase") != "Pending":
-        return  # The machine has restarted meanwhile, and all its pods with it.
+        # The node has rebooted in the meantime, which restarted all its pods.
+        return
     if world.faults.should_crash(pod):
         pod_status.mark_pod_crash_looping(pod, world.now())
         world.objects.put(pod)
         return
-    reason, why = volumes.get_mount_failure(world, world.objects, pod)
-    if why and reason:
-        _record_kubelet_event(world, pod, reason, why)
-    if why:
+    reason, message = volumes.get_mount_failure(world, world.objects, pod)
+    if message and reason:
+        _record_kubelet_event(world, pod, reason, message)
+    if message:
         _schedule_pod_step(world, pod, world.delays.restart_backoff, _launch_when_mounted)
     else:
         launch_pod(world, pod)
 
 
 def _start_container(world: World, pod: KubeObject, name: str) -> None:
-    """Run the container's own process in the background."""
+    """Run the container's main process in the background."""
 
     def ended(task: asyncio.Task[int]) -> None:
-        if not task.cancelled() and (found := world.objects.get_current(pod)):
-            status = pod_status.mark_container_exited(found, name, task.result(), world.now())
+        if not task.cancelled() and (current_pod := world.objects.get_current(pod)):
+            status = pod_status.mark_container_exited(current_pod, name, task.result(), world.now())
             if "waiting" in status["state"]:
                 wait = world.delays.restart_backoff * 2 ** min(status["restartCount"], 5)
-                _schedule_pod_step(world, found, wait, _restart_container, name)
-            world.objects.put(found)
+                _schedule_pod_step(world, current_pod, wait, _restart_container, name)
+            world.objects.put(current_pod)
 
     container = world.containers.get_or_create(world, pod, name)
     volumes.mount_volumes(world, world.objects, pod, container)
@@ -257,7 +264,7 @@ def _terminate_pod(world: World, pod: KubeObject) -> None:
 
 
 def _awaits_kubelet_termination(world: World, _store: ObjectStore, pod: KubeObject) -> bool:
-    """Its kubelet has to end it first, unless it has none or nobody wants to wait."""
+    """Return whether a deleted pod must stay until its kubelet has terminated it."""
     metadata = pod["metadata"]
     done = (
         metadata["uid"] in world.cluster.terminated_pod_uids

@@ -11,17 +11,19 @@ START_ERROR_EXIT_CODE = 128
 
 
 def get_container_statuses(pod: KubeObject) -> list[KubeObject]:
-    """The statuses of its containers."""
+    """Return the statuses of the pod's containers."""
     return pod.get("status", {}).get("containerStatuses") or []
 
 
 def get_container_status(pod: KubeObject, name: str) -> KubeObject:
-    """The status of one container; empty without one."""
-    return next((each for each in get_container_statuses(pod) if each["name"] == name), {})
+    """Return the status of the named container, or an empty mapping."""
+    return next(
+        (container for container in get_container_statuses(pod) if container["name"] == name), {}
+    )
 
 
 def mark_pod_accepted(pod: KubeObject, host_address: str, now: datetime) -> None:
-    """The kubelet has seen the pod; nothing runs yet."""
+    """Set the status of a pod that the kubelet has accepted but not started."""
     status = pod["status"]
     status |= {"hostIP": host_address, "hostIPs": [{"ip": host_address}], "phase": "Pending"}
     status.setdefault("startTime", format_timestamp(now))
@@ -40,19 +42,19 @@ def mark_pod_accepted(pod: KubeObject, host_address: str, now: datetime) -> None
 
 
 def set_pod_address(pod: KubeObject, address: str) -> None:
-    """The pod has an address."""
+    """Set the pod's IP address in its status."""
     pod["status"] |= {"podIP": address, "podIPs": [{"ip": address}]}
 
 
 def mark_containers_waiting(pod: KubeObject, reason: str, message: str, now: datetime) -> None:
-    """Its containers wait, for this reason."""
+    """Mark all containers of the pod as waiting, and the pod as not Ready."""
     for status in get_container_statuses(pod):
         status.update(_build_container_state("waiting", message=message, reason=reason))
     _mark_pod_not_ready(pod, now)
 
 
 def mark_pod_running(pod: KubeObject, now: datetime) -> None:
-    """All its containers run."""
+    """Mark all containers of the pod as running, and the pod as Ready."""
     for status in get_container_statuses(pod):
         status.update(_build_container_state("running", startedAt=format_timestamp(now)))
     pod["status"]["phase"] = "Running"
@@ -61,7 +63,7 @@ def mark_pod_running(pod: KubeObject, now: datetime) -> None:
 
 
 def mark_pod_crash_looping(pod: KubeObject, now: datetime) -> None:
-    """Its containers crash as often as they are started."""
+    """Put all containers of the pod into CrashLoopBackOff."""
     pod["status"]["phase"] = "Running"
     for status in get_container_statuses(pod):
         status["restartCount"] += 5
@@ -70,7 +72,10 @@ def mark_pod_crash_looping(pod: KubeObject, now: datetime) -> None:
 
 
 def mark_container_exited(pod: KubeObject, name: str, rc: int, now: datetime) -> KubeObject:
-    """One container has ended; its status, which is `mark_containers_waiting` if it will be started again."""
+    """Record that a container exited, and return its status.
+
+    The state is `waiting` if the restart policy will start the container again.
+    """
     status, policy = get_container_status(pod, name), pod["spec"].get("restartPolicy", "Always")
     reason = {0: "Completed", START_ERROR_EXIT_CODE: "StartError"}.get(rc, "Error")
     status.update(
@@ -81,13 +86,16 @@ def mark_container_exited(pod: KubeObject, name: str, rc: int, now: datetime) ->
         status["lastState"] = status["state"]
         status.update(_build_container_state("waiting", message=text, reason="CrashLoopBackOff"))
         _mark_pod_not_ready(pod, now)
-    elif all("terminated" in each["state"] for each in get_container_statuses(pod)):
+    elif all("terminated" in container["state"] for container in get_container_statuses(pod)):
         _mark_pod_finished(pod, now)
     return status
 
 
 def mark_pod_lost_in_reboot(pod: KubeObject, now: datetime) -> None:
-    """Its containers are gone with the machine: for good, or until they are started again."""
+    """Record that a reboot killed the pod's containers.
+
+    They wait to be restarted, unless the restart policy is Never.
+    """
     lost = pod["spec"].get("restartPolicy") == "Never"
     for status in get_container_statuses(pod):
         end = status["state"].get("terminated") or _build_terminated_state(
@@ -104,13 +112,13 @@ def mark_pod_lost_in_reboot(pod: KubeObject, now: datetime) -> None:
 
 
 def mark_container_restarted(pod: KubeObject, name: str, now: datetime) -> None:
-    """One container was started again."""
+    """Mark a container as running again and increment its restart count."""
     status = get_container_status(pod, name)
     status.update(
         _build_container_state("running", startedAt=format_timestamp(now)),
         restartCount=status["restartCount"] + 1,
     )
-    if all(each["ready"] for each in get_container_statuses(pod)):
+    if all(container["ready"] for container in get_container_statuses(pod)):
         _set_ready_conditions(pod, now)
 
 
@@ -129,17 +137,20 @@ def _build_terminated_state(status: KubeObject, rc: int, reason: str, now: datet
 
 
 def _mark_pod_finished(pod: KubeObject, now: datetime) -> None:
-    failed = any(each["state"]["terminated"]["exitCode"] for each in get_container_statuses(pod))
+    failed = any(
+        container["state"]["terminated"]["exitCode"] for container in get_container_statuses(pod)
+    )
     pod["status"]["phase"] = "Failed" if failed else "Succeeded"
     _set_ready_conditions(pod, now, reason="PodFailed" if failed else "PodCompleted")
 
 
 def _mark_pod_not_ready(pod: KubeObject, now: datetime) -> None:
-    names = " ".join(each["name"] for each in pod["spec"]["containers"])
+    names = " ".join(container["name"] for container in pod["spec"]["containers"])
     text = f"containers with unready status: [{names}]"
     _set_ready_conditions(pod, now, reason="ContainersNotReady", message=text)
 
 
 def _set_ready_conditions(pod: KubeObject, now: datetime, **not_ready_fields: str) -> None:
+    """Set Ready and ContainersReady to True, or to False if a reason is given."""
     for kind in ("Ready", "ContainersReady"):
         conditions.set_condition(pod, kind, now, value=not not_ready_fields, **not_ready_fields)

@@ -1,4 +1,4 @@
-"""A node whose machine has booted: its kubelet says so, starts its pods again, and is Ready."""
+"""A node's recovery after a reboot: the new boot ID, restarted pods and readiness."""
 
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, is_terminating
 from rke2_acceptance.lab.cluster import nodes
@@ -12,18 +12,21 @@ from rke2_acceptance.lab.model.world import World
 
 
 def start_reboot_recovery(world: World, host: Host) -> None:
-    """Say that the machine has booted, if it has; without a CNI nothing comes back."""
+    """Report the node's new boot ID, if it has one, and begin to restart its pods.
+
+    Pods are restarted only if the CNI is installed.
+    """
     store, name = world.objects, host.name
-    node, trouble = store.get("Node", "", name), world.faults.reboot_outcomes.get(name)
+    node, outcome = store.get("Node", "", name), world.faults.reboot_outcomes.get(name)
     if node is None or node["status"]["nodeInfo"]["bootID"] == host.boot_id:
         return
     node["status"]["nodeInfo"]["bootID"] = host.boot_id
-    if trouble is RebootOutcome.LABEL_LOST:
+    if outcome is RebootOutcome.LABEL_LOST:
         node["metadata"]["labels"].pop("wetopi.io/role", None)
     store.put(node)
     if not world.phase.has_reached(Phase.E):
         return
-    if trouble is not RebootOutcome.UNNOTICED:
+    if outcome is not RebootOutcome.UNNOTICED:
         world.controllers.rebooted_hosts.add(name)
         nodes.mark_node_awaiting_cilium(world, name)
     for pod in _list_active_pods(world, name):
@@ -44,13 +47,14 @@ def _list_active_pods(world: World, node_name: str) -> list[KubeObject]:
 
 
 def _finish_reboot_recovery(world: World, node_name: str) -> None:
+    """Mark the node Ready and launch its pods, unless an injected fault prevents it."""
     world.controllers.rebooted_hosts.discard(node_name)
-    trouble, flap = world.faults.reboot_outcomes.get(node_name), world.delays.flap_interval
-    if not world.hosts[node_name].is_kubelet_reporting or trouble is RebootOutcome.NOT_READY:
+    outcome, flap = world.faults.reboot_outcomes.get(node_name), world.delays.flap_interval
+    if not world.hosts[node_name].is_kubelet_reporting or outcome is RebootOutcome.NOT_READY:
         return
-    if trouble is RebootOutcome.TAINT_STAYS:
+    if outcome is RebootOutcome.TAINT_STAYS:
         world.faults.stuck_taint_nodes.add(node_name)
-    if trouble is RebootOutcome.AGENT_DOWN:
+    if outcome is RebootOutcome.AGENT_DOWN:
         nodes.mark_node_ready(world, world.objects, node_name)
     else:
         nodes.start_cilium_and_mark_ready(world, node_name)
@@ -58,5 +62,5 @@ def _finish_reboot_recovery(world: World, node_name: str) -> None:
     for pod in _list_active_pods(world, node_name):
         if get_object_key(pod) not in agents and not world.faults.should_crash(pod):
             pod_lifecycle.launch_pod(world, pod)
-    if trouble is RebootOutcome.FLAPS and node_name not in world.faults.flapping_nodes:
+    if outcome is RebootOutcome.FLAPS and node_name not in world.faults.flapping_nodes:
         schedule_action(world, flap, nodes.flap_node_readiness, node_name, flap, flap)

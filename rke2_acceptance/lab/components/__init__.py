@@ -1,1 +1,1 @@
-"""Each subject in the lab: its state, the programs that tell of it, its faults."""
+"""The lab's simulated components, each with its state, its programs and its faults."""

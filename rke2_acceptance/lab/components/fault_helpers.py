@@ -1,4 +1,4 @@
-"""Short forms for faults: one that only sets values, a parameter that has few choices."""
+"""Helpers for declaring faults and validating their parameters."""
 
 from collections.abc import Collection
 
@@ -7,7 +7,7 @@ from rke2_acceptance.lab.model.world import World
 
 
 def register_simple_fault(world_attribute: str, name: str, summary: str, **values: object) -> None:
-    """Register a fault without parameters, which sets attributes of that part of the world."""
+    """Register a fault without parameters that sets `values` on an attribute of the world."""
 
     @fault(name, summary)
     def apply(world: World) -> None:
@@ -16,7 +16,7 @@ def register_simple_fault(world_attribute: str, name: str, summary: str, **value
 
 
 def require_choice(parameter: str, value: str, choices: Collection[str]) -> str:
-    """The parameter's value; a FaultError if it is none of the choices."""
+    """Return the value, or raise FaultError if it is not one of the choices."""
     if value not in choices:
         raise FaultError(f"`{parameter}` is one of {', '.join(choices)}, not `{value}`")
     return value

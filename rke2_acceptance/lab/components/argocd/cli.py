@@ -1,4 +1,4 @@
-"""argocd, the command line v3.4.8 on the bastion (facts, section Argo CD)."""
+"""A simulation of the Argo CD CLI v3.4.8 on the bastion."""
 
 import json
 from datetime import timedelta
@@ -32,24 +32,27 @@ _REPO_SERVER_LABELS = {"app.kubernetes.io/name": "argocd-repo-server"}
 
 
 async def argocd(call: Invocation) -> int:
-    """`argocd version [--short|--client]`, `argocd repo list [--refresh hard] [-o json]`."""
-    flags, refuse = "--short --client --port-forward --insecure", "unknown flag: {flag}"
+    """Simulate `argocd version` and `argocd repo list`.
+
+    The supported forms are `version [--short|--client]` and `repo list [--refresh hard] [-o json]`.
+    """
+    flags, error_template = "--short --client --port-forward --insecure", "unknown flag: {flag}"
     options = call.parse_options(
-        flags, "--port-forward-namespace -o|--output --refresh", refuse, _FATAL_EXIT_CODE
+        flags, "--port-forward-namespace -o|--output --refresh", error_template, _FATAL_EXIT_CODE
     )
-    words, state = " ".join(options.positional), call.world.gitops
-    if words == "version":
+    subcommand, state = " ".join(options.positional), call.world.gitops
+    if subcommand == "version":
         if "--short" not in options:
             call.record_unsupported("argocd version in full")
         call.print_lines(f"argocd: {state.client_version}+{_BUILD_COMMIT}")
         if "--client" in options:
             return 0
-    elif words != "repo list":
-        raise UsageError(f'Error: unknown command "{words}" for "argocd"', _FATAL_EXIT_CODE)
+    elif subcommand != "repo list":
+        raise UsageError(f'Error: unknown command "{subcommand}" for "argocd"', _FATAL_EXIT_CODE)
     store = await _connect_to_server(call, options)
     if isinstance(store, str):
         return _log_fatal(call, store, rc=1)
-    if words == "repo list":
+    if subcommand == "repo list":
         # The CLI's port-forward often logs this when it closes, also if the call succeeds.
         _log_json(
             call,
@@ -60,7 +63,7 @@ async def argocd(call: Invocation) -> int:
         )
         if not state.logged_in:
             return _log_fatal(call, _SESSION_EXPIRED_ERROR, rc=_FATAL_EXIT_CODE)
-    if words == "version":
+    if subcommand == "version":
         call.print_lines(f"argocd-server: {state.server_version}+{_BUILD_COMMIT}")
         return 0
     create_pending_secret(call.world, store, gitops.NAMESPACE, gitops.REPOSITORY_SECRET)
@@ -68,20 +71,22 @@ async def argocd(call: Invocation) -> int:
         call.record_unsupported("argocd repo list as a table")
     secrets = store.select("Secret", gitops.NAMESPACE, gitops.REPOSITORY_SECRET_LABELS)
     rows = [
-        _build_repository_row(call, item, hard_refresh=options.get("--refresh") == "hard")
-        for item in secrets
+        _build_repository_row(call, secret, hard_refresh=options.get("--refresh") == "hard")
+        for secret in secrets
     ]
     call.print_lines(json.dumps(rows, indent=2))
     return 0
 
 
 def _log_json(call: Invocation, **fields: str) -> None:
+    """Print a JSON log line with these fields and the current time to stderr."""
     call.print_error(
         format_compact_json(fields | {"time": format_timestamp(call.world.now(call.host))})
     )
 
 
 def _log_fatal(call: Invocation, message: str, *, rc: int) -> int:
+    """Log the message at level fatal and return the exit status `rc`."""
     _log_json(call, level="fatal", msg=message)
     return rc
 
@@ -89,23 +94,24 @@ def _log_fatal(call: Invocation, message: str, *, rc: int) -> int:
 def _build_repository_row(
     call: Invocation, secret: KubeObject, *, hard_refresh: bool
 ) -> KubeObject:
+    """Return the entry that `argocd repo list` prints for a repository Secret."""
     state = call.world.gitops
     status, message = state.connection_state
     if not _has_running_pod(call.world.objects, gitops.NAMESPACE, _REPO_SERVER_LABELS):
         status, message = "Failed", _REPO_SERVER_DOWN_ERROR
-    tried = gitops.get_pod_time(call.world, "argocd-server-")
+    attempted_at = gitops.get_pod_time(call.world, "argocd-server-")
     if state.connection_cached or not hard_refresh:
-        status, message, tried = "Successful", "", tried - timedelta(minutes=50)
-    known: KubeObject = {
+        status, message, attempted_at = "Successful", "", attempted_at - timedelta(minutes=50)
+    connection_state: KubeObject = {
         "status": status,
         "message": message,
-        "attemptedAt": format_timestamp(tried),
+        "attemptedAt": format_timestamp(attempted_at),
     }
     if state.omits_attempt_time:
-        del known["attemptedAt"]
+        del connection_state["attemptedAt"]
     return {
         "repo": decode_secret_value(secret, "url"),
-        "connectionState": known,
+        "connectionState": connection_state,
         "type": decode_secret_value(secret, "type"),
     }
 
@@ -116,7 +122,7 @@ def _has_running_pod(store: ObjectStore, namespace: str, labels: dict[str, str])
 
 
 async def _connect_to_server(call: Invocation, options: ParsedOptions) -> ObjectStore | str:
-    """The API's objects, if Argo CD's server can be reached; else why not."""
+    """Return the object store if the Argo CD server is reachable, or else an error message."""
     if "--port-forward" not in options and "--port-forward-namespace" not in options:
         return "Argo CD server address unspecified"
     namespace = options.get("--port-forward-namespace") or "default"

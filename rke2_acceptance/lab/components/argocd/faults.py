@@ -1,4 +1,4 @@
-"""Faults of Argo CD: its repository, what it does about drift, its command line, its manifest."""
+"""Faults of Argo CD's repository connection, drift handling, CLI and manifest."""
 
 from datetime import timedelta
 
@@ -15,7 +15,9 @@ _MANIFEST_VARIANTS = ("absent", "changed", "longer")
 _DRIFT_MODES = ("ignored", "not-healed", "not-told")
 
 
-@fault("gitops-repository", "the server says of the repository: `state`, `message`; or of long ago")
+@fault(
+    "gitops-repository", "Argo CD reports this connection `state` and `message` for the repository"
+)
 def inject_gitops_repository_state(
     world: World,
     *,
@@ -25,10 +27,11 @@ def inject_gitops_repository_state(
     dateless: bool = False,
     noticed: bool = False,
 ) -> None:
-    """`cached`: even a hard refresh does not try it anew. `dateless`: nobody knows when it did.
+    """Set the connection state that the Argo CD server reports for the repository.
 
-    With `noticed`, the controller has failed to compare the Application since. On a real cluster
-    that happens within three minutes.
+    With `cached`, even a hard refresh returns an old, successful result. With `dateless`, the time
+    of the last attempt is missing. With `noticed`, the controller has since failed to compare the
+    Application, which happens within three minutes on a real cluster.
     """
     world.gitops.connection_state = (state, message)
     world.gitops.connection_cached, world.gitops.omits_attempt_time = cached, dateless
@@ -37,43 +40,49 @@ def inject_gitops_repository_state(
         gitops.set_status(world, conditions=[error], sync={"status": "Unknown"})
 
 
-@fault("gitops-logged-out", "the operator's session with Argo CD is over")
+@fault("gitops-logged-out", "the operator's Argo CD session has expired")
 def inject_gitops_logged_out(world: World) -> None:
-    """The token lives a day."""
+    """Expire the operator's session token, which is valid for one day."""
     world.gitops.logged_in = False
 
 
-@fault("gitops-stalled", "Argo CD's controller compares nothing any more; its pod looks healthy")
+@fault(
+    "gitops-stalled", "Argo CD's controller has stopped reconciling, although its pod looks healthy"
+)
 def inject_gitops_stalled(world: World) -> None:
     """Leave the Application with the status that the controller wrote an hour ago."""
     world.gitops.reconciles = False
     gitops.set_status(world, reconciledAt=format_timestamp(world.now() - timedelta(hours=1)))
 
 
-@fault("gitops-version", "client or server of Argo CD is of another version")
+@fault("gitops-version", "the Argo CD client or server has a different version")
 def inject_gitops_version(
     world: World, client: str = ARGOCD_VERSION, server: str = ARGOCD_VERSION
 ) -> None:
-    """Without their build."""
+    """Set the client and server versions, which are given without a build suffix."""
     world.gitops.client_version, world.gitops.server_version = client, server
 
 
 @fault("gitops-manages", "Git manages a ConfigMap in namespace platform")
 def add_managed_configmap(world: World) -> None:
-    """The first workload has landed."""
+    """Add a ConfigMap that Argo CD manages, as if the first workload had been deployed."""
     if world.phase.has_reached(Phase.G):
         gitops.add_tracked_configmap(world)
 
 
 @fault("gitops-new-commit", "Git has a new commit, so that the next self-heal is a full sync")
 def inject_gitops_new_commit(world: World) -> None:
-    """Such a sync has no `operation.sync.resources`."""
+    """Make the next self-heal a full sync, which has no `operation.sync.resources`."""
     world.gitops.has_new_commit = True
 
 
 @fault("gitops-drift", f"drift is {', '.join(_DRIFT_MODES)}")
 def inject_gitops_drift(world: World, how: str) -> None:
-    """Not compared; seen and left alone; or healed without a sync of its own."""
+    """Make Argo CD mishandle drift.
+
+    With `ignored` it does not detect the drift, with `not-healed` it detects but does not correct
+    it, and with `not-told` it corrects it without recording a sync.
+    """
     if how not in _DRIFT_MODES:
         raise FaultError(f"`how` is one of {', '.join(_DRIFT_MODES)}, not `{how}`")
     world.gitops.detects_drift = how != "ignored"
@@ -83,7 +92,7 @@ def inject_gitops_drift(world: World, how: str) -> None:
 
 @fault("gitops-manifest", f"the pinned manifest on ops01 is {', '.join(_MANIFEST_VARIANTS)}")
 def inject_gitops_manifest(world: World, how: str = "changed") -> None:
-    """Not there, or not the reviewed one."""
+    """Remove the pinned manifest, or make it differ from the reviewed one."""
     if how not in _MANIFEST_VARIANTS:
         raise FaultError(f"`how` is one of {', '.join(_MANIFEST_VARIANTS)}, not `{how}`")
     files, path = world.bastion.files, f"{CHECKOUT_DIR}/{ARGOCD_MANIFEST_PATH}"
@@ -92,5 +101,5 @@ def inject_gitops_manifest(world: World, how: str = "changed") -> None:
     if how == "absent":
         files.remove(path)
         return
-    more = "# changed\n" if how == "changed" else "---\napiVersion: v1\nkind: Secret\n"
-    files.add_file(path, files.read(path) + more.encode())
+    appended = "# changed\n" if how == "changed" else "---\napiVersion: v1\nkind: Secret\n"
+    files.add_file(path, files.read(path) + appended.encode())

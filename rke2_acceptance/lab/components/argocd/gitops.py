@@ -1,4 +1,4 @@
-"""Argo CD in the lab: the root Application, what registers its repository, and self-heal."""
+"""A simulation of Argo CD: the root Application, its repository Secret and self-heal."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ INVENTORY_VALUES: Final = {
     "argocd_target_namespace": TARGET_NAMESPACE,
     "argocd_manifest_sha256": get_manifest_sha256(),
 }
-"""As the inventory calls them."""
+"""The Argo CD settings of the lab, by their inventory keys."""
 
 _CONTROLLER_POD: Final = "argocd-application-controller-0"
 _APPLICATION_SOURCE: Final = {
@@ -79,9 +79,9 @@ _NAMESPACE_SYNC_RESULT: Final = _SYNC_RESULT_DEFAULTS | {
 
 
 def set_up_argocd(world: World) -> None:
-    """What there is of it at the world's phase."""
+    """Create the Argo CD files and objects that exist at the world's phase."""
     if world.phase.has_reached(Phase.E):
-        # The checkout is cloned then, and has the manifest since long.
+        # The checkout is cloned in phase E and already contains the manifest.
         world.bastion.files.add_file(
             f"{CHECKOUT_DIR}/{ARGOCD_MANIFEST_PATH}",
             build_argocd_manifest().encode(),
@@ -107,7 +107,7 @@ def set_up_argocd(world: World) -> None:
 
 
 def add_tracked_configmap(world: World) -> None:
-    """Git manages a ConfigMap from now on."""
+    """Create a ConfigMap that the root Application manages."""
     item = build_object(
         *_CONFIGMAP_KEY,
         world.seed.created_at,
@@ -138,7 +138,7 @@ def _build_resource_statuses(world: World, status: str) -> list[KubeObject]:
 
 
 def start_drift_detection(world: World) -> None:
-    """Compare from now on."""
+    """Start watching the tracked ConfigMap for differences from Git."""
     world.objects.watch(partial(_on_object_changed, world))
     # A scenario may have changed the ConfigMap before the controller began to watch it.
     if world.gitops.tracked_configmap and world.gitops.reconciles and world.gitops.detects_drift:
@@ -146,6 +146,7 @@ def start_drift_detection(world: World) -> None:
 
 
 def _on_object_changed(world: World, before: KubeObject | None, after: KubeObject | None) -> None:
+    """Schedule a reconciliation if the change made the tracked ConfigMap drift."""
     item, state = after or before, world.gitops
     watches = state.tracked_configmap and state.reconciles and state.detects_drift
     if watches and item and get_object_key(item) == _CONFIGMAP_KEY and _has_drifted(world):
@@ -153,17 +154,19 @@ def _on_object_changed(world: World, before: KubeObject | None, after: KubeObjec
 
 
 def _has_drifted(world: World) -> bool:
-    there = world.objects.peek(*_CONFIGMAP_KEY)
-    return there is None or there != _build_desired_configmap(world, there)
+    """Return whether the tracked ConfigMap is missing or differs from Git."""
+    live = world.objects.peek(*_CONFIGMAP_KEY)
+    return live is None or live != _build_desired_configmap(world, live)
 
 
 def _build_desired_configmap(world: World, live: KubeObject) -> KubeObject:
-    """Git's content and labels; the other metadata are the cluster's."""
-    wanted: KubeObject = copy_json(world.gitops.tracked_configmap)
-    return wanted | {"metadata": live["metadata"] | {"labels": wanted["metadata"]["labels"]}}
+    """Return the ConfigMap with Git's content and labels and the other metadata of `live`."""
+    desired: KubeObject = copy_json(world.gitops.tracked_configmap)
+    return desired | {"metadata": live["metadata"] | {"labels": desired["metadata"]["labels"]}}
 
 
 def _reconcile(world: World) -> None:
+    """Mark the Application OutOfSync if it has drifted, and schedule a self-heal if enabled."""
     if not _has_drifted(world):
         return
     set_status(
@@ -176,7 +179,7 @@ def _reconcile(world: World) -> None:
 
 
 def _start_sync(world: World) -> None:
-    """Argo CD keeps `operation` on the Application until the sync has ended."""
+    """Record a running sync. Argo CD keeps `operation` on the Application until it ends."""
     running = {"phase": "Running", "finishedAt": None, "message": None, "syncResult": None}
     state = _build_operation_state(world, is_self_heal=True) | running
     _patch_application(world, {"status": {"operationState": None}})
@@ -186,10 +189,11 @@ def _start_sync(world: World) -> None:
 
 
 def _self_heal(world: World) -> None:
-    if (there := world.objects.peek(*_CONFIGMAP_KEY)) is None:
+    """Restore the tracked ConfigMap from Git and mark the Application as Synced."""
+    if (live := world.objects.peek(*_CONFIGMAP_KEY)) is None:
         uid = world.seed.derive_uuid("ConfigMap", "settings", world.next_serial())
-        there = apply_merge_patch(world.gitops.tracked_configmap, {"metadata": {"uid": uid}})
-    world.objects.put(_build_desired_configmap(world, there))
+        live = apply_merge_patch(world.gitops.tracked_configmap, {"metadata": {"uid": uid}})
+    world.objects.put(_build_desired_configmap(world, live))
     if world.gitops.records_sync:
         _patch_application(
             world,
@@ -216,14 +220,17 @@ def _patch_application(world: World, patch: KubeObject) -> None:
 
 
 def _refresh_application_status(world: World, application: KubeObject) -> None:
-    """A controller that lives compares all the time, with what the Application says now."""
+    """Update the reconciliation time and the compared source when the Application is read.
+
+    A running controller reconciles continuously, against the current spec.
+    """
     pod = world.objects.peek("Pod", NAMESPACE, _CONTROLLER_POD)
-    lives = pod is not None and pod["status"].get("phase") == "Running"
+    is_running = pod is not None and pod["status"].get("phase") == "Running"
     if (
         application["metadata"]["name"] == ROOT_APPLICATION
         and "status" in application
         and world.gitops.reconciles
-        and lives
+        and is_running
     ):
         application["status"]["reconciledAt"] = format_timestamp(
             get_pod_time(world, _CONTROLLER_POD)
@@ -234,7 +241,10 @@ def _refresh_application_status(world: World, application: KubeObject) -> None:
 
 
 def get_pod_time(world: World, name_prefix: str) -> datetime:
-    """The time on the node on which pods of that name run: what they write has that time."""
+    """Return the time on the node of the Argo CD pod whose name has this prefix.
+
+    The timestamps that the pod writes come from that clock.
+    """
     for pod in world.objects.iterate("Pod", NAMESPACE):
         if pod["metadata"]["name"].startswith(name_prefix):
             return world.now(world.hosts.get(pod["spec"].get("nodeName", "")))
@@ -242,11 +252,17 @@ def get_pod_time(world: World, name_prefix: str) -> datetime:
 
 
 def _build_application(world: World) -> KubeObject:
-    born, uid = world.seed.created_at, world.seed.derive_uuid("application", ROOT_APPLICATION)
+    created_at, uid = world.seed.created_at, world.seed.derive_uuid("application", ROOT_APPLICATION)
     revision = {"revision": build_infrastructure_history().commits[-1]}
-    first = {"deployedAt": format_timestamp(born), "id": 0, "initiatedBy": {"automated": True}}
+    first = {
+        "deployedAt": format_timestamp(created_at),
+        "id": 0,
+        "initiatedBy": {"automated": True},
+    }
     automated = {"prune": True, "selfHeal": True}
-    return build_object("Application", NAMESPACE, ROOT_APPLICATION, born, uid, generation=1) | {
+    return build_object(
+        "Application", NAMESPACE, ROOT_APPLICATION, created_at, uid, generation=1
+    ) | {
         "spec": {
             "destination": {
                 "namespace": TARGET_NAMESPACE,
@@ -261,7 +277,7 @@ def _build_application(world: World) -> KubeObject:
             "health": {"status": "Healthy"},
             "history": [first | revision],
             "operationState": _build_operation_state(world, is_self_heal=False),
-            "reconciledAt": format_timestamp(born),
+            "reconciledAt": format_timestamp(created_at),
             "sourceType": "Directory",
             "sync": revision | {"status": "Synced"},
         },
@@ -269,6 +285,7 @@ def _build_application(world: World) -> KubeObject:
 
 
 def _build_operation_state(world: World, *, is_self_heal: bool) -> KubeObject:
+    """Return the `operationState` of a successful self-heal, or of the initial sync."""
     now, revision = get_pod_time(world, _CONTROLLER_POD), build_infrastructure_history().commits[-1]
     now -= timedelta(minutes=0 if is_self_heal else 5)
     sync: KubeObject = {"prune": True, "revision": revision}
@@ -278,11 +295,11 @@ def _build_operation_state(world: World, *, is_self_heal: bool) -> KubeObject:
         sync["resources"] = [
             {"kind": _CONFIGMAP_RESOURCE["kind"], "name": _CONFIGMAP_RESOURCE["name"]}
         ]
-    by = {"automated": True} if is_self_heal else {"username": "admin"}
+    initiated_by = {"automated": True} if is_self_heal else {"username": "admin"}
     return {
         "finishedAt": format_timestamp(now),
         "message": f"successfully synced ({'all tasks run' if is_self_heal else 'no more tasks'})",
-        "operation": {"initiatedBy": by, "retry": {"limit": 5}, "sync": sync},
+        "operation": {"initiatedBy": initiated_by, "retry": {"limit": 5}, "sync": sync},
         "phase": "Succeeded",
         "startedAt": format_timestamp(now - timedelta(seconds=1)),
         "syncResult": result,

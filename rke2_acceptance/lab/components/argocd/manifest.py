@@ -1,11 +1,11 @@
-"""Argo CD's pinned manifest as far as it is split: 59 documents, one of them the large CRD."""
+"""A stand-in for Argo CD's pinned manifest: 59 documents, including the large CRD."""
 
 import hashlib
 from functools import cache
 from typing import Final
 
 ARGOCD_MANIFEST_PATH: Final = "kubernetes/gitops/bootstrap/argocd-install-v3.4.8/install.yaml"
-"""In the infrastructure checkout."""
+"""The path of the manifest, relative to the infrastructure checkout."""
 
 _CRDS: Final = ("applications", "applicationsets", "appprojects")
 _OTHER_DOCUMENT_COUNT: Final = 56
@@ -13,7 +13,7 @@ _OTHER_DOCUMENT_COUNT: Final = 56
 
 @cache
 def build_argocd_manifest() -> str:
-    """The manifest."""
+    """Return the text of the manifest."""
     crds = [
         "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata:\n"
         f"  name: {name}.argoproj.io\n"
@@ -28,5 +28,5 @@ def build_argocd_manifest() -> str:
 
 @cache
 def get_manifest_sha256() -> str:
-    """Its digest, as it is recorded."""
+    """Return the SHA-256 digest of the manifest, as the inventory records it."""
     return hashlib.sha256(build_argocd_manifest().encode()).hexdigest()

@@ -1,1 +1,1 @@
-"""Ceph and the way to it in the lab."""
+"""A simulation of Ceph and of the network path to it."""

@@ -1,4 +1,4 @@
-"""Faults of the way to Ceph, of the storage and its driver, and of Secrets as etcd keeps them."""
+"""Faults of the Ceph network, the storage, the CSI driver and the encryption of Secrets."""
 
 from base64 import b64encode
 from collections.abc import Mapping
@@ -23,15 +23,15 @@ _register_network_fault, _register_storage_fault = (
 
 _register_network_fault(
     "ceph-leg-missing",
-    "the switch is on, but the gateway has no leg towards Ceph",
+    "Ceph routing is enabled, but the gateway has no interface on the Ceph network",
     has_interface=False,
 )
 _register_network_fault(
-    "ceph-leg-unplugged", "the gateway's leg towards Ceph is up and has no link", unplugged=True
+    "ceph-leg-unplugged", "the gateway's Ceph interface is up but has no link", unplugged=True
 )
 _register_network_fault(
     "ceph-no-return-route",
-    "the Ceph side does not know the way back to the nodes",
+    "the Ceph network has no route back to the nodes",
     has_return_route=False,
 )
 _register_network_fault(
@@ -43,27 +43,29 @@ _register_network_fault(
     "nat-everywhere", "the gateway masquerades on every interface", nat_everywhere=True
 )
 _register_storage_fault(
-    "volumes-forget", "what was written to a volume is lost with the pod", loses_data=True
+    "volumes-forget", "data written to a volume is lost when the pod is deleted", loses_data=True
 )
 _register_storage_fault(
     "images-half-removed",
-    "the removal of a deleted claim's image is cut off",
+    "the removal of a deleted claim's image is interrupted",
     interrupts_image_removal=True,
 )
 _register_storage_fault(
-    "volume-stays", "the image of a deleted claim goes, its volume stays", retains_volumes=True
+    "volume-stays",
+    "the image of a deleted claim is removed, but its PersistentVolume remains",
+    retains_volumes=True,
 )
 _register_storage_fault(
     "rbd-fails", "rbd cannot reach the Ceph cluster from the host", rbd_fails=True
 )
 _register_storage_fault(
     "csi-errors",
-    "the driver logs an error of each volume it makes, and goes on",
+    "the CSI driver logs a transient error for each volume that it creates",
     logs_transient_errors=True,
 )
 _register_storage_fault(
     "csi-errors-last",
-    "the driver cannot clean up behind a volume, and gives up",
+    "the CSI driver fails to clean up after a deleted volume and gives up",
     cleanup_fails=True,
 )
 _register_storage_fault(
@@ -76,7 +78,7 @@ _register_storage_fault(
 )
 
 
-@fault("volumes-not-provisioned", "claims stay Pending: Ceph does not answer")
+@fault("volumes-not-provisioned", "claims stay Pending because Ceph is unreachable")
 def volumes_not_provisioned(world: World) -> None:
     """Stop provisioning. A finished cluster also has a claim that has waited for an hour."""
     world.storage.can_provision = False
@@ -84,7 +86,7 @@ def volumes_not_provisioned(world: World) -> None:
     _add_waiting(world, "PersistentVolumeClaim", spec, {})
 
 
-@fault("volumes-not-mounted", "no node can map an image: Bound is not mountable")
+@fault("volumes-not-mounted", "no node can map an image, so Bound claims cannot be mounted")
 def volumes_not_mounted(world: World) -> None:
     """Stop mounting. A finished cluster also has a pod that has waited for an hour."""
     world.storage.can_mount = False
@@ -111,9 +113,9 @@ def _add_waiting(world: World, kind: str, spec: object, status: Mapping[str, obj
         world.objects.put(item | {"spec": spec, "status": {"phase": "Pending", **status}})
 
 
-@fault("ceph-not-flipped", "the reviewed line does not switch the gateway's Ceph routing on yet")
+@fault("ceph-not-flipped", "the reviewed branch does not enable the gateway's Ceph routing yet")
 def inject_ceph_routing_disabled(world: World) -> None:
-    """Nothing was made either."""
+    """Disable Ceph routing in Git and remove the gateway's Ceph interface."""
     world.ceph_lan.routing_enabled = world.ceph_lan.has_interface = False
 
 
@@ -126,15 +128,15 @@ def inject_ceph_address_conflict(
     world.ceph_lan.conflicting_mac = mac
 
 
-@fault("strangers-filtered", "the gateway's reverse-path filter drops somebody else's packets")
+@fault("strangers-filtered", "the gateway's reverse-path filter drops unrelated packets")
 def inject_unrelated_packet_drops(world: World, packets: int = 3) -> None:
-    """All the time, whoever pings."""
+    """Increase the drop counter by `packets` on every read, regardless of any ping."""
     world.ceph_lan.unrelated_drops_per_read = packets
 
 
 @fault("ceph-rule-missing", "the gateway does not accept one direction: `out` or `back`")
 def inject_ceph_rule_missing(world: World, way: str = "back") -> None:
-    """One of the two rules is not there."""
+    """Remove one of the gateway's two forwarding rules for Ceph."""
     if way not in {"out", "back"}:
         raise FaultError(f"`way` is out or back, not `{way}`")
     setattr(world.ceph_lan, f"forward_{way}", False)
@@ -142,63 +144,68 @@ def inject_ceph_rule_missing(world: World, way: str = "back") -> None:
 
 @fault("ceph-set-elements", "the gateway's set `ceph_net` contains these networks")
 def inject_ceph_set_elements(world: World, networks: list[str]) -> None:
-    """The rules stay as they are."""
-    world.ceph_lan.nft_set_elements = [str(each) for each in networks]
+    """Replace the elements of the nftables set without changing the rules."""
+    world.ceph_lan.nft_set_elements = [str(network) for network in networks]
 
 
 @fault("ceph-ports", "the monitors listen on these ports only")
 def inject_ceph_ports(world: World, ports: list[str]) -> None:
-    """The others refuse."""
+    """Make the monitors refuse connections on all other ports."""
     for monitor in world.ceph_lan.monitor_ports:
         world.ceph_lan.monitor_ports[monitor] = {int(port) for port in ports}
 
 
-@fault("ceph-monitor-silent", "a monitor is switched off: the gateway says that it is not there")
+@fault("ceph-monitor-silent", "a monitor is powered off, and the gateway reports it as unreachable")
 def inject_ceph_monitor_down(world: World, monitor: str = ceph_lan.MONITOR_ADDRESS) -> None:
-    """Nobody answers the gateway's ARP."""
+    """Power off a monitor, so that the gateway's ARP requests get no reply."""
     world.ceph_lan.powered_off_monitors.add(monitor)
 
 
 @fault("tofu-plan-missing", "there is no saved plan on ops01")
 def inject_tofu_plan_missing(world: World) -> None:
-    """Nobody planned with -out."""
+    """Remove the saved plan, as if `tofu plan` had been run without -out."""
     world.bastion.files.remove(tofu_plan.PLAN_PATH)
 
 
-@fault("tofu-plan", f"the saved plan is another one: {', '.join(tofu_plan.PLAN_VARIANTS)}")
+@fault(
+    "tofu-plan", f"the saved plan is one of these variants: {', '.join(tofu_plan.PLAN_VARIANTS)}"
+)
 def inject_tofu_plan_variant(world: World, how: str) -> None:
-    """Planned from other variables, or in other circumstances."""
+    """Replace the saved plan with one made from other variables or another state."""
     require_choice("how", how, tofu_plan.PLAN_VARIANTS)
     world.bastion.files.add_file(
         tofu_plan.PLAN_PATH, tofu_plan.build_plan_file(world, how), 0o600, layout.SSH_USER
     )
 
 
-@fault("at-rest", f"etcd keeps Secrets as {', '.join(_STORAGE_FORMATS)}, whatever the status says")
+@fault("at-rest", f"etcd stores Secrets as {', '.join(_STORAGE_FORMATS)}, regardless of the status")
 def inject_secret_storage_format(
     world: World, form: str, namespace: str = "", name: str = ""
 ) -> None:
-    """All Secrets, or one: `Enabled` does not mean that old ones were written anew."""
+    """Set the format in which etcd stores one Secret, or all of them.
+
+    The status `Enabled` does not mean that existing Secrets were rewritten.
+    """
     require_choice("form", form, _STORAGE_FORMATS)
     if bool(namespace) != bool(name):
-        raise FaultError("`namespace` and `name` come together")
+        raise FaultError("`namespace` and `name` must be given together")
     world.storage.secret_format_overrides[namespace, name] = form
 
 
 @fault("images-stay", "the image of a deleted claim stays in the pool, or in its trash")
 def inject_leftover_images(world: World, *, trash: bool = False) -> None:
-    """A class that retains, or a trash that nobody empties."""
+    """Retain the images of deleted claims, or move them to a trash that is never emptied."""
     world.storage.retains_images, world.storage.moves_images_to_trash = not trash, trash
 
 
-@fault("volumes-are-no-rbd", "what a pod has mounted for its claim is this, such as tmpfs")
+@fault("volumes-are-no-rbd", "pods mount this device for their claims, for example tmpfs")
 def inject_non_rbd_volumes(world: World, device: str = "tmpfs") -> None:
-    """Written and read well, and not on Ceph."""
+    """Back volumes with a device that can be written and read but is not on Ceph."""
     world.storage.device = device
 
 
-@fault("ceph-user-is-admin", "the Secret of the driver has Ceph's administrator")
+@fault("ceph-user-is-admin", "the CSI driver's Secret names the Ceph admin user")
 def inject_ceph_user_is_admin(world: World) -> None:
-    """It can do everything in every pool."""
+    """Give the CSI driver the admin user, which has full access to every pool."""
     if secret := world.storage.pending_secrets.get(CSI_SECRET):
         secret["data"]["userID"] = b64encode(b"admin").decode()

@@ -1,4 +1,4 @@
-"""sysctl and arping, as far as phase F asks (captures: net.out, ceph-way.out)."""
+"""The parts of sysctl and arping that phase F uses (captures: net.out, ceph-way.out)."""
 
 import re
 
@@ -11,7 +11,7 @@ _NETSTAT_HEADER = "TcpExt: SyncookiesSent SyncookiesRecv IPReversePathFilter TCP
 
 
 async def sysctl(call: Invocation) -> int:
-    """`sysctl [-n] net.ipv4.conf.NAME.rp_filter …`."""
+    """Simulate `sysctl [-n] net.ipv4.conf.NAME.rp_filter …`."""
     options = call.parse_options("-n", "", UNRECOGNIZED_OPTION_TEMPLATE)
     rc, values = 0, {"all": 1, "default": 1, "lo": 0, "eth0": 1}
     if is_gateway(call.host):
@@ -20,7 +20,7 @@ async def sysctl(call: Invocation) -> int:
         )
     for key in options.positional:
         if not (name := re.fullmatch(r"net\.ipv4\.conf\.(.*)\.rp_filter", key)):
-            raise UsageError(f"sysctl: the lab does not know {key}")
+            raise UsageError(f"sysctl: the lab does not support {key}")
         if (value := values.get(name[1])) is not None:
             call.print_lines(str(value) if "-n" in options else f"{key} = {value}")
         else:
@@ -30,7 +30,7 @@ async def sysctl(call: Invocation) -> int:
 
 
 def render_proc_netstat(world: World, host: Host) -> bytes:
-    """`/proc/net/netstat` in part."""
+    """Return an excerpt of `/proc/net/netstat` with the reverse-path filter's drop count."""
     if is_gateway(host):
         world.ceph_lan.rp_filter_drops += world.ceph_lan.unrelated_drops_per_read
     dropped = world.ceph_lan.rp_filter_drops if is_gateway(host) else 0
@@ -38,27 +38,32 @@ def render_proc_netstat(world: World, host: Host) -> bytes:
 
 
 async def arping(call: Invocation) -> int:
-    """`arping -D -c N -w S -I INTERFACE ADDRESS`, of iputils or busybox: does anybody have it?"""
+    """Simulate `arping -D -c N -w S -I INTERFACE ADDRESS` from iputils or busybox.
+
+    The exit status is 1 if another machine has the address.
+    """
     options = call.parse_options("-D", "-c -w -I", "arping: unrecognized option '{flag}'", 2)
     lan, address, device = call.world.ceph_lan, options.positional[-1], options.get("-I")
     applet = call.name == "busybox"
     if call.user != "root":
         return call.fail("arping: socket: Operation not permitted", 1 if applet else 2)
     if device != CEPH_INTERFACE or not is_gateway(call.host) or not lan.has_interface:
-        why = "interface {} not found: No such device" if applet else "Device {} not available."
-        return call.fail(f"arping: {why.format(device)}", 2)
+        message = "interface {} not found: No such device" if applet else "Device {} not available."
+        return call.fail(f"arping: {message.format(device)}", 2)
     monitors = dict.fromkeys(
         lan.monitor_ports.keys() - lan.powered_off_monitors, "bc:24:11:00:00:10"
     )
     owner = lan.has_link and {lan.gateway_address: lan.conflicting_mac, **monitors}.get(address)
-    sent, got = (1, 1) if owner else (options.get("-c") or 1, 0)
+    sent, received = (1, 1) if owner else (options.get("-c") or 1, 0)
     call.print_lines(f"ARPING {address} from 0.0.0.0 {CEPH_INTERFACE}")
     if owner:
-        shown = f"[{owner}]" if applet else f"[{owner.upper()}] "
-        call.print_lines(f"Unicast reply from {address} {shown} 0.731ms")
+        mac_text = f"[{owner}]" if applet else f"[{owner.upper()}] "
+        call.print_lines(f"Unicast reply from {address} {mac_text} 0.731ms")
     if applet:
         call.print_lines(f"Sent {sent} probe(s) (0 broadcast(s))")
-        call.print_lines(f"Received {got} response(s) (0 request(s), 0 broadcast(s))")
+        call.print_lines(f"Received {received} response(s) (0 request(s), 0 broadcast(s))")
     else:
-        call.print_lines(f"Sent {sent} probes ({sent} broadcast(s))\nReceived {got} response(s)")
-    return got
+        call.print_lines(
+            f"Sent {sent} probes ({sent} broadcast(s))\nReceived {received} response(s)"
+        )
+    return received

@@ -1,4 +1,4 @@
-"""The network beyond the gateway: its leg there, its rules, and the monitors (runbook, F1)."""
+"""The gateway's Ceph interface, its forwarding rules and the monitors (runbook, F1)."""
 
 from __future__ import annotations
 
@@ -26,48 +26,60 @@ MONITOR_PORTS = (3300, 6789)
 
 @dataclass(slots=True)
 class CephLan:
-    """What is true of it."""
+    """The state of the Ceph network and of the gateway's connection to it."""
 
-    routing_enabled: bool = False  # the reviewed line switches the gateway's Ceph routing on
-    has_interface: bool = False  # the gateway has its third NIC, with its address
-    unplugged: bool = False  # that NIC is up, and has no link
-    gateway_address: str = GATEWAY_CEPH_ADDRESS  # the gateway's address on it
+    # Whether the reviewed branch enables the gateway's Ceph routing.
+    routing_enabled: bool = False
+    # Whether the gateway has its third NIC, with an address.
+    has_interface: bool = False
+    # Whether that NIC is up but has no link.
+    unplugged: bool = False
+    # The gateway's address on the Ceph network.
+    gateway_address: str = GATEWAY_CEPH_ADDRESS
+    # The open ports of each monitor, by address.
     monitor_ports: dict[str, set[int]] = field(
         default_factory=lambda: {MONITOR_ADDRESS: set(MONITOR_PORTS)}
-    )  # ports
-    powered_off_monitors: set[str] = field(default_factory=set)  # monitors that are switched off
-    has_return_route: bool = True  # the Ceph side has a route back to the nodes
-    forward_out: bool = True  # the gateway's accept rule for the way there
-    forward_back: bool = True  # and for the way back
-    nft_set_elements: list[str] = field(
-        default_factory=lambda: [str(CEPH_NETWORK)]
-    )  # of the set `ceph_net`
-    nat_everywhere: bool = False  # there is a masquerade rule for every interface
-    rp_filter_drops: int = 0  # packets that the gateway's reverse-path filter has dropped
-    rp_filter_blocks_monitors: bool = False  # every packet from the monitors is dropped so
-    unrelated_drops_per_read: int = 0  # how many others it drops between two looks at that count
-    conflicting_mac: str = ""  # hardware address of another machine that has the gateway's address
+    )
+    powered_off_monitors: set[str] = field(default_factory=set)
+    # Whether the Ceph network has a route back to the nodes.
+    has_return_route: bool = True
+    # Whether the gateway has the accept rule for traffic to Ceph.
+    forward_out: bool = True
+    # Whether it has the accept rule for traffic from Ceph.
+    forward_back: bool = True
+    # The elements of the nftables set `ceph_net`.
+    nft_set_elements: list[str] = field(default_factory=lambda: [str(CEPH_NETWORK)])
+    # Whether a masquerade rule applies to every interface.
+    nat_everywhere: bool = False
+    # The number of packets that the gateway's reverse-path filter has dropped.
+    rp_filter_drops: int = 0
+    # Whether that filter drops every packet from the monitors.
+    rp_filter_blocks_monitors: bool = False
+    # The number of unrelated packets that it drops between two reads of the counter.
+    unrelated_drops_per_read: int = 0
+    # The MAC address of another machine that uses the gateway's address.
+    conflicting_mac: str = ""
 
     @classmethod
     def from_phase(cls, phase: Phase) -> CephLan:
-        """What the runbook has made of it by that phase."""
-        made = phase.has_reached(Phase.F)
-        return cls(routing_enabled=made, has_interface=made)
+        """Return the state that the runbook has produced by this phase."""
+        is_applied = phase.has_reached(Phase.F)
+        return cls(routing_enabled=is_applied, has_interface=is_applied)
 
     def is_monitor_powered_off(self, target: str) -> bool:
-        """Whether nobody is at that address, as the gateway finds on its leg."""
+        """Return whether the gateway can tell that the monitor at this address is off."""
         return self.has_link and self.forward_out and target in self.powered_off_monitors
 
     @property
     def has_link(self) -> bool:
-        """Whether anything passes the leg."""
+        """Return whether the gateway's Ceph interface can carry traffic."""
         return self.has_interface and not self.unplugged
 
     def can_reach_monitor(self, world: World, source: Host, target: str) -> bool:
-        """Whether packets reach the monitor at that address, and its answers come back."""
+        """Return whether packets reach the monitor at this address and its replies return."""
         if target not in self.monitor_ports or target in self.powered_off_monitors:
             return False
-        # What comes back is accepted as established, whatever the rules say of the way back.
+        # Replies are accepted as established traffic, even without the rule for traffic from Ceph.
         if not (self.has_link and self.has_return_route and self.forward_out):
             return False
         gateway = world.hosts[world.layout.gateway.name]
@@ -78,27 +90,27 @@ class CephLan:
 
 
 def is_ceph_address(address: str) -> bool:
-    """Whether an address is one of the Ceph network."""
+    """Return whether the address is in the Ceph network."""
     return IPv4Address(address) in CEPH_NETWORK
 
 
 def is_gateway(host: Host) -> bool:
-    """Whether that machine is the gateway."""
+    """Return whether the host is the gateway."""
     return host.machine.role is MachineRole.GATEWAY
 
 
 def list_routes(world: World, host: Host) -> list[dict[str, object]]:
-    """The main table as `ip -j -4 route` lists it."""
+    """Return the host's main routing table as `ip -j -4 route` lists it."""
     lan, link = world.ceph_lan, {"protocol": "kernel", "scope": "link"}
     via, device = (
         ("203.0.113.1", WAN_INTERFACE)
         if is_gateway(host)
         else (world.layout.gateway.address, "eth0")
     )
-    own = host.machine.address
+    host_address = host.machine.address
     rows: list[dict[str, object]] = [
         {"dst": "default", "gateway": via, "dev": device, "protocol": "static", "flags": []},
-        {"dst": layout.NODE_LAN_CIDR, "dev": "eth0", **link, "prefsrc": own, "flags": []},
+        {"dst": layout.NODE_LAN_CIDR, "dev": "eth0", **link, "prefsrc": host_address, "flags": []},
     ]
     if is_gateway(host) and lan.has_interface:
         down = [] if lan.has_link else ["linkdown"]
@@ -115,9 +127,16 @@ def list_routes(world: World, host: Host) -> list[dict[str, object]]:
 
 
 def get_route(world: World, host: Host, target: str, uid: int) -> dict[str, object]:
-    """The way to an address as `ip -j route get` tells it."""
+    """Return the route to an address as `ip -j route get` reports it."""
     default, *connected = list_routes(world, host)
     default["prefsrc"] = "203.0.113.31" if is_gateway(host) else host.machine.address
-    route = next((r for r in connected if IPv4Address(target) in IPv4Network(r["dst"])), default)
+    route = next(
+        (
+            candidate
+            for candidate in connected
+            if IPv4Address(target) in IPv4Network(candidate["dst"])
+        ),
+        default,
+    )
     hop: KubeObject = {key: route[key] for key in ("gateway", "dev", "prefsrc") if key in route}
     return {"dst": target, **hop, "flags": [], "uid": uid, "cache": []}

@@ -1,4 +1,4 @@
-"""nft on the gateway: its ruleset as JSON (captures: nft.out)."""
+"""A simulation of nft, which prints the gateway's ruleset as JSON (captures: nft.out)."""
 
 import json
 
@@ -17,9 +17,9 @@ _METAINFO = {"version": "1.0.9", "release_name": "Old Doc Yak #3", "json_schema_
 
 
 async def nft(call: Invocation) -> int:
-    """`nft -j list ruleset`."""
+    """Simulate `nft -j list ruleset`."""
     if call.arguments != ("-j", "list", "ruleset"):
-        raise UsageError(f"nft: the lab knows `-j list ruleset` only, not {call.arguments}")
+        raise UsageError(f"nft: the lab supports only `-j list ruleset`, not {call.arguments}")
     if call.user != "root":
         call.print_error("Operation not permitted (you must be root)")
         return call.fail("netlink: Error: cache initialization failed: Operation not permitted")
@@ -29,7 +29,7 @@ async def nft(call: Invocation) -> int:
 
 
 def build_gateway_ruleset(lan: CephLan) -> list[KubeObject]:
-    """The gateway's tables, as the role nat_gateway renders them."""
+    """Return the gateway's nftables objects, as the nat_gateway role renders them."""
     nodes, wan = (
         _build_match("saddr", _build_prefix(layout.NODE_LAN_CIDR)),
         _build_match("oifname", WAN_INTERFACE),
@@ -42,26 +42,26 @@ def build_gateway_ruleset(lan: CephLan) -> list[KubeObject]:
     if lan.has_interface and lan.forward_out:
         accepted.append([nodes, _build_match("daddr", _build_prefix(str(CEPH_NETWORK)))])
     if lan.has_interface and lan.forward_back:
-        back = (
+        return_matches = (
             _build_match("iifname", CEPH_INTERFACE),
             _build_match("oifname", "eth0"),
             _build_match("saddr", "@ceph_net"),
         )
-        accepted.append([*back, {"counter": {"packets": 0, "bytes": 0}}])
+        accepted.append([*return_matches, {"counter": {"packets": 0, "bytes": 0}}])
     masqueraded = [[nodes, wan], [nodes]] if lan.nat_everywhere else [[nodes, wan]]
     inet, nat = (
         {"family": "inet", "table": "wetopi_filter"},
         {"family": "ip", "table": "wetopi_nat"},
     )
-    named = {"family": "inet", "name": "ceph_net", **inet, "type": "ipv4_addr", "handle": 2}
+    ceph_set = {"family": "inet", "name": "ceph_net", **inet, "type": "ipv4_addr", "handle": 2}
     return [
         {"table": {"family": "inet", "name": "wetopi_filter", "handle": 1}},
         _build_chain(inet, "forward", "filter", prio=0, policy="drop"),
         {
-            "set": named
+            "set": ceph_set
             | {
                 "flags": ["interval"],
-                "elem": [_build_prefix(each) for each in lan.nft_set_elements],
+                "elem": [_build_prefix(network) for network in lan.nft_set_elements],
             }
         },
         *(_build_rule(inet, "forward", matches, "accept") for matches in accepted),
@@ -84,10 +84,12 @@ def _build_rule(
 
 
 def _build_match(key: str, value: object) -> KubeObject:
+    """Return an nftables expression that matches an address or an interface name."""
     ip, meta = {"payload": {"protocol": "ip", "field": key}}, {"meta": {"key": key}}
     return {"match": {"op": "==", "left": ip if key.endswith("addr") else meta, "right": value}}
 
 
 def _build_prefix(network: str) -> KubeObject:
+    """Return a network in CIDR notation as an nftables prefix expression."""
     address, _, length = network.partition("/")
     return {"prefix": {"addr": address, "len": int(length)}}

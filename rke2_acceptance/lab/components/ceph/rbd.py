@@ -1,4 +1,4 @@
-"""rbd ls and rbd trash ls, on a host with a keyring."""
+"""A simulation of `rbd ls` and `rbd trash ls` on a host with a keyring."""
 
 from rke2_acceptance.lab.components.ceph.storage import CEPH_POOL
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
@@ -6,9 +6,9 @@ from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
 async def rbd(call: Invocation) -> int:
-    """`rbd [--id USER] ls POOL [--format json]`, and the same with `trash ls [--all]`."""
-    refuse, storage = "rbd: unrecognised option '{flag}'", call.world.storage
-    options = call.parse_options("--all|-a", "--format --id -p|--pool", refuse)
+    """Simulate `rbd [--id USER] ls POOL [--format json]` and `rbd trash ls [--all]`."""
+    error_template, storage = "rbd: unrecognised option '{flag}'", call.world.storage
+    options = call.parse_options("--all|-a", "--format --id -p|--pool", error_template)
     match options.positional + options.get_all("-p"):
         case ["ls", pool]:
             lines, document = storage.images, format_compact_json(storage.images)
@@ -19,8 +19,8 @@ async def rbd(call: Invocation) -> int:
         case _:
             raise UsageError(f"error: unknown option '{' '.join(options.positional)}'\n")
     if call.user != "root" or storage.rbd_fails:
-        why = "listing images failed" if call.user == "root" else "error opening pool: (13)"
-        return call.fail(f"rbd: couldn't connect to the cluster!\nrbd: {why}")
+        reason = "listing images failed" if call.user == "root" else "error opening pool: (13)"
+        return call.fail(f"rbd: couldn't connect to the cluster!\nrbd: {reason}")
     if pool != CEPH_POOL:
         call.print_error(f"rbd: error opening pool '{pool}': (2) No such file or directory")
         return call.fail("rbd: listing images failed: (2) No such file or directory", 2)

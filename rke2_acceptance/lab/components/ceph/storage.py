@@ -1,4 +1,4 @@
-"""The storage beyond the nodes, what the operator makes for it, and how etcd keeps Secrets."""
+"""The Ceph pool, the objects that the operator creates for it, and Secrets as stored in etcd."""
 
 from __future__ import annotations
 
@@ -27,24 +27,22 @@ CSI_SECRET = ("kube-system", "csi-rbd-secret")
 
 @dataclass(slots=True)
 class StorageState:
-    """What the pool holds, and what goes wrong with it: `faults.py` says what each switch does."""
+    """The contents of the pool and the storage faults, which `faults.py` describes."""
 
     images: list[str] = field(default_factory=list)
     trash: list[str] = field(default_factory=list)
-    images_being_removed: list[str] = field(
-        default_factory=list
-    )  # in the trash, listed with `--all` only
-    volume_contents: dict[str, FileSystem] = field(
-        default_factory=dict
-    )  # of unmounted volumes, by handle
-    # Secrets that the operator makes as soon as somebody looks for them, by namespace and name.
+    # Images that are in the trash but are listed only with `--all`.
+    images_being_removed: list[str] = field(default_factory=list)
+    # The files on unmounted volumes, by volume handle.
+    volume_contents: dict[str, FileSystem] = field(default_factory=dict)
+    # Secrets that the simulated operator creates on the first lookup, by namespace and name.
     pending_secrets: dict[tuple[str, str], KubeObject] = field(default_factory=dict)
-    on_secret_created: Callable[[str, str, str], None] = lambda *_: (
-        None
-    )  # told of each: namespace, name, time
-    # How etcd keeps a Secret by decree, by namespace and name; empty ones stand for all others.
+    # This is called with the namespace, name and creation time of each such Secret.
+    on_secret_created: Callable[[str, str, str], None] = lambda *_: None
+    # Storage formats set by faults, by namespace and name. The key ("", "") is the default.
     secret_format_overrides: dict[tuple[str, str], str] = field(default_factory=dict)
-    device: str = "/dev/rbd0"  # what a pod has mounted for a volume
+    # The device that a pod mounts for a volume.
+    device: str = "/dev/rbd0"
     can_provision: bool = True
     can_mount: bool = True
     retains_images: bool = False
@@ -60,10 +58,10 @@ class StorageState:
 
 
 def set_up_storage(world: World) -> None:
-    """What there is of it at the world's phase."""
+    """Create the storage objects and programs that exist at the world's phase."""
     if not world.phase.has_reached(Phase.F):
         return
-    # Of other claims: that there is no image of one's own says nothing of these.
+    # This image belongs to another claim. Checks must look only for their own image.
     world.storage.images = ["csi-vol-0b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9"]
     world.bastion.files.add_binary("/usr/bin/rbd", "rbd")
     user, key = "a3ViZXJuZXRlcy1jc2k=", "QVFEX2xhYl9vbmx5X25vdF9hX2tleV9hdF9hbGxfPT0="
@@ -74,35 +72,37 @@ def set_up_storage(world: World) -> None:
 
 
 def create_pending_secret(world: World, store: ObjectStore, namespace: str, name: str) -> None:
-    """Somebody looks for a Secret that is yet to be made: the operator just makes it.
+    """Create a pending Secret on its first lookup, as if the operator had just made it.
 
-    The runbook's order, check (i) and then the Secret, takes an operator more than a second; the
-    time stamp says so although nobody waits here.
+    The runbook has check (i) first and the Secret second, which takes an operator more than a
+    second. The lab does not wait, so it sets the timestamp one second ahead.
     """
-    awaited = world.storage.pending_secrets.pop((namespace, name), None)
-    if awaited is not None:
-        made = format_timestamp(world.now() + timedelta(seconds=1))
-        awaited["metadata"]["creationTimestamp"] = made
-        store.put(awaited)
-        world.storage.on_secret_created(namespace, name, made)
+    secret = world.storage.pending_secrets.pop((namespace, name), None)
+    if secret is not None:
+        created_at = format_timestamp(world.now() + timedelta(seconds=1))
+        secret["metadata"]["creationTimestamp"] = created_at
+        store.put(secret)
+        world.storage.on_secret_created(namespace, name, created_at)
 
 
 def encode_secret_for_etcd(world: World, secret: KubeObject) -> bytes:
-    """The value that etcd has for a Secret (captures: k3s-encrypt.out)."""
+    """Return the value that etcd stores for a Secret (captures: k3s-encrypt.out)."""
     metadata = secret["metadata"]
-    decreed = world.storage.secret_format_overrides
-    form = decreed.get((metadata["namespace"], metadata["name"]), decreed.get(("", ""), ""))
-    known = world.first_control_plane.encryption
-    if form == "empty":
+    overrides = world.storage.secret_format_overrides
+    storage_format = overrides.get(
+        (metadata["namespace"], metadata["name"]), overrides.get(("", ""), "")
+    )
+    encryption = world.first_control_plane.encryption
+    if storage_format == "empty":
         return b""
-    if form == "json":
+    if storage_format == "json":
         return b'{"kind":"Secret","apiVersion":"v1","data":{}}'
-    if form == "plaintext" or (not form and not known.enabled):
+    if storage_format == "plaintext" or (not storage_format and not encryption.enabled):
         body = repr(secret.get("data", {})).encode()
         return b"k8s\0\n\x0c\n\x02v1\x12\x06Secret\x12" + bytes([len(body) & 0x7F]) + body
-    kind = form or "aescbc"
-    hidden = world.seed.derive_hex("at rest", metadata["uid"], kind, digits=600)
-    return f"k8s:enc:{kind}:v1:{known.key}:".encode() + bytes.fromhex(hidden)
+    kind = storage_format or "aescbc"
+    ciphertext = world.seed.derive_hex("at rest", metadata["uid"], kind, digits=600)
+    return f"k8s:enc:{kind}:v1:{encryption.key}:".encode() + bytes.fromhex(ciphertext)
 
 
 def _build_storage_class(world: World) -> KubeObject:

@@ -1,4 +1,4 @@
-"""tofu on ops01: what a saved plan holds."""
+"""A simulation of `tofu show` for a saved plan on ops01."""
 
 from rke2_acceptance.lab.components.ceph import tofu_plan
 from rke2_acceptance.lab.model.filesystem import FileError
@@ -15,24 +15,26 @@ Plan read error: couldn't load the provided path as either a local plan file
 
 
 async def tofu(call: Invocation) -> int:
-    """`tofu -chdir=FOLDER show -no-color -json PLAN`."""
-    words = list(call.arguments)
-    folder = call.make_absolute(".")
-    if words and words[0].startswith("-chdir="):
-        folder = call.make_absolute(words.pop(0).removeprefix("-chdir="))
-    if len(words) != 4 or words[:3] != ["show", "-no-color", "-json"]:
+    """Simulate `tofu -chdir=DIRECTORY show -no-color -json PLAN`."""
+    arguments = list(call.arguments)
+    directory = call.make_absolute(".")
+    if arguments and arguments[0].startswith("-chdir="):
+        directory = call.make_absolute(arguments.pop(0).removeprefix("-chdir="))
+    if len(arguments) != 4 or arguments[:3] != ["show", "-no-color", "-json"]:
         raise UsageError("Usage: tofu [global options] show [options] [path]")
-    name = words[3]
+    name = arguments[3]
     try:
-        content = call.files.read(f"{folder}/{name}", call.user)
+        content = call.files.read(f"{directory}/{name}", call.user)
     except FileError:
-        why = f"open {name}: no such file or directory"
-        return call.fail(_UNREADABLE_PLAN_ERROR.format(state=f"loading statefile: {why}", plan=why))
-    shown = tofu_plan.extract_plan_json(content)
-    if shown is None:
+        reason = f"open {name}: no such file or directory"
+        return call.fail(
+            _UNREADABLE_PLAN_ERROR.format(state=f"loading statefile: {reason}", plan=reason)
+        )
+    plan_json = tofu_plan.extract_plan_json(content)
+    if plan_json is None:
         state = f"reading {name} as a statefile: 2 problems"
         return call.fail(
             _UNREADABLE_PLAN_ERROR.format(state=state, plan="zip: not a valid zip file")
         )
-    call.write(shown)
+    call.write(plan_json)
     return 0

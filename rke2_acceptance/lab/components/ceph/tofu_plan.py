@@ -1,4 +1,4 @@
-"""The saved plan that gives the gateway its leg, as OpenTofu and the bpg provider make it (F0)."""
+"""The saved OpenTofu plan (bpg provider) that adds the gateway's Ceph interface (F0)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ INVENTORY_VALUES = {
     "ip_config": "initialization.ip_config",
     "bridge": "vmbr2",
 }
-"""What an inventory says of it."""
+"""The inventory settings that describe this plan."""
 _SENSITIVE_ATTRIBUTES = {"initialization": [{"user_account": [{"password": True}]}]}
 _ZIP_MAGIC = b"PK\x03\x04"
 _VM_RESOURCE_FIELDS = {"mode": "managed", "type": "proxmox_virtual_environment_vm", "name": "this"}
@@ -51,12 +51,12 @@ PLAN_VARIANTS = (
 
 
 def extract_plan_json(content: bytes) -> bytes | None:
-    """What `tofu show -json` makes of a plan file; None of anything else."""
+    """Return the JSON in a plan file, or None if the content is not a plan file."""
     return content.removeprefix(_ZIP_MAGIC) if content.startswith(_ZIP_MAGIC) else None
 
 
 def build_plan_document(world: World, variant: str = "") -> KubeObject:
-    """The plan as `tofu show -json` tells it."""
+    """Return the plan as `tofu show -json` prints it."""
     password = world.seed.derive_hex("proxmox password", digits=24)
     before = _build_vm(
         GATEWAY_NAME, 8031, [_build_nic("vmbr4", "02:00"), _build_nic("vmbr0", "02:01")], password
@@ -69,12 +69,12 @@ def build_plan_document(world: World, variant: str = "") -> KubeObject:
     )
     for change in (drift, *changes) if variant == "other-resource" else ():
         change["address"] = change["address"].replace("module.vm[", "module.vms[")
-    leg = "192.168.69.31" if variant == "other-address" else GATEWAY_CEPH_ADDRESS
-    bridges = {"vmbr4": "10.72.0.2/23", "vmbr0": "203.0.113.31/24", "vmbr2": f"{leg}/20"}
+    ceph_address = "192.168.69.31" if variant == "other-address" else GATEWAY_CEPH_ADDRESS
+    bridges = {"vmbr4": "10.72.0.2/23", "vmbr0": "203.0.113.31/24", "vmbr2": f"{ceph_address}/20"}
     nics = [{"bridge": name, "ipv4_address": ip, "firewall": False} for name, ip in bridges.items()]
     vms = {GATEWAY_NAME: {"cores": 2, "nics": nics}, "wetopi-ops01": {"cores": 2}}
     output = _build_change("update", {GATEWAY_NAME: before["ipv4_addresses"]}, {}, sensitive=False)
-    # The NICs are `dynamic` blocks, of which a plan does not tell.
+    # The NICs are `dynamic` blocks, which a plan's configuration does not show.
     names = ("name", "node_name", "vm_id", "cpu", "initialization", "tags")
     vm: KubeObject = {
         "address": f"{_VM_RESOURCE_FIELDS['type']}.this",
@@ -99,6 +99,7 @@ def build_plan_document(world: World, variant: str = "") -> KubeObject:
 
 
 def _build_resource_changes(before: KubeObject, password: str, variant: str) -> list[KubeObject]:
+    """Return the plan's `resource_changes` for the given variant."""
     # An update does not mark the address of a new NIC as unknown: it is null.
     new = _build_nic("vmbr2", "") | {"mac_address": None, "firewall": variant == "firewall"}
     old = before["network_device"]
@@ -124,7 +125,8 @@ def _build_resource_changes(before: KubeObject, password: str, variant: str) -> 
         gateway["change"].update(actions=["delete", "create"], replace_paths=[["network_device"]])
     elif variant == "more-memory":
         after["memory"] = [{"dedicated": 8192}]
-    elif variant == "cloud-init":  # as the configuration of some modules does it
+    # Some modules also configure the new address through cloud-init.
+    elif variant == "cloud-init":
         address = {"address": f"{GATEWAY_CEPH_ADDRESS}/20", "gateway": ""}
         after["initialization"][0]["ip_config"].append({"ipv4": [address]})
         read = _build_resource_change(
@@ -158,20 +160,24 @@ def _build_nic(bridge: str, mac_suffix: str) -> KubeObject:
 
 
 def _build_resource_change(address: str, action: str, before: object, after: object) -> KubeObject:
-    where = {
+    identity = {
         "address": address,
         "module_address": address.partition(".proxmox")[0],
         **_VM_RESOURCE_FIELDS,
     }
     change = _build_change(action, before, after, sensitive=_SENSITIVE_ATTRIBUTES)
-    return {**where, "provider_name": "registry.opentofu.org/bpg/proxmox", "change": change}
+    return {**identity, "provider_name": "registry.opentofu.org/bpg/proxmox", "change": change}
 
 
 def _build_change(action: str, before: object, after: object, sensitive: object) -> KubeObject:
+    """Return the `change` object of a resource or output in a plan."""
     marks = {"after_unknown": {}, "before_sensitive": sensitive, "after_sensitive": sensitive}
     return {"actions": [action], "before": before, "after": after, **marks}
 
 
 def build_plan_file(world: World, variant: str = "") -> bytes:
-    """The plan file, binary for everybody but `tofu show`; otherwise in one of the WAYS."""
+    """Return a binary plan file that only the lab's `tofu show` can read.
+
+    `variant` is empty for the expected plan, or one of `PLAN_VARIANTS`.
+    """
     return _ZIP_MAGIC + format_compact_json(build_plan_document(world, variant)).encode() + b"\n"

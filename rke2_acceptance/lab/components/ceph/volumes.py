@@ -1,4 +1,4 @@
-"""Ceph's CSI driver: claims get volumes, pods mount them, what is deleted leaves the pool."""
+"""A simulation of Ceph's CSI driver, which provisions, mounts and deletes volumes."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -23,66 +23,72 @@ _EVENT_SOURCE = f"{CSI_DRIVER}_ceph-csi-rbd-provisioner"
 
 @admission_hook(_CLAIM_KIND)
 def admit_claim(world: World, store: ObjectStore, item: KubeObject) -> None:
-    """It is Pending at birth."""
+    """Give a new claim its default volume mode and the phase Pending."""
     del world, store
     item["spec"] = {"volumeMode": "Filesystem"} | dict(item.get("spec") or {})
     item["status"] = {"phase": "Pending"}
 
 
 def start_csi_driver(world: World, store: ObjectStore, work: WorkQueue) -> None:
-    """Act on claims from now on."""
+    """Start provisioning volumes for new claims and releasing those of deleted claims."""
 
-    def notice(before: KubeObject | None, after: KubeObject | None) -> None:
+    def on_change(before: KubeObject | None, after: KubeObject | None) -> None:
         if before and not after and before["kind"] == _CLAIM_KIND:
             _release_volume(world, store, before)
         elif after and after["kind"] == _CLAIM_KIND and "volumeName" not in after["spec"]:
-            place = after["metadata"]["namespace"], after["metadata"]["name"]
-            act = partial(_provision_volume, world, store, *place)
-            work.schedule(world, world.delays.volume_provisioning, ("provision", *place), act)
+            claim_key = after["metadata"]["namespace"], after["metadata"]["name"]
+            provision = partial(_provision_volume, world, store, *claim_key)
+            work.schedule(
+                world, world.delays.volume_provisioning, ("provision", *claim_key), provision
+            )
 
-    store.watch(notice)
+    store.watch(on_change)
 
 
 def _provision_volume(world: World, store: ObjectStore, namespace: str, name: str) -> None:
-    item = store.get(_CLAIM_KIND, namespace, name)
-    if item is None or "volumeName" in item["spec"]:
+    """Create an image and a volume for the named claim and bind it, or record the failure."""
+    claim = store.get(_CLAIM_KIND, namespace, name)
+    if claim is None or "volumeName" in claim["spec"]:
         return
-    of_class = store.peek("StorageClass", "", item["spec"].get("storageClassName", ""))
-    if of_class is None or of_class["provisioner"] != CSI_DRIVER:
+    storage_class = store.peek("StorageClass", "", claim["spec"].get("storageClassName", ""))
+    if storage_class is None or storage_class["provisioner"] != CSI_DRIVER:
         return
-    storage, metadata = world.storage, item["metadata"]
+    storage, metadata = world.storage, claim["metadata"]
     volume = f"pvc-{metadata['uid']}"
     if not storage.can_provision:
-        why = (
-            f'failed to provision volume with StorageClass "{of_class["metadata"]["name"]}": rpc '
+        message = (
+            f"failed to provision volume with StorageClass "
+            f'"{storage_class["metadata"]["name"]}": rpc '
             "error: code = DeadlineExceeded desc = context deadline exceeded"
         )
-        events.record_event(world, store, item, "ProvisioningFailed", why, source=_EVENT_SOURCE)
-        _write_provisioner_log(world, store, "csi-provisioner", "E", f"{name}: {why}")
+        events.record_event(
+            world, store, claim, "ProvisioningFailed", message, source=_EVENT_SOURCE
+        )
+        _write_provisioner_log(world, store, "csi-provisioner", "E", f"{name}: {message}")
         return
-    ident = world.seed.derive_uuid("image", metadata["uid"])
-    image, handle = f"csi-vol-{ident}", f"0001-0024-{CEPH_FSID}-0000000000000002-{ident}"
+    image_id = world.seed.derive_uuid("image", metadata["uid"])
+    image, handle = f"csi-vol-{image_id}", f"0001-0024-{CEPH_FSID}-0000000000000002-{image_id}"
     storage.images.append(image)
-    call = f"ID: 27 Req-ID: {volume} GRPC "
+    log_prefix = f"ID: 27 Req-ID: {volume} GRPC "
     if storage.logs_transient_errors:
-        why = f"an operation with the given Volume ID {volume} already exists"
+        message = f"an operation with the given Volume ID {volume} already exists"
         _write_provisioner_log(
             world,
             store,
             _DRIVER_CONTAINER,
             "E",
-            f"{call}error: rpc error: code = Aborted desc = {why}",
+            f"{log_prefix}error: rpc error: code = Aborted desc = {message}",
         )
-    _write_provisioner_log(world, store, _DRIVER_CONTAINER, "I", f"{call}call: CreateVolume")
+    _write_provisioner_log(world, store, _DRIVER_CONTAINER, "I", f"{log_prefix}call: CreateVolume")
     _write_provisioner_log(
-        world, store, _DRIVER_CONTAINER, "I", f"{call}response: volume_id {handle}"
+        world, store, _DRIVER_CONTAINER, "I", f"{log_prefix}response: volume_id {handle}"
     )
     text = f"successfully created PV {volume} for PVC {name} and csi volume name {handle}"
     _write_provisioner_log(world, store, "csi-provisioner", "I", text)
-    store.put(_build_volume(world, item, of_class, image, handle))
-    item["spec"]["volumeName"] = volume
-    item["status"] = {"phase": "Bound", "accessModes": item["spec"].get("accessModes", [])}
-    store.put(item)
+    store.put(_build_volume(world, claim, storage_class, image, handle))
+    claim["spec"]["volumeName"] = volume
+    claim["status"] = {"phase": "Bound", "accessModes": claim["spec"].get("accessModes", [])}
+    store.put(claim)
 
 
 def _build_volume(
@@ -90,12 +96,14 @@ def _build_volume(
 ) -> KubeObject:
     reference = {key: claim["metadata"][key] for key in ("name", "namespace", "uid")}
     uid = world.seed.derive_uuid("volume", reference["uid"])
-    by = {"pv.kubernetes.io/provisioned-by": CSI_DRIVER}
+    annotations = {"pv.kubernetes.io/provisioned-by": CSI_DRIVER}
     attributes = {"clusterID": CEPH_FSID, "imageName": image, "pool": CEPH_POOL}
     return {
         "apiVersion": "v1",
         "kind": _VOLUME_KIND,
-        "metadata": build_metadata(f"pvc-{reference['uid']}", uid, world.now(), annotations=by),
+        "metadata": build_metadata(
+            f"pvc-{reference['uid']}", uid, world.now(), annotations=annotations
+        ),
         "spec": {
             "accessModes": claim["spec"].get("accessModes", []),
             "claimRef": {"apiVersion": "v1", "kind": _CLAIM_KIND, **reference},
@@ -109,7 +117,7 @@ def _build_volume(
 
 
 def _release_volume(world: World, store: ObjectStore, claim: KubeObject) -> None:
-    """The claim is gone: its volume is released, and deleted unless it is to be retained."""
+    """Release the volume of a deleted claim, and delete it unless it is to be retained."""
     if not (volume := store.get(_VOLUME_KIND, "", claim["spec"].get("volumeName", ""))):
         return
     retained = (
@@ -125,6 +133,7 @@ def _release_volume(world: World, store: ObjectStore, claim: KubeObject) -> None
 
 
 def _remove_image(world: World, store: ObjectStore, name: str, csi: KubeObject) -> None:
+    """Remove a volume's image from the pool and apply the faults that affect removal."""
     storage, image = world.storage, csi["volumeAttributes"]["imageName"]
     storage.images.remove(image)
     storage.trash += [image] if storage.moves_images_to_trash else []
@@ -150,7 +159,11 @@ def _remove_image(world: World, store: ObjectStore, name: str, csi: KubeObject) 
 
 
 def get_mount_failure(world: World, store: ObjectStore, pod: KubeObject) -> tuple[str, str]:
-    """Reason and message of the event that tells so; an unbound claim is waited for without one."""
+    """Return the event reason and message if the pod cannot mount its volumes.
+
+    Both are empty if it can. An unbound claim has a message but no reason, because the pod waits
+    for it without an event.
+    """
     for _, volume in _iterate_claim_mounts(store, pod):
         if volume is None:
             return "", "waits for its claim"
@@ -164,7 +177,7 @@ def get_mount_failure(world: World, store: ObjectStore, pod: KubeObject) -> tupl
 
 
 def mount_volumes(world: World, store: ObjectStore, pod: KubeObject, container: Container) -> None:
-    """Let the container see what is on its pod's volumes."""
+    """Copy the contents of the pod's volumes into the container and write /proc/mounts."""
     mounts = b"overlay / overlay rw,relatime 0 0\nproc /proc proc rw,nosuid 0 0\n"
     for path, volume in _iterate_claim_mounts(store, pod):
         if volume is not None:
@@ -179,34 +192,36 @@ def mount_volumes(world: World, store: ObjectStore, pod: KubeObject, container: 
 
 
 def unmount_volumes(world: World, store: ObjectStore, pod: KubeObject) -> None:
-    """What is on its volumes stays there."""
+    """Save the contents of the pod's volumes for the next pod that mounts them."""
     for path, volume in _iterate_claim_mounts(store, pod):
         if volume is None or world.storage.loses_data:
             continue
         name = pod["spec"]["containers"][0]["name"]
-        kept = FileSystem()
-        kept.copy_missing_from(world.containers.get_or_create(world, pod, name).host.files, path)
-        world.storage.volume_contents[volume["spec"]["csi"]["volumeHandle"]] = kept
+        contents = FileSystem()
+        contents.copy_missing_from(
+            world.containers.get_or_create(world, pod, name).host.files, path
+        )
+        world.storage.volume_contents[volume["spec"]["csi"]["volumeHandle"]] = contents
 
 
 def _iterate_claim_mounts(
     store: ObjectStore, pod: KubeObject
 ) -> Iterator[tuple[str, KubeObject | None]]:
-    """Where the pod's first container mounts claims, and their volumes."""
+    """Yield the path and the volume (None if unbound) of each claim in the first container."""
     mounts = pod["spec"]["containers"][0].get("volumeMounts", ())
-    paths = {each["name"]: each["mountPath"] for each in mounts}
-    for each in pod["spec"].get("volumes", ()):
-        if "persistentVolumeClaim" in each and each["name"] in paths:
-            name = each["persistentVolumeClaim"]["claimName"]
-            found = store.peek(_CLAIM_KIND, pod["metadata"]["namespace"], name)
-            volume = found and found["spec"].get("volumeName")
-            yield paths[each["name"]], store.get(_VOLUME_KIND, "", volume) if volume else None
+    paths = {entry["name"]: entry["mountPath"] for entry in mounts}
+    for entry in pod["spec"].get("volumes", ()):
+        if "persistentVolumeClaim" in entry and entry["name"] in paths:
+            name = entry["persistentVolumeClaim"]["claimName"]
+            claim = store.peek(_CLAIM_KIND, pod["metadata"]["namespace"], name)
+            volume = claim and claim["spec"].get("volumeName")
+            yield paths[entry["name"]], store.get(_VOLUME_KIND, "", volume) if volume else None
 
 
 def _write_provisioner_log(
     world: World, store: ObjectStore, container: str, level: str, text: str
 ) -> None:
-    """A klog line of the first provisioner."""
+    """Append a klog line to the log of a container in the first provisioner pod."""
     pods = store.select("Pod", labels=_PROVISIONER_LABELS)
     if pods and not world.storage.logging_disabled:
         now = world.now()

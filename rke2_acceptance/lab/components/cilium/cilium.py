@@ -1,4 +1,4 @@
-"""Cilium as it is installed in the lab: its configuration, and what its agents can do."""
+"""The lab's Cilium installation: its configuration and the state of its agents."""
 
 from __future__ import annotations
 
@@ -26,23 +26,22 @@ HUBBLE_PORT = 4244
 
 @dataclass(slots=True)
 class CiliumState:
-    """What faults have done to it, by the names of hosts."""
+    """The faults injected into Cilium, by host name."""
 
-    dropped_ports: set[tuple[str, int]] = field(default_factory=set)  # TCP ports, on the node LAN
-    hosts_without_tunnel: set[str] = field(
-        default_factory=set
-    )  # VXLAN packets neither leave nor arrive
-    hosts_without_health_check: set[str] = field(
-        default_factory=set
-    )  # the agent does not check health
-    endpoint_health_disabled: bool = False  # no agent has a health endpoint
-    agent_problems: dict[str, tuple[str, str, str]] = field(
-        default_factory=dict
-    )  # part, state, message
+    # The host and TCP port pairs for which packets on the node LAN are dropped.
+    dropped_ports: set[tuple[str, int]] = field(default_factory=set)
+    # Hosts that neither send nor receive VXLAN packets.
+    hosts_without_tunnel: set[str] = field(default_factory=set)
+    # Hosts whose agent has health checking disabled.
+    hosts_without_health_check: set[str] = field(default_factory=set)
+    # Whether the agents run without health endpoints.
+    endpoint_health_disabled: bool = False
+    # The subsystem, state and message of the problem that each agent reports.
+    agent_problems: dict[str, tuple[str, str, str]] = field(default_factory=dict)
 
 
 def build_cilium_configmap(seed: Seed, created: datetime) -> KubeObject:
-    """ConfigMap cilium-config as the chart writes it with the design's values, in part."""
+    """Return a subset of the cilium-config ConfigMap that the chart renders."""
     release = {
         "meta.helm.sh/release-name": "cilium",
         "meta.helm.sh/release-namespace": SYSTEM_NAMESPACE,
@@ -74,37 +73,37 @@ def build_cilium_configmap(seed: Seed, created: datetime) -> KubeObject:
 
 
 def iterate_cilium_pods(store: ObjectStore, component: str) -> Iterator[KubeObject]:
-    """The pods of that part of Cilium, not to be changed."""
+    """Iterate over the pods of a Cilium component. The caller must not modify them."""
     operator = component == "cilium-operator"
     labels = {"io.cilium/app": "operator"} if operator else {"k8s-app": component}
     return (pod for pod in store.iterate("Pod", SYSTEM_NAMESPACE) if has_labels(pod, labels))
 
 
 def find_agent_pod(store: ObjectStore, host: Host) -> KubeObject | None:
-    """The pod of the agent on that host; None if there is none."""
+    """Return the Cilium agent pod on the host, or None if there is none."""
     pods = iterate_cilium_pods(store, "cilium")
     return next((pod for pod in pods if pod["spec"].get("nodeName") == host.name), None)
 
 
 def is_pod_running(pod: KubeObject) -> bool:
-    """Whether its phase is Running."""
+    """Return whether the pod's phase is Running."""
     return bool(pod["status"].get("phase") == "Running")
 
 
 def is_pod_ready(pod: KubeObject) -> bool:
-    """Whether it runs and all its containers are ready."""
+    """Return whether the pod is running, is not terminating and has only ready containers."""
     ready = {row["ready"] for row in pod["status"].get("containerStatuses") or ()}
     return is_pod_running(pod) and "deletionTimestamp" not in pod["metadata"] and ready == {True}
 
 
 def is_agent_serving(world: World, host: Host) -> bool:
-    """Whether the agent on that host does its work."""
+    """Return whether the Cilium agent on the host is ready and its runtime is up."""
     pod = find_agent_pod(world.objects, host)
     return pod is not None and is_pod_ready(pod) and "containerd" in host.processes
 
 
 def is_hubble_serving(world: World, host: Host) -> bool:
-    """Whether that agent's Hubble server listens."""
-    found = world.objects.peek("ConfigMap", SYSTEM_NAMESPACE, CILIUM_CONFIGMAP)
-    on = found is not None and found["data"].get("enable-hubble") == "true"
-    return on and is_agent_serving(world, host)
+    """Return whether the Hubble server of the host's agent is listening."""
+    configmap = world.objects.peek("ConfigMap", SYSTEM_NAMESPACE, CILIUM_CONFIGMAP)
+    is_enabled = configmap is not None and configmap["data"].get("enable-hubble") == "true"
+    return is_enabled and is_agent_serving(world, host)

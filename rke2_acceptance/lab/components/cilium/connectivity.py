@@ -1,6 +1,7 @@
-"""The suite of `cilium connectivity test`, shortened, and what goes wrong with it by decree.
+"""A shortened list of the tests of `cilium connectivity test`, and their faults.
 
-Names of tests and scenarios are those of cilium-cli v0.19 (cilium/cilium, cilium-cli/connectivity).
+The names of tests and scenarios come from cilium-cli v0.19 (cilium/cilium,
+cilium-cli/connectivity).
 """
 
 from dataclasses import dataclass, field
@@ -13,7 +14,7 @@ _HOST_AND_WORLD_SCENARIOS = (
     "host-to-pod",
     "pod-to-cidr",
 )
-# Tests in their order, with their scenarios; none where a cluster like this has no use for them.
+# The tests in order, with their scenarios. A test without scenarios does not apply to this cluster.
 CONNECTIVITY_TESTS: dict[str, tuple[str, ...]] = {
     "no-unexpected-packet-drops": ("no-unexpected-packet-drops",),
     "no-policies": (*_IN_CLUSTER_SCENARIOS, *_HOST_AND_WORLD_SCENARIOS),
@@ -46,22 +47,28 @@ CONNECTIVITY_TESTS: dict[str, tuple[str, ...]] = {
 
 @dataclass(slots=True)
 class ConnectivityFaults:
-    """What the faults `connectivity-*` decree for the next tests."""
+    """The effects of the `connectivity-*` faults on later runs of the test."""
 
     failing_tests: set[str] = field(default_factory=set)
     skipped_tests: set[str] = field(default_factory=set)
-    skipped_scenarios: set[str] = field(default_factory=set)  # scenarios, in every test
-    filtered_tests: set[str] = field(default_factory=set)  # `*` is all
+    # These scenarios are skipped in every test.
+    skipped_scenarios: set[str] = field(default_factory=set)
+    # The name `*` filters out every test.
+    filtered_tests: set[str] = field(default_factory=set)
     is_single_node: bool = False
-    hanging_test: str = ""  # the test in which it hangs
-    killed_in_test: str = ""  # the test in which it is killed
-    ignores_verbose: bool = False  # as without --verbose
-    uses_old_report_format: bool = False  # its report has the form of a release of long ago
-    retries_one_action: bool = False  # a step fails at first, and passes when it is tried again
+    hanging_test: str = ""
+    killed_in_test: str = ""
+    ignores_verbose: bool = False
+    # Whether the report has the format of a much older release.
+    uses_old_report_format: bool = False
+    # Whether one action fails at first and passes when it is retried.
+    retries_one_action: bool = False
 
     def get_skip_reason(self, test: str, *, is_single_node: bool) -> str:
-        """Why the test is left out; empty if it is not."""
+        """Return the reason why the test is skipped, or an empty string if it runs."""
         if self.filtered_tests & {"*", test}:
             return "skipped by user"
-        useless = not CONNECTIVITY_TESTS[test] or (is_single_node and test == "no-policies-extra")
-        return "skipped by condition" if useless or test in self.skipped_tests else ""
+        not_applicable = not CONNECTIVITY_TESTS[test] or (
+            is_single_node and test == "no-policies-extra"
+        )
+        return "skipped by condition" if not_applicable or test in self.skipped_tests else ""

@@ -1,4 +1,4 @@
-"""What Cilium registers for a node and for a pod: CiliumNode and CiliumEndpoint."""
+"""Builders for the CiliumNode and CiliumEndpoint objects."""
 
 from datetime import datetime
 from ipaddress import IPv4Network
@@ -13,15 +13,21 @@ from rke2_acceptance.lab.model.seed import Seed
 
 
 def build_cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) -> KubeObject:
-    """What Cilium's agent registers for its node."""
+    """Return the CiliumNode that the agent registers for its node."""
     network, name = IPv4Network(pod_cidr), host.name
     owner = build_owner_references("Node", name, seed.derive_uuid("node", name))
-    more = {"generation": 2, "labels": {"kubernetes.io/hostname": name}, "ownerReferences": owner}
+    extra_fields = {
+        "generation": 2,
+        "labels": {"kubernetes.io/hostname": name},
+        "ownerReferences": owner,
+    }
     addresses = {"InternalIP": host.machine.address, "CiliumInternalIP": str(network[117])}
     return {
         "apiVersion": "cilium.io/v2",
         "kind": "CiliumNode",
-        "metadata": build_metadata(name, seed.derive_uuid("ciliumnode", name), created, **more),
+        "metadata": build_metadata(
+            name, seed.derive_uuid("ciliumnode", name), created, **extra_fields
+        ),
         "spec": {
             "addresses": [{"ip": address, "type": kind} for kind, address in addresses.items()],
             "encryption": {},
@@ -35,28 +41,34 @@ def build_cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) 
 def build_cilium_endpoint(
     seed: Seed, pod: KubeObject, node_address: str, created: datetime
 ) -> KubeObject:
-    """What Cilium's agent registers for a pod on the pod network."""
-    space, name, uid = (pod["metadata"][key] for key in ("namespace", "name", "uid"))
+    """Return the CiliumEndpoint that the agent registers for a pod on the pod network."""
+    namespace, name, uid = (pod["metadata"][key] for key in ("namespace", "name", "uid"))
     labels, address = dict(pod["metadata"].get("labels", {})), pod["status"]["podIP"]
-    own = {key: value for key, value in labels.items() if key not in CONTROLLER_ADDED_LABELS}
-    more = {
+    identity_labels = {
+        key: value for key, value in labels.items() if key not in CONTROLLER_ADDED_LABELS
+    }
+    extra_fields = {
         "labels": labels,
-        "namespace": space,
+        "namespace": namespace,
         "ownerReferences": build_owner_references("Pod", name, uid),
     }
     metadata = build_metadata(
-        name, seed.derive_uuid("ciliumendpoint", uid), created, generation=1, **more
+        name, seed.derive_uuid("ciliumendpoint", uid), created, generation=1, **extra_fields
     )
     sandbox = seed.derive_hex("sandbox", uid, address, digits=64)
-    of_sandbox = {"cni-attachment-id": f"{sandbox}:eth0", "container-id": sandbox}
-    of_pod = {"k8s-namespace": space, "k8s-pod-name": name, "pod-name": f"{space}/{name}"}
+    sandbox_identifiers = {"cni-attachment-id": f"{sandbox}:eth0", "container-id": sandbox}
+    pod_identifiers = {
+        "k8s-namespace": namespace,
+        "k8s-pod-name": name,
+        "pod-name": f"{namespace}/{name}",
+    }
     status = {
         "encryption": {},
-        "external-identifiers": of_sandbox | of_pod,
+        "external-identifiers": sandbox_identifiers | pod_identifiers,
         "id": get_endpoint_id(seed, pod),
         "identity": {
-            "id": get_security_identity(seed, space, own),
-            "labels": format_cilium_labels(space, own),
+            "id": get_security_identity(seed, namespace, identity_labels),
+            "labels": format_cilium_labels(namespace, identity_labels),
         },
         "networking": {"addressing": [{"ipv4": address}], "node": node_address},
         "state": "ready",
@@ -66,28 +78,31 @@ def build_cilium_endpoint(
 
 
 def get_endpoint_id(seed: Seed, pod: KubeObject) -> int:
-    """The number under which its agent knows the pod."""
+    """Return the ID of the pod's endpoint on its agent."""
     return 1 + seed.derive_integer("endpoint", pod["metadata"]["uid"]) % 4095
 
 
 def get_security_identity(seed: Seed, namespace: str, labels: dict[str, str]) -> int:
-    """The number of pods with these labels: 256 to 65535, those below are reserved."""
-    named = [
+    """Return the security identity of pods with these labels, from 256 to 65535.
+
+    Lower numbers are reserved.
+    """
+    pairs = [
         f"{key}={value}"
         for key, value in sorted(labels.items())
         if key not in CONTROLLER_ADDED_LABELS
     ]
-    return 256 + seed.derive_integer("identity", namespace, *named) % (65_536 - 256)
+    return 256 + seed.derive_integer("identity", namespace, *pairs) % (65_536 - 256)
 
 
 def format_cilium_labels(namespace: str, labels: dict[str, str]) -> list[str]:
-    """A pod's labels as Cilium writes them."""
+    """Return a pod's labels in Cilium's `k8s:key=value` notation."""
     pairs = [*sorted(labels.items()), ("io.kubernetes.pod.namespace", namespace)]
     return [f"k8s:{key}={value}" for key, value in pairs]
 
 
 def is_on_pod_network(pod: KubeObject) -> bool:
-    """Whether the pod has an address of its own and runs: Cilium has an endpoint for it."""
+    """Return whether the pod is running with its own address, and so has an endpoint."""
     return (
         is_pod_running(pod)
         and not pod["spec"].get("hostNetwork")

@@ -1,4 +1,4 @@
-"""Faults of Cilium's installation: agents, tunnel, configuration, release."""
+"""Faults of the Cilium installation: its agents, tunnel, configuration and Helm release."""
 
 from datetime import timedelta
 from ipaddress import IPv4Network
@@ -25,6 +25,7 @@ def _get_namespace_and_name(item: KubeObject) -> tuple[str, str]:
 
 
 def _delete_workloads(store: ObjectStore, *prefixes: str) -> None:
+    """Delete the workloads and Services in kube-system whose names have these prefixes."""
     for kind in ("DaemonSet", "Deployment", "ReplicaSet", "Pod", "Service"):
         for item in store.select(kind, SYSTEM_NAMESPACE):
             if item["metadata"]["name"].startswith(prefixes):
@@ -32,18 +33,19 @@ def _delete_workloads(store: ObjectStore, *prefixes: str) -> None:
 
 
 def _mark_pod_not_ready(store: ObjectStore, pod: KubeObject, **container_status: object) -> None:
-    why = {"status": "False", "reason": "ContainersNotReady"}
-    conditions = [{"type": kind, **why} for kind in ("Ready", "ContainersReady")]
+    not_ready = {"status": "False", "reason": "ContainersNotReady"}
+    conditions = [{"type": kind, **not_ready} for kind in ("Ready", "ContainersReady")]
     rows = [
-        {**each, "ready": False, **container_status} for each in pod["status"]["containerStatuses"]
+        {**container, "ready": False, **container_status}
+        for container in pod["status"]["containerStatuses"]
     ]
     status = {"conditions": conditions, "containerStatuses": rows}
     store.merge("Pod", *_get_namespace_and_name(pod), {"status": status})
 
 
-@fault("cilium-not-installed", "phase E is provisioned, and cilium.yml was not run yet")
+@fault("cilium-not-installed", "phase E is provisioned, but cilium.yml has not been run yet")
 def inject_cilium_not_installed(world: World) -> None:
-    """Before the first addon."""
+    """Remove Cilium, which returns the cluster to its state before the first addon."""
     store, operations = world.objects, world.operations
     _delete_workloads(store, "cilium", "hubble")
     for item in (*store.iterate("CiliumNode"), *store.iterate("CiliumEndpoint")):
@@ -54,27 +56,30 @@ def inject_cilium_not_installed(world: World) -> None:
             "Pod", *_get_namespace_and_name(pod), {"spec": {"nodeName": None}, "status": waiting}
         )
     store.delete("ConfigMap", SYSTEM_NAMESPACE, CILIUM_CONFIGMAP)
-    operations.releases = [each for each in operations.releases if each.name != "cilium"]
+    operations.releases = [release for release in operations.releases if release.name != "cilium"]
 
 
-@fault("foreign-cni", "a DaemonSet of that name and image is another CNI's")
+@fault("foreign-cni", "another CNI is installed as a DaemonSet with this name and image")
 def inject_foreign_cni(
     world: World,
     name: str = "rke2-canal",
     image: str = "rancher/hardened-flannel:v0.27.4",
     namespace: str = SYSTEM_NAMESPACE,
 ) -> None:
-    """It fights Cilium. No node has the label that it wants, so that no pod of it is ever made."""
-    labels, nowhere = {"k8s-app": name}, {"lab.example/nowhere": "true"}
-    uid, made = (
+    """Add the DaemonSet of a CNI that conflicts with Cilium.
+
+    Its node selector matches no node, so no pod is ever created for it.
+    """
+    labels, node_selector = {"k8s-app": name}, {"lab.example/nowhere": "true"}
+    uid, created_at = (
         world.seed.derive_uuid("daemonset", namespace, name),
         world.seed.created_at - timedelta(minutes=3),
     )
-    pod = {"containers": [{"image": image, "name": "main"}], "nodeSelector": nowhere}
+    pod = {"containers": [{"image": image, "name": "main"}], "nodeSelector": node_selector}
     template = {"metadata": {"labels": labels}, "spec": pod}
     item = {
         "metadata": build_metadata(
-            name, uid, made, generation=1, labels=labels, namespace=namespace
+            name, uid, created_at, generation=1, labels=labels, namespace=namespace
         ),
         "spec": {"selector": {"matchLabels": labels}, "template": template},
         "status": {"desiredNumberScheduled": 0, "numberReady": 0, "observedGeneration": 1},
@@ -85,15 +90,15 @@ def inject_foreign_cni(
 
 @fault("kube-proxy-missing", "the node has no kube-proxy, and its kubelet writes no mirror pod")
 def inject_kube_proxy_missing(world: World, node: str = "rke-cp02") -> None:
-    """The static pod's manifest was not written again (rke2#4864)."""
+    """Remove kube-proxy, as if its static pod manifest had not been rewritten (rke2#4864)."""
     host = require_host(world, node)
     host.processes.discard("kube-proxy")
     world.objects.delete("Pod", SYSTEM_NAMESPACE, f"kube-proxy-{host.name}")
 
 
-@fault("agent-down", "the Cilium agent on the node runs and is not ready")
+@fault("agent-down", "the Cilium agent on the node is running but not ready")
 def inject_agent_down(world: World, node: str = "rke-cp02") -> None:
-    """It crashes again and again; the API lists it as Running."""
+    """Make the agent crash-loop while its pod's phase stays Running."""
     if pod := find_agent_pod(world.objects, require_host(world, node)):
         waiting = {"reason": "CrashLoopBackOff", "message": "back-off 5m0s restarting"}
         _mark_pod_not_ready(
@@ -101,16 +106,18 @@ def inject_agent_down(world: World, node: str = "rke-cp02") -> None:
         )
 
 
-@fault("agent-not-serving", "the node's agent is Ready, and its taint agent-not-ready stays")
+@fault("agent-not-serving", "the node's agent is Ready, but the agent-not-ready taint remains")
 def inject_agent_not_serving(world: World, node: str = "rke-cp02") -> None:
-    """Ready before it can serve (cilium#29405)."""
-    if found := world.objects.get("Node", "", require_host(world, node).name):
+    """Taint the node as if its agent had become Ready before it could serve (cilium#29405)."""
+    if node_object := world.objects.get("Node", "", require_host(world, node).name):
         taint = {"effect": "NoSchedule", "key": "node.cilium.io/agent-not-ready"}
-        taints = [*(found["spec"].get("taints") or []), taint]
+        taints = [*(node_object["spec"].get("taints") or []), taint]
         world.objects.merge("Node", "", node, {"spec": {"taints": taints}})
 
 
-@fault("agent-ails", f"the node's agent says that a part ({', '.join(_AGENT_SUBSYSTEMS)}) is wrong")
+@fault(
+    "agent-ails", f"the node's agent reports a problem in a part ({', '.join(_AGENT_SUBSYSTEMS)})"
+)
 def inject_agent_problem(
     world: World,
     node: str = "rke-cp02",
@@ -118,7 +125,7 @@ def inject_agent_problem(
     part: str = "hubble",
     text: str = "unable to reach the peer service",
 ) -> None:
-    """`cilium status` counts it as an error, or as a warning."""
+    """Make the agent report a problem that `cilium status` counts as an error or warning."""
     if state not in _AGENT_PROBLEM_STATES or part not in _AGENT_SUBSYSTEMS:
         raise FaultError(
             f"`state` is one of {', '.join(_AGENT_PROBLEM_STATES)}, `part` of "
@@ -129,7 +136,7 @@ def inject_agent_problem(
 
 @fault("hubble-disabled", "Cilium was installed without Hubble")
 def inject_hubble_disabled(world: World) -> None:
-    """No relay; `cilium status` calls it disabled, rc 0."""
+    """Remove Hubble. `cilium status` then reports it as disabled and exits 0."""
     _delete_workloads(world.objects, "hubble")
     if world.objects.peek("ConfigMap", SYSTEM_NAMESPACE, CILIUM_CONFIGMAP):
         world.objects.merge(
@@ -139,7 +146,7 @@ def inject_hubble_disabled(world: World) -> None:
 
 @fault("cilium-scaled-to-zero", "the Deployment cilium-operator or hubble-relay has no pods")
 def inject_cilium_scaled_to_zero(world: World, name: str = "cilium-operator") -> None:
-    """`cilium status` reports no error for it."""
+    """Scale the Deployment to zero, for which `cilium status` reports no error."""
     store = world.objects
     if store.peek("Deployment", SYSTEM_NAMESPACE, name) is None:
         return
@@ -155,55 +162,58 @@ def inject_cilium_scaled_to_zero(world: World, name: str = "cilium-operator") ->
 
 @fault("hubble-relay-down", "no pod of hubble-relay is ready")
 def inject_hubble_relay_down(world: World) -> None:
-    """A port can be forwarded to the pod; nothing answers behind it."""
+    """Make the relay unready. A port can still be forwarded to it, but nothing responds."""
     for pod in list(iterate_cilium_pods(world.objects, "hubble-relay")):
         _mark_pod_not_ready(world.objects, pod)
 
 
-@fault("hubble-port-dropped", "the node's firewall drops what comes for TCP 4244")
+@fault("hubble-port-dropped", "the node's firewall drops packets to TCP port 4244")
 def inject_hubble_port_dropped(world: World, node: str = "rke-cp02") -> None:
-    """A connection attempt times out."""
+    """Make connections to the node's Hubble port time out."""
     world.cilium.dropped_ports.add((require_host(world, node).name, HUBBLE_PORT))
 
 
 @fault("tunnel-blocked", "UDP 8472 neither leaves nor reaches the node")
 def inject_tunnel_blocked(world: World, node: str = "rke-cp02") -> None:
-    """Everything is Ready, and pods of two nodes do not reach each other."""
+    """Block pod traffic to and from the node while everything stays Ready."""
     world.cilium.hosts_without_tunnel.add(require_host(world, node).name)
 
 
-@fault("health-checking-off", "the node's agent checks no health: cilium-health has no socket")
+@fault(
+    "health-checking-off",
+    "the node's agent has health checking disabled, so cilium-health has no socket",
+)
 def inject_health_checking_off(world: World, node: str = "rke-cp02") -> None:
-    """Nothing tells of the tunnel."""
+    """Disable health checking on the node, so that nothing reports on its tunnel."""
     world.cilium.hosts_without_health_check.add(require_host(world, node).name)
 
 
 @fault("endpoint-health-off", "the agents check each other, but have no health endpoints")
 def inject_endpoint_health_off(world: World) -> None:
-    """The nodes answer each other outside the tunnel."""
+    """Remove the health endpoints, so that agents probe each other only outside the tunnel."""
     world.cilium.endpoint_health_disabled = True
 
 
-@fault("cilium-pool", "Cilium gives pods addresses of this network, not of the cluster's")
+@fault("cilium-pool", "Cilium assigns pod addresses from this network instead of the cluster's")
 def inject_wrong_cilium_pool(world: World, network: str = "10.0.0.0/8") -> None:
-    """Node.spec.podCIDR goes on saying 10.64 (cilium#33861)."""
-    store, shares = world.objects, IPv4Network(network).subnets(new_prefix=24)
-    for node, share in zip(store.select("CiliumNode"), shares, strict=False):
+    """Move the pods to another network while Node.spec.podCIDR stays 10.64 (cilium#33861)."""
+    store, subnets = world.objects, IPv4Network(network).subnets(new_prefix=24)
+    for node, subnet in zip(store.select("CiliumNode"), subnets, strict=False):
         store.merge(
             "CiliumNode",
             *_get_namespace_and_name(node),
-            {"spec": {"ipam": {"podCIDRs": [str(share)]}}},
+            {"spec": {"ipam": {"podCIDRs": [str(subnet)]}}},
         )
         for number, pod in enumerate(store.select("Pod", node_name=node["metadata"]["name"]), 10):
             if not pod["spec"].get("hostNetwork") and pod["status"].get("podIP"):
-                ip, place = str(share[number]), _get_namespace_and_name(pod)
-                store.merge("Pod", *place, {"status": {"podIP": ip, "podIPs": [{"ip": ip}]}})
-                if store.peek("CiliumEndpoint", *place):
+                ip, pod_key = str(subnet[number]), _get_namespace_and_name(pod)
+                store.merge("Pod", *pod_key, {"status": {"podIP": ip, "podIPs": [{"ip": ip}]}})
+                if store.peek("CiliumEndpoint", *pod_key):
                     networking = {"addressing": [{"ipv4": ip}]}
-                    store.merge("CiliumEndpoint", *place, {"status": {"networking": networking}})
+                    store.merge("CiliumEndpoint", *pod_key, {"status": {"networking": networking}})
 
 
-@fault("cilium-release", "Helm's release of Cilium has another status, chart or name")
+@fault("cilium-release", "Cilium's Helm release has a different status, chart or name")
 def inject_wrong_cilium_release(
     world: World,
     status: str = "deployed",
@@ -211,7 +221,12 @@ def inject_wrong_cilium_release(
     name: str = "cilium",
     namespace: str = SYSTEM_NAMESPACE,
 ) -> None:
-    """An upgrade that was interrupted, a chart that nobody pinned."""
-    for each in world.operations.releases:
-        if each.name == "cilium":
-            each.status, each.chart, each.name, each.namespace = status, chart, name, namespace
+    """Change the Helm release, as an interrupted upgrade or an unpinned chart would."""
+    for release in world.operations.releases:
+        if release.name == "cilium":
+            release.status, release.chart, release.name, release.namespace = (
+                status,
+                chart,
+                name,
+                namespace,
+            )

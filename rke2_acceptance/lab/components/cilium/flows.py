@@ -1,4 +1,4 @@
-"""The flow journal: what the Cilium agents saw pass, and how hubble-relay can be reached."""
+"""The flows that the Cilium agents have observed, and the state of hubble-relay."""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -6,36 +6,39 @@ from datetime import UTC, datetime
 
 from rke2_acceptance.lab.api.objects import KubeObject
 
-# hubble.eventBufferCapacity: an agent forgets what is older than that many events.
+# This is hubble.eventBufferCapacity, the number of events that an agent retains.
 FLOW_BUFFER_CAPACITY = 4095
 
 
 @dataclass(frozen=True, slots=True)
 class FlowEvent:
-    """One TCP packet that an agent judged, between the Pods as they were then."""
+    """One TCP packet with the agent's verdict and the two pods as they were at that time."""
 
     timestamp: datetime
-    source: KubeObject | None  # None is the node itself
+    # None stands for the node itself.
+    source: KubeObject | None
     destination: KubeObject
     verdict: str  # `FORWARDED` or `DROPPED`
-    reason: str  # `POLICY_DENIED`, of what was dropped
+    # This is `POLICY_DENIED` for a dropped packet.
+    reason: str
     port: int
 
 
 @dataclass(slots=True)
 class FlowState:
-    """What something in the lab made pass between pods; `hubble` works out the steady traffic."""
+    """The recorded flows and Hubble's faults. `hubble` computes the background traffic."""
 
     events: deque[FlowEvent] = field(default_factory=lambda: deque(maxlen=FLOW_BUFFER_CAPACITY))
-    forwarded_ports: set[int] = field(
-        default_factory=set
-    )  # ports on the bastion that lead to the relay
-    port_forward_error: str = ""  # why no port can be forwarded
-    unavailable_nodes: set[str] = field(
-        default_factory=set
-    )  # nodes that the relay cannot connect to
-    frozen_since: datetime | None = None  # since when no agent counts flows any more
-    empty: bool = False  # the agents keep no flows
+    # The ports on the bastion that are forwarded to the relay.
+    forwarded_ports: set[int] = field(default_factory=set)
+    # If this is set, port forwarding fails with this message.
+    port_forward_error: str = ""
+    # The nodes that the relay cannot connect to.
+    unavailable_nodes: set[str] = field(default_factory=set)
+    # The time at which the agents stopped counting flows.
+    frozen_since: datetime | None = None
+    # Whether the agents retain no flows.
+    empty: bool = False
 
     def record(
         self,
@@ -46,7 +49,7 @@ class FlowState:
         *,
         port: int = 80,
     ) -> None:
-        """Let the agents have seen a packet from one Pod to another."""
+        """Record a packet from one pod to another, unless the flows are frozen."""
         if self.frozen_since is None:
             now = datetime.now(UTC)
             self.events.append(FlowEvent(now, source, destination, verdict, reason, port))

@@ -1,4 +1,4 @@
-"""cilium-health in an agent's container: what it finds of the other nodes."""
+"""A simulation of cilium-health in an agent's container, which probes the other nodes."""
 
 import json
 from datetime import timedelta
@@ -11,13 +11,15 @@ from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
 async def run_cilium_health(call: Invocation, _pod: KubeObject) -> int:
-    """`cilium-health status -o json`."""
+    """Simulate `cilium-health status -o json`."""
     if call.arguments != ("status", "-o", "json"):
-        raise UsageError("cilium-health: the lab knows `status -o json` only")
+        raise UsageError("cilium-health: the lab supports only `status -o json`")
     world, host = call.world, call.host
     if host.name in world.cilium.hosts_without_health_check:
-        why = "dial unix /var/run/cilium/health.sock: connect: no such file or directory\n"
-        return call.fail(f'Error: Cannot get status: Get "http://localhost/v1beta/status": {why}')
+        reason = "dial unix /var/run/cilium/health.sock: connect: no such file or directory\n"
+        return call.fail(
+            f'Error: Cannot get status: Get "http://localhost/v1beta/status": {reason}'
+        )
     items = world.objects.iterate("CiliumNode")
     nodes = [
         _build_node_health(call, item) for item in items if item["metadata"]["name"] in world.hosts
@@ -30,6 +32,7 @@ async def run_cilium_health(call: Invocation, _pod: KubeObject) -> int:
 
 
 def _build_node_health(call: Invocation, cilium_node: KubeObject) -> KubeObject:
+    """Return the results of probing one node's host address and health endpoint."""
     cilium, source, target = (
         call.world.cilium,
         call.host,
@@ -54,13 +57,13 @@ def _build_node_health(call: Invocation, cilium_node: KubeObject) -> KubeObject:
 
 
 def _build_probe_result(call: Invocation, address: str, *, reachable: bool) -> KubeObject:
-    at: KubeObject = {
+    probed: KubeObject = {
         "lastProbed": format_timestamp(call.world.now(call.host) - timedelta(seconds=len(address)))
     }
-    http, icmp = at | {"latency": 511_428}, at | {"latency": 203_847}
+    http, icmp = probed | {"latency": 511_428}, probed | {"latency": 203_847}
     if not reachable:
-        why = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
-        http = at | {"status": f'Get "http://{address}:4240/hello": {why}'}
-        icmp = at | {"status": "Connection timed out"}
+        reason = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+        http = probed | {"status": f'Get "http://{address}:4240/hello": {reason}'}
+        icmp = probed | {"status": "Connection timed out"}
     path = {"http": http, "icmp": icmp, "ip": address}
     return {"primary-address": path, "secondary-addresses": []}

@@ -1,4 +1,4 @@
-"""helm v3 on ops01: its version, and the releases it knows."""
+"""A simulation of Helm v3 on ops01, which reports its version and lists releases."""
 
 from rke2_acceptance.lab.components.cilium.cli.command import connect_to_object_store
 from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
@@ -9,21 +9,29 @@ _VALUE_OPTIONS = "-n|--namespace -o|--output"
 
 
 async def helm(call: Invocation) -> int:
-    """`helm version --short` and `helm list [-A] [-a] [-n NAMESPACE] [-o json]`."""
+    """Simulate `helm version --short` and `helm list [-A] [-a] [-n NAMESPACE] [-o json]`."""
     if call.arguments == ("version", "--short"):
         call.print_lines(f"{call.world.operations.versions['helm']}+g3d8990f")
         return 0
     options = parse_go_flags("helm", call.arguments, "-A|--all-namespaces -a|--all", _VALUE_OPTIONS)
     if options.positional != ["list"] or options.get("-o") not in (None, "json"):
         raise UsageError(f'Error: unknown command "{" ".join(options.positional)}" for "helm"')
-    if isinstance(why := await connect_to_object_store(call, "/version"), str):
-        return call.fail(f"Error: Kubernetes cluster unreachable: {why}")
+    if isinstance(error := await connect_to_object_store(call, "/version"), str):
+        return call.fail(f"Error: Kubernetes cluster unreachable: {error}")
     updated = f"{call.world.seed.created_at:%Y-%m-%d %H:%M:%S}.123456789 +0000 UTC"
     rows = sorted(
-        (each.name, each.namespace, "1", updated, each.status, each.chart, each.app_version)
-        for each in call.world.operations.releases
-        if "-A" in options or each.namespace == (options.get("-n") or "default")
-        if "-a" in options or each.status in ("deployed", "failed")
+        (
+            release.name,
+            release.namespace,
+            "1",
+            updated,
+            release.status,
+            release.chart,
+            release.app_version,
+        )
+        for release in call.world.operations.releases
+        if "-A" in options or release.namespace == (options.get("-n") or "default")
+        if "-a" in options or release.status in ("deployed", "failed")
     )
     if "-o" in options:
         call.print_lines(

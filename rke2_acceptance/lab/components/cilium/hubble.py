@@ -1,4 +1,4 @@
-"""hubble v0.13.6 on the bastion, and what the relay answers it: protojson with proto names."""
+"""A simulation of hubble v0.13.6 on the bastion, which prints protojson with proto names."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -25,16 +25,17 @@ from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
 from rke2_acceptance.lab.tools.clocks import parse_time_interval
 
-# Every agent sees the kubelet's probes all the time, for longer than any ring buffer remembers.
+# Every agent continuously sees the kubelet's probes, and has for longer than its ring buffer
+# covers.
 _FLOWS_PER_SECOND = 4
 _INITIAL_UPTIME = timedelta(hours=3)
 _DROP_EVENT, _TRACE_EVENT, _POLICY_DENIED = 1, 4, 133
 
 
 async def hubble(call: Invocation) -> int:
-    """`hubble version`, `status [-o json]`, `observe -o jsonpb [--since T] [-n NS] …`."""
-    valued = "--server -o|--output --since --last -n|--namespace --verdict"
-    options = parse_go_flags("hubble", call.arguments, "--all", valued)
+    """Simulate `hubble version`, `hubble status` and `hubble observe -o jsonpb`."""
+    value_options = "--server -o|--output --since --last -n|--namespace --verdict"
+    options = parse_go_flags("hubble", call.arguments, "--all", value_options)
     world, as_json = call.world, options.get("-o") in ("json", "jsonpb")
     if options.positional == ["version"]:
         version = world.operations.versions["hubble-cli"]
@@ -43,10 +44,10 @@ async def hubble(call: Invocation) -> int:
     if options.positional not in (["status"], ["observe"]):
         raise UsageError(f'unknown command "{" ".join(options.positional)}" for "hubble"')
     server = options.get("--server") or "localhost:4245"
-    if why := _get_connection_error(world, server.replace("localhost", "127.0.0.1")):
-        return call.fail(f"failed to connect to '{server}': connection error: desc = \"{why}\"")
+    if error := _get_connection_error(world, server.replace("localhost", "127.0.0.1")):
+        return call.fail(f"failed to connect to '{server}': connection error: desc = \"{error}\"")
     if not as_json and ("-o" in options or options.positional == ["observe"]):
-        raise UsageError("hubble: the lab prints JSON only, and the plain `status`")
+        raise UsageError("hubble: the lab supports only JSON output, except for `status`")
     if options.positional == ["observe"]:
         _print_flows(call, options)
     else:
@@ -55,7 +56,7 @@ async def hubble(call: Invocation) -> int:
 
 
 def _get_connection_error(world: World, server: str) -> str:
-    """Why there is no connection to the relay; empty if there is one."""
+    """Return the error from connecting to the relay, or an empty string on success."""
     if server not in (f"127.0.0.1:{port}" for port in world.flows.forwarded_ports):
         return f"transport: error while dialing: dial tcp {server}: connect: connection refused"
     return (
@@ -74,48 +75,61 @@ def _find_nodes_with_ready_pod(world: World, component: str) -> set[str]:
 
 def _split_peers_by_availability(world: World) -> tuple[list[str], list[str]]:
     """Return the nodes whose agent the relay can query, and the others' full names."""
-    known = [item["metadata"]["name"] for item in world.objects.iterate("CiliumNode")]
+    node_names = [item["metadata"]["name"] for item in world.objects.iterate("CiliumNode")]
     up = {name for name, host in world.hosts.items() if host.link is LinkState.UP}
     dropped = {name for name, port in world.cilium.dropped_ports if port == HUBBLE_PORT}
-    asked = (
+    connected = (
         (up & _find_nodes_with_ready_pod(world, "cilium")) - world.flows.unavailable_nodes - dropped
     )
-    missing = [f"default/{name}" for name in known if name not in asked]
-    return [name for name in known if name in asked], missing
+    missing = [f"default/{name}" for name in node_names if name not in connected]
+    return [name for name in node_names if name in connected], missing
 
 
 def _print_status(call: Invocation, server: str, *, as_json: bool) -> None:
-    flows, (asked, missing) = call.world.flows, _split_peers_by_availability(call.world)
+    flows, (connected, missing) = call.world.flows, _split_peers_by_availability(call.world)
     uptime = (
         (flows.frozen_since or datetime.now(UTC)) - call.world.seed.created_at + _INITIAL_UPTIME
     ).total_seconds()
-    seen = int(uptime * _FLOWS_PER_SECOND * len(asked + missing)) + len(flows.events)
-    most, rate = (FLOW_BUFFER_CAPACITY + 1) * len(asked), float(_FLOWS_PER_SECOND * len(asked))
-    held = min(seen, most)
+    seen_flows = int(uptime * _FLOWS_PER_SECOND * len(connected + missing)) + len(flows.events)
+    max_flows, rate = (
+        (FLOW_BUFFER_CAPACITY + 1) * len(connected),
+        float(_FLOWS_PER_SECOND * len(connected)),
+    )
+    buffered_flows = min(seen_flows, max_flows)
     if as_json:
         # 64-bit numbers are strings, and zeros and empty lists are left out.
-        long = {"num_flows": held, "max_flows": most, "seen_flows": seen, "uptime_ns": uptime * 1e9}
-        answer: KubeObject = {key: str(int(number)) for key, number in long.items() if number}
-        answer |= {"num_connected_nodes": len(asked), "num_unavailable_nodes": len(missing)}
-        answer |= {"unavailable_nodes": missing} if missing else {}
-        answer |= {"version": f"hubble-relay v{layout.CILIUM_VERSION}+gb9b8ea0"}
-        answer |= {"flows_rate": rate} if rate else {}
-        call.print_lines(format_compact_json(answer))
+        counters = {
+            "num_flows": buffered_flows,
+            "max_flows": max_flows,
+            "seen_flows": seen_flows,
+            "uptime_ns": uptime * 1e9,
+        }
+        status: KubeObject = {key: str(int(number)) for key, number in counters.items() if number}
+        status |= {"num_connected_nodes": len(connected), "num_unavailable_nodes": len(missing)}
+        status |= {"unavailable_nodes": missing} if missing else {}
+        status |= {"version": f"hubble-relay v{layout.CILIUM_VERSION}+gb9b8ea0"}
+        status |= {"flows_rate": rate} if rate else {}
+        call.print_lines(format_compact_json(status))
         return
     call.print_lines(f"Healthcheck (via {server}): Ok")
-    call.print_lines(f"Current/Max Flows: {held:,}/{most:,} ({100 * held / (most or 1):.2f}%)")
-    call.print_lines(f"Flows/s: {rate:.2f}\nConnected Nodes: {len(asked)}/{len(asked + missing)}")
+    call.print_lines(
+        f"Current/Max Flows: {buffered_flows:,}/{max_flows:,} "
+        f"({100 * buffered_flows / (max_flows or 1):.2f}%)"
+    )
+    call.print_lines(
+        f"Flows/s: {rate:.2f}\nConnected Nodes: {len(connected)}/{len(connected + missing)}"
+    )
     if missing:
         call.print_lines("\n  - ".join([f"Unavailable Nodes: {len(missing)}", *missing]))
 
 
 def _print_flows(call: Invocation, options: ParsedOptions) -> None:
-    world, now, (asked, missing) = (
+    world, now, (connected, missing) = (
         call.world,
         datetime.now(UTC),
         _split_peers_by_availability(call.world),
     )
-    since, space = options.get("--since"), options.get("-n")
+    since, namespace = options.get("--since"), options.get("-n")
     begin = world.seed.created_at - _INITIAL_UPTIME
     if since:
         begin = max(begin, now - timedelta(seconds=parse_time_interval("hubble", since)))
@@ -123,24 +137,24 @@ def _print_flows(call: Invocation, options: ParsedOptions) -> None:
         int(options.get("--last") or (0 if since or "--all" in options else 20))
         or FLOW_BUFFER_CAPACITY
     )
-    end, found = world.flows.frozen_since or now, []
+    end, matching = world.flows.frozen_since or now, []
     ticks = min(int((end - begin).total_seconds() * _FLOWS_PER_SECOND), last)
-    for node in () if world.flows.empty else asked:
+    for node in () if world.flows.empty else connected:
         # Ingress policy is enforced where the destination is.
-        own = [
-            e
-            for e in world.flows.events
-            if e.timestamp >= begin and _get_node_name(e.destination) == node
+        recorded = [
+            event
+            for event in world.flows.events
+            if event.timestamp >= begin and _get_node_name(event.destination) == node
         ]
         events = sorted(
-            [*_generate_probe_events(world, node, end, ticks), *own],
+            [*_generate_probe_events(world, node, end, ticks), *recorded],
             key=lambda event: event.timestamp,
         )
         events = [event for event in events if options.get("--verdict") in (None, event.verdict)]
-        found += [event for event in events if space is None or _involves_namespace(event, space)][
-            -last:
-        ]
-    for event in sorted(found, key=lambda event: event.timestamp):
+        matching += [
+            event for event in events if namespace is None or _involves_namespace(event, namespace)
+        ][-last:]
+    for event in sorted(matching, key=lambda event: event.timestamp):
         flow = _build_flow(world, event)
         call.print_lines(
             format_compact_json(
@@ -155,6 +169,7 @@ def _print_flows(call: Invocation, options: ParsedOptions) -> None:
 def _generate_probe_events(
     world: World, node: str, end: datetime, count: int
 ) -> Iterator[FlowEvent]:
+    """Yield `count` flows of kubelet probes on the node, going back in time from `end`."""
     pods = (
         pod
         for pod in world.objects.iterate("Pod")
@@ -172,19 +187,20 @@ def _get_node_name(pod: KubeObject) -> str:
 
 def _involves_namespace(event: FlowEvent, namespace: str) -> bool:
     return any(
-        p and p["metadata"]["namespace"] == namespace for p in (event.source, event.destination)
+        pod and pod["metadata"]["namespace"] == namespace
+        for pod in (event.source, event.destination)
     )
 
 
 def _build_flow_endpoint(world: World, pod: KubeObject | None) -> KubeObject:
     if pod is None:
         return {"identity": 1, "labels": ["reserved:host"]}
-    space, labels = pod["metadata"]["namespace"], pod["metadata"].get("labels", {})
+    namespace, labels = pod["metadata"]["namespace"], pod["metadata"].get("labels", {})
     return {
         "ID": get_endpoint_id(world.seed, pod),
-        "identity": get_security_identity(world.seed, space, labels),
-        "namespace": space,
-        "labels": format_cilium_labels(space, labels),
+        "identity": get_security_identity(world.seed, namespace, labels),
+        "namespace": namespace,
+        "labels": format_cilium_labels(namespace, labels),
         "pod_name": pod["metadata"]["name"],
     }
 

@@ -1,4 +1,4 @@
-"""What Helm has installed: RKE2's own charts, and later the runbook's."""
+"""The installed Helm releases: RKE2's bundled charts and those that the runbook adds."""
 
 from dataclasses import dataclass, replace
 
@@ -8,7 +8,7 @@ from rke2_acceptance.lab.model.phase import Phase
 
 @dataclass(slots=True)
 class HelmRelease:
-    """A release at its last revision."""
+    """A Helm release at its latest revision."""
 
     name: str
     chart: str
@@ -29,8 +29,8 @@ RKE2_RELEASES = (
 
 
 def list_installed_releases(phase: Phase) -> list[HelmRelease]:
-    """The releases that exist at that phase."""
-    releases = [replace(each) for each in RKE2_RELEASES if phase.has_reached(Phase.B)]
+    """Return the releases that exist at this phase."""
+    releases = [replace(release) for release in RKE2_RELEASES if phase.has_reached(Phase.B)]
     if phase.has_reached(Phase.E):
         releases.append(
             HelmRelease("cilium", f"cilium-{layout.CILIUM_VERSION}", layout.CILIUM_VERSION)

@@ -1,4 +1,4 @@
-"""The etcd of the lab: members, who is alive, quorum, and clusters that split."""
+"""The lab's model of etcd: members, liveness, quorum and separate clusters."""
 
 from dataclasses import dataclass, field
 
@@ -9,78 +9,95 @@ from rke2_acceptance.lab.model.seed import Seed
 
 @dataclass(slots=True)
 class EtcdMember:
-    """One row of `member list`."""
+    """An etcd member, as one row of `etcdctl member list` shows it."""
 
     id: int
     name: str
-    node: str  # the control plane it runs on; its process decides whether it is alive
+    # The server that it runs on. The member is alive if etcd is running there.
+    node: str
     address: str
     learner: bool = False
-    started: bool = True  # it has published its name once; a dead member stays `started`
+    # Whether it has ever published its name. A dead member stays `started`.
+    started: bool = True
 
     @property
     def peer_url(self) -> str:
-        """Where other members reach it."""
+        """Return the URL at which other members reach this member."""
         return f"https://{self.address}:2380"
 
     @property
     def client_url(self) -> str:
-        """Where clients reach it."""
+        """Return the URL at which clients reach this member."""
         return f"https://{self.address}:2379"
 
 
 @dataclass(slots=True)
 class EtcdCluster:
-    """Members under one cluster id."""
+    """The etcd members that share one cluster ID."""
 
     id: int
     term: int
     revision: int
     members: list[EtcdMember] = field(default_factory=list)
-    alive_nodes: frozenset[str] = frozenset()  # set by the world from the processes that run
+    # The world sets this from the running processes.
+    alive_nodes: frozenset[str] = frozenset()
     alarm: str | None = None
-    key: str = ""  # names it in the database of each of its members
-    objects: ObjectStore | None = None  # what its API servers read; None means the world's own
-    leaderless: bool = False  # an election is on, nothing is committed
-    leader_node: str = ""  # the node whose member leads as long as it lives
-    quota_used_percent: int = 0  # per cent of its quota
+    # This identifies the cluster in the database of each member.
+    key: str = ""
+    # The objects that its API servers read. None stands for the world's own store.
+    objects: ObjectStore | None = None
+    # Whether an election is in progress, during which nothing is committed.
+    leaderless: bool = False
+    # The node whose member is the leader for as long as it is alive.
+    leader_node: str = ""
+    quota_used_percent: int = 0
 
     def _list_live_voters(self) -> list[EtcdMember]:
         return [
-            m for m in self.members if m.started and not m.learner and m.node in self.alive_nodes
+            member
+            for member in self.members
+            if member.started and not member.learner and member.node in self.alive_nodes
         ]
 
     @property
     def has_quorum(self) -> bool:
-        """Whether more than half of the voters live."""
+        """Return whether more than half of the voting members are alive."""
         return (
             len(self._list_live_voters()) > sum(not member.learner for member in self.members) // 2
         )
 
     @property
     def leader(self) -> EtcdMember | None:
-        """The member that led before, else the first living voter, while there is quorum."""
+        """Return the previous leader, or else the first live voter.
+
+        Return None without quorum or during an election.
+        """
         if not self.has_quorum or self.leaderless:
             return None
         return max(self._list_live_voters(), key=lambda member: member.node == self.leader_node)
 
     def list_members_on(self, node: str) -> list[EtcdMember]:
-        """The member that runs on the node, or none."""
+        """Return the members that run on the node, of which there is at most one."""
         return [member for member in self.members if member.node == node]
 
     def detach_node(self, node: str) -> None:
-        """The member on `node` runs nowhere from now on; it stays a member."""
+        """Mark the node's member as running nowhere, without removing it from the cluster."""
         for member in self.list_members_on(node):
             member.node = ""
 
 
 def build_etcd_cluster(seed: Seed, name: str, machines: tuple[Machine, ...]) -> EtcdCluster:
-    """A healthy cluster of these machines; ids and name suffixes come from the seed."""
+    """Return a healthy cluster of these machines, with IDs and names derived from the seed."""
     members = []
-    for each in machines:
-        named = f"{each.name}-{seed.derive_hex('etcd name', name, each.name, digits=8)}"
+    for machine in machines:
+        member_name = f"{machine.name}-{seed.derive_hex('etcd name', name, machine.name, digits=8)}"
         members.append(
-            EtcdMember(seed.derive_integer("etcd", name, each.name), named, each.name, each.address)
+            EtcdMember(
+                seed.derive_integer("etcd", name, machine.name),
+                member_name,
+                machine.name,
+                machine.address,
+            )
         )
     members.sort(key=lambda member: member.id)
     term, revision = 2 + len(machines), 1200 * max(1, len(machines))

@@ -1,4 +1,4 @@
-"""etcdctl 3.6.14, as it runs inside the etcd pod (captures: etcd-3.6.14.out)."""
+"""A simulation of etcdctl 3.6.14 inside the etcd pod (captures: etcd-3.6.14.out)."""
 
 import re
 
@@ -10,7 +10,8 @@ from rke2_acceptance.lab.components.program_helpers import format_compact_json, 
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
 
 _TLS_DIR = "/var/lib/rancher/rke2/server/tls/etcd"
-# What RKE2's static pod mounts; client.crt is on the host but not in the container (handbook 3.2).
+# RKE2's static pod mounts these files. client.crt is on the host but not in the container (handbook
+# 3.2).
 _MOUNTED_FILE_PATTERN = re.compile(
     rf"{_TLS_DIR}/((server|peer)-ca\.crt|(peer-)?server-client\.(crt|key))"
 )
@@ -20,31 +21,31 @@ _QUOTA_BYTES = 2**31
 
 
 async def run_etcdctl_in_pod(call: Invocation, _pod: KubeObject) -> int:
-    """The same in the etcd pod of the host, if that runs."""
+    """Run etcdctl in the host's etcd pod, or raise ExecStartError if etcd is not running."""
     if "etcd" not in call.host.processes:
         raise container_not_found_error("etcd")
     return await etcdctl(call)
 
 
 async def etcdctl(call: Invocation) -> int:
-    """`member list`, `endpoint health`, `endpoint status`, `get` of a Secret."""
+    """Simulate `member list`, `endpoint health`, `endpoint status` and `get` of a Secret."""
     flags = "--cluster --print-value-only --hex"
     options = parse_go_flags("etcdctl", call.arguments, flags, f"{_VALUE_OPTIONS} --consistency")
     for path in map(options.get, ("--cert", "--key", "--cacert")):
         if path is not None and not _MOUNTED_FILE_PATTERN.fullmatch(path):
             return call.fail(f"Error: open {path}: no such file or directory", 128)
-    form = options.get("-w") or "simple"
-    if form not in ("simple", "json"):
-        raise UsageError(f"Error: unknown output format: {form}", 4)
+    output_format = options.get("-w") or "simple"
+    if output_format not in ("simple", "json"):
+        raise UsageError(f"Error: unknown output format: {output_format}", 4)
     endpoint = options.get("--endpoints") or "127.0.0.1:2379"
     cluster = call.world.get_etcd_cluster(call.host)
     if "etcd" not in call.host.processes or cluster is None:
-        why = (
+        error = (
             'latest balancer error: connection error: desc = "transport: Error while dialing: '
             f'dial tcp {endpoint.rpartition("//")[2]}: connect: connection refused"'
         )
-        return _fail_with_timeout(call, "Cluster/MemberList", why)
-    return _run_subcommand(call, options, cluster, endpoint, form)
+        return _fail_with_timeout(call, "Cluster/MemberList", error)
+    return _run_subcommand(call, options, cluster, endpoint, output_format)
 
 
 def _run_subcommand(
@@ -54,39 +55,40 @@ def _run_subcommand(
     endpoint: str,
     output_format: str,
 ) -> int:
-    own = cluster.list_members_on(call.host.name)[0]
+    local_member = cluster.list_members_on(call.host.name)[0]
     # Members that never started have no client URL and are silently left out.
-    everyone = [(member.client_url, member) for member in cluster.members if member.started]
-    asked = everyone if "--cluster" in options else [(endpoint, own)]
-    reads = cluster.has_quorum or options.get("--consistency") == "s"
+    all_endpoints = [(member.client_url, member) for member in cluster.members if member.started]
+    endpoints = all_endpoints if "--cluster" in options else [(endpoint, local_member)]
+    can_read = cluster.has_quorum or options.get("--consistency") == "s"
     match options.positional:
         case ["member", "list"]:
-            if not reads:
+            if not can_read:
                 return _fail_with_timeout(call, "Cluster/MemberList")
             return _print_member_list(
-                call, cluster, own, output_format, hexadecimal="--hex" in options
+                call, cluster, local_member, output_format, hexadecimal="--hex" in options
             )
         case _ if "--hex" in options:
-            raise UsageError("etcdctl: the lab knows --hex for `member list` only")
+            raise UsageError("etcdctl: the lab supports --hex only for `member list`")
         case ["endpoint", "health"] if "--cluster" in options and not cluster.has_quorum:
             _log_retry_warning(call, "Cluster/MemberList")
             text = "failed to fetch endpoints from etcd cluster member list"
             return call.fail(f"Error: {text}: {_DEADLINE_EXCEEDED}")
         case ["endpoint", "health"]:
-            return _print_endpoint_health(call, cluster, asked, output_format)
+            return _print_endpoint_health(call, cluster, endpoints, output_format)
         case ["endpoint", "status"]:
-            return _print_endpoint_status(call, cluster, asked, output_format)
+            return _print_endpoint_status(call, cluster, endpoints, output_format)
         case ["get", key] if output_format == "simple":
             return (
                 _print_secret_value(call, cluster, key, options)
-                if reads
+                if can_read
                 else _fail_with_timeout(call, "KV/Range")
             )
-    said = f'Error: unknown command "{" ".join(options.positional)}" for "etcdctl"'
-    raise UsageError(f"{said}\nRun 'etcdctl --help' for usage.")
+    message = f'Error: unknown command "{" ".join(options.positional)}" for "etcdctl"'
+    raise UsageError(f"{message}\nRun 'etcdctl --help' for usage.")
 
 
 def _log_retry_warning(call: Invocation, method: str, error: str = _DEADLINE_EXCEEDED) -> None:
+    """Print the warning that the etcd client logs when a gRPC call times out."""
     line = {
         "level": "warn",
         "ts": f"{call.world.now(call.host):%Y-%m-%dT%H:%M:%S.%fZ}",
@@ -102,12 +104,13 @@ def _log_retry_warning(call: Invocation, method: str, error: str = _DEADLINE_EXC
 
 
 def _fail_with_timeout(call: Invocation, method: str, error: str = _DEADLINE_EXCEEDED) -> int:
+    """Print etcdctl's messages for a timed-out gRPC call and return exit status 1."""
     _log_retry_warning(call, method, error)
     return call.fail(f"Error: {_DEADLINE_EXCEEDED}")
 
 
 def _omit_empty(**fields: object) -> KubeObject:
-    """Go leaves out the fields that are empty."""
+    """Return the fields that are not empty, as Go's `omitempty` does."""
     return {key: value for key, value in fields.items() if value}
 
 
@@ -119,23 +122,24 @@ def _print_member_list(
     *,
     hexadecimal: bool,
 ) -> int:
-    def shown(number: int) -> int | str:
+    def format_id(number: int) -> int | str:
         return f"{number:x}" if hexadecimal else number
 
     rows = []
-    for each in cluster.members:
-        name, url = (each.name, each.client_url) if each.started else ("", "")
-        urls = {"peerURLs": [each.peer_url], "clientURLs": url and [url]}
-        flagged = each.learner and not hexadecimal  # 3.6's hexadecimal printer leaves it out.
-        rows.append(_omit_empty(ID=shown(each.id), name=name, **urls, isLearner=flagged))
+    for member in cluster.members:
+        name, url = (member.name, member.client_url) if member.started else ("", "")
+        urls = {"peerURLs": [member.peer_url], "clientURLs": url and [url]}
+        # The hexadecimal printer of etcdctl 3.6 omits isLearner.
+        is_learner = member.learner and not hexadecimal
+        rows.append(_omit_empty(ID=format_id(member.id), name=name, **urls, isLearner=is_learner))
         if output_format == "simple":
             state, learner = (
-                "started" if each.started else "unstarted",
-                format_compact_json(each.learner),
+                "started" if member.started else "unstarted",
+                format_compact_json(member.learner),
             )
-            call.print_lines(f"{each.id:x}, {state}, {name}, {each.peer_url}, {url}, {learner}")
+            call.print_lines(f"{member.id:x}, {state}, {name}, {member.peer_url}, {url}, {learner}")
     if output_format == "json":
-        ids = {"cluster_id": shown(cluster.id), "member_id": shown(local_member.id)}
+        ids = {"cluster_id": format_id(cluster.id), "member_id": format_id(local_member.id)}
         call.print_lines(
             format_compact_json({"header": ids | {"raft_term": cluster.term}, "members": rows})
         )
@@ -163,13 +167,13 @@ def _print_endpoint_health(
     if output_format == "json":
         call.print_lines(format_compact_json(rows))
     for row in rows if output_format == "simple" else ():
-        who = row["endpoint"]
+        url = row["endpoint"]
         if row["health"]:
             call.print_lines(
-                f"{who} is healthy: successfully committed proposal: took = {row['took']}"
+                f"{url} is healthy: successfully committed proposal: took = {row['took']}"
             )
         else:
-            call.print_error(f"{who} is unhealthy: failed to commit proposal: {row['error']}")
+            call.print_error(f"{url} is unhealthy: failed to commit proposal: {row['error']}")
     return 0 if all(row["health"] for row in rows) else call.fail("Error: unhealthy cluster")
 
 
@@ -223,11 +227,11 @@ def _print_endpoint_status(
 def _print_secret_value(
     call: Invocation, cluster: EtcdCluster, key: str, options: ParsedOptions
 ) -> int:
-    """A missing key is no error, and prints nothing."""
-    place = re.fullmatch(r"/registry/secrets/([^/]+)/([^/]+)", key)
-    if place is None:
-        raise UsageError(f"etcdctl: the lab has the values of Secrets only, not {key}")
-    secret = call.world.get_cluster_store(cluster).peek("Secret", place[1], place[2])
+    """Print the stored value of a Secret. A missing key prints nothing and is no error."""
+    key_match = re.fullmatch(r"/registry/secrets/([^/]+)/([^/]+)", key)
+    if key_match is None:
+        raise UsageError(f"etcdctl: the lab supports only the keys of Secrets, not {key}")
+    secret = call.world.get_cluster_store(cluster).peek("Secret", key_match[1], key_match[2])
     if secret and (value := encode_secret_for_etcd(call.world, secret)):
         if "--print-value-only" not in options:
             call.print_lines(key)

@@ -6,42 +6,48 @@ from rke2_acceptance.lab.model import actions
 from rke2_acceptance.lab.model.world import World
 
 
-@fault("etcd-member-down", "etcd is dead on the node; its member still prints `started`")
+@fault("etcd-member-down", "etcd is down on the node, but its member is still listed as `started`")
 def inject_etcd_member_down(world: World, node: str) -> None:
-    """The static pod's object stays Running."""
+    """Stop etcd on the node while its mirror pod stays Running."""
     actions.stop_processes(require_host(world, node), "etcd")
 
 
-@fault("etcd-quorum-lost", "etcd is dead on these nodes, two of three")
+@fault("etcd-quorum-lost", "etcd is down on these nodes, by default on two of the three")
 def inject_etcd_quorum_lost(world: World, nodes: list[str] | None = None) -> None:
-    """Lists and writes time out."""
+    """Stop etcd on these nodes, so that lists and writes time out."""
     for name in nodes or [machine.name for machine in world.layout.control_planes[1:]]:
         actions.stop_processes(require_host(world, name), "etcd")
 
 
-@fault("etcd-learner", "the node's member is a learner; without a node, a fourth member is one")
+@fault(
+    "etcd-learner",
+    "the node's member is a learner; without `node`, a fourth member is added as one",
+)
 def inject_etcd_learner(world: World, node: str | None = None) -> None:
-    """A member without a vote."""
+    """Make the node's member, or a new fourth member, a non-voting learner."""
     for member in _find_or_add_member(world, node):
         member.learner = True
 
 
 @fault("etcd-unstarted", "a member was added and never started")
 def inject_etcd_unstarted(world: World, node: str | None = None) -> None:
-    """Empty name; missing in `endpoint health --cluster`."""
+    """Mark a member as unstarted.
+
+    It has no name, and `endpoint health --cluster` omits it.
+    """
     for member in _find_or_add_member(world, node):
         member.started = False
 
 
-@fault("etcd-extra-member", "a fourth voting member that is dead")
+@fault("etcd-extra-member", "the cluster has a fourth voting member, which is down")
 def inject_etcd_extra_member(world: World) -> None:
-    """A node that left without being removed."""
+    """Add a dead member, as if a node had left without being removed from etcd."""
     _find_or_add_member(world, None)
 
 
-@fault("etcd-member-missing", "the node's member was removed; its process goes on alone")
+@fault("etcd-member-missing", "the node's member was removed, but its etcd keeps running alone")
 def inject_etcd_member_missing(world: World, node: str) -> None:
-    """The others count one less."""
+    """Move the node's member to its own cluster, so that the others list one member fewer."""
     _move_to_new_cluster(world, [node], "left alone")
 
 
@@ -50,7 +56,7 @@ def inject_etcd_member_missing(world: World, node: str) -> None:
     "these nodes form a second cluster; every side lists only its own members as started",
 )
 def inject_etcd_two_clusters(world: World, nodes: list[str]) -> None:
-    """Two cluster ids, all healthy (rke2#2858)."""
+    """Split the members into two healthy clusters with different IDs (rke2#2858)."""
     if world.etcd:
         _move_to_new_cluster(world, nodes, "second")
 
@@ -60,7 +66,10 @@ def inject_etcd_two_clusters(world: World, nodes: list[str]) -> None:
     "these nodes run on their old database: they list all three members, under another cluster id",
 )
 def inject_etcd_split_brain(world: World, nodes: list[str]) -> None:
-    """All three readyz say ok; only the cluster id differs (measured: real-run 13)."""
+    """Move these nodes to an old cluster that still lists all three members.
+
+    As measured on a real cluster, readyz is ok on all three nodes and only the cluster ID differs.
+    """
     if world.etcd:
         _move_to_new_cluster(world, nodes, "old")
         old = world.etcd[-1] = build_etcd_cluster(world.seed, "old", world.layout.control_planes)
@@ -69,9 +78,12 @@ def inject_etcd_split_brain(world: World, nodes: list[str]) -> None:
             old.detach_node(node)
 
 
-@fault("etcd-alarm", "etcd has an alarm (NOSPACE, CORRUPT): health is false everywhere")
+@fault(
+    "etcd-alarm",
+    "etcd has an alarm (NOSPACE or CORRUPT), so every member reports that it is unhealthy",
+)
 def inject_etcd_alarm(world: World, alarm: str = "NOSPACE") -> None:
-    """The database is full."""
+    """Raise the alarm in every etcd cluster. The default means that the database is full."""
     if alarm not in ("NOSPACE", "CORRUPT"):
         raise FaultError(f"`alarm` is NOSPACE or CORRUPT, not `{alarm}`")
     for cluster in world.etcd:
@@ -79,6 +91,7 @@ def inject_etcd_alarm(world: World, alarm: str = "NOSPACE") -> None:
 
 
 def _move_to_new_cluster(world: World, nodes: list[str], key: str) -> None:
+    """Remove these nodes from the first etcd cluster and form a new one from them."""
     machines = tuple(require_host(world, name).machine for name in nodes)
     for first in world.etcd[:1]:
         first.members = [member for member in first.members if member.node not in nodes]
@@ -86,7 +99,10 @@ def _move_to_new_cluster(world: World, nodes: list[str], key: str) -> None:
 
 
 def _find_or_add_member(world: World, node: str | None) -> list[EtcdMember]:
-    """The node's member, or a fourth one that is added; none before there is a cluster."""
+    """Return a list with the node's member, or with a new fourth member if `node` is None.
+
+    The list is empty if there is no cluster yet.
+    """
     if not world.etcd:
         return []
     cluster = world.etcd[0]

@@ -1,4 +1,4 @@
-"""Which etcd member a server is when it starts: its old one, a new one, or none."""
+"""Logic that decides whether a starting server resumes, joins or creates an etcd cluster."""
 
 import math
 from functools import partial
@@ -15,22 +15,22 @@ from rke2_acceptance.lab.model.world import SERVER_UNIT, SUPERVISOR_PORT, TcpOut
 
 
 async def start_etcd_member(world: World, host: Host) -> bool:
-    """Start the member that the database names, or become another one; false when it dies."""
+    """Start the member in the host's database, or a new one, and return whether it is up."""
     database = databases.read_database(host)
     if database is None:
         return await _start_without_database(world, host)
     if database in (databases.TRUNCATED_CONTENT, databases.CORRUPT_CONTENT):
         return await _fail_on_corrupt_database(world, host, database)
-    known = [(cluster, member) for cluster in world.etcd for member in cluster.members]
-    own = [each for each in known if databases.encode_member_identity(*each) == database]
-    own += [(cluster, member) for cluster, member in known if member.node == host.name]
-    if not own:
+    members = [(cluster, member) for cluster in world.etcd for member in cluster.members]
+    candidates = [pair for pair in members if databases.encode_member_identity(*pair) == database]
+    candidates += [(cluster, member) for cluster, member in members if member.node == host.name]
+    if not candidates:
         text = "the member has been permanently removed from the cluster"
         line = format_compact_json({"level": "warn", "msg": "server error", "error": text})
         journal.write_etcd_log(world, host, line, new_container=True)
         journal.write_rke2_journal_entry(world, host, "error", "etcd exited: server is stopping")
         return False
-    cluster, member = own[0]
+    cluster, member = candidates[0]
     journal.write_rke2_journal_entry(
         world, host, "info", "Starting etcd for existing cluster member"
     )
@@ -48,15 +48,16 @@ async def start_etcd_member(world: World, host: Host) -> bool:
 
 
 async def _start_without_database(world: World, host: Host) -> bool:
-    how = world.faults.rejoin_outcomes.get(host.name, RejoinOutcome.SUCCESS)
-    for old in world.etcd[1:] if how is RejoinOutcome.OLD_DATABASE else ():
+    """Join or create a cluster for a host without a database, and return whether it worked."""
+    outcome = world.faults.rejoin_outcomes.get(host.name, RejoinOutcome.SUCCESS)
+    for old in world.etcd[1:] if outcome is RejoinOutcome.OLD_DATABASE else ():
         if former := _find_member_by_address(old, host):
             databases.create_database(host, old, former)
             _run_member_on_host(world, host, former)
             return True
-    if not is_bootstrap_server(host) and how is not RejoinOutcome.SEPARATE_CLUSTER:
-        return await _join_cluster(world, host, how)
-    # A cluster of one, empty but for what every API server makes itself.
+    if not is_bootstrap_server(host) and outcome is not RejoinOutcome.SEPARATE_CLUSTER:
+        return await _join_cluster(world, host, outcome)
+    # The host forms a single-member cluster that has only the API server's default objects.
     world.serial += 1
     key = f"alone {host.name} {world.serial}"
     cluster = EtcdCluster(
@@ -73,22 +74,23 @@ async def _start_without_database(world: World, host: Host) -> bool:
 
 def _find_member_by_address(cluster: EtcdCluster, host: Host) -> EtcdMember | None:
     address = host.machine.address
-    return next((each for each in cluster.members if each.address == address), None)
+    return next((member for member in cluster.members if member.address == address), None)
 
 
 def is_learner(world: World, host: Host) -> bool:
-    """Whether the host's member is a learner still."""
+    """Return whether the host's member is still a learner."""
     return next(
-        (member.learner for each in world.etcd for member in each.list_members_on(host.name)), False
+        (member.learner for cluster in world.etcd for member in cluster.list_members_on(host.name)),
+        False,
     )
 
 
 def _run_member_on_host(world: World, host: Host, member: EtcdMember) -> None:
-    """The member is this host's from now on; whatever it was before is dead."""
+    """Start the member on the host, and detach any member that ran there before."""
     if "etcd" in host.processes and member.node == host.name:
         return
-    for each in world.etcd:
-        each.detach_node(host.name)
+    for cluster in world.etcd:
+        cluster.detach_node(host.name)
     member.node = host.name
     host.processes |= {"etcd"}
     line = '{"level":"info","caller":"embed/etcd.go:323","msg":"starting an etcd server"}'
@@ -97,37 +99,38 @@ def _run_member_on_host(world: World, host: Host, member: EtcdMember) -> None:
 
 
 async def _join_cluster(world: World, host: Host, mode: RejoinOutcome) -> bool:
-    """Ask the server behind the VIP to be taken in, first as a learner."""
+    """Join the cluster behind the VIP, first as a learner, and return whether it worked."""
     log, url = partial(journal.write_rke2_journal_entry, world, host), f"{layout.VIP}:9345"
     if _find_joinable_cluster(world, host) is None or mode is RejoinOutcome.NO_SERVER_FOUND:
-        why = f"dial tcp {url}: connect: connection refused"
-        log("error", f'Failed to get CA certs: Get "https://{url}/cacerts": {why}')
+        reason = f"dial tcp {url}: connect: connection refused"
+        log("error", f'Failed to get CA certs: Get "https://{url}/cacerts": {reason}')
     while (
         cluster := _find_joinable_cluster(world, host)
     ) is None or mode is RejoinOutcome.NO_SERVER_FOUND:
         await world.timeline.sleep(world.delays.join_retry)
     if _find_member_by_address(cluster, host):
-        why = "duplicate node name found, please use a unique name for this node"
-        log("error", f'Shutdown request received: "etcd cluster join failed: {why}"')
+        reason = "duplicate node name found, please use a unique name for this node"
+        log("error", f'Shutdown request received: "etcd cluster join failed: {reason}"')
         return False
     member = _add_member(world, host, cluster, learner=True)
     log("info", f"Adding member {member.name}={member.peer_url} to etcd cluster")
     _run_member_on_host(world, host, member)
-    why = "context deadline exceeded"
-    log("error", f"Failed to check local etcd status for learner management: {why}")
+    reason = "context deadline exceeded"
+    log("error", f"Failed to check local etcd status for learner management: {reason}")
     await _promote_learner(world, host, member)
     return True
 
 
 def _find_joinable_cluster(world: World, host: Host) -> EtcdCluster | None:
-    reached = world.connect(host, layout.VIP, SUPERVISOR_PORT)
+    """Return the cluster behind the VIP if it is ready and has no learner, or else None."""
+    connection = world.connect(host, layout.VIP, SUPERVISOR_PORT)
     if (
-        reached.outcome is not TcpOutcome.OPEN
-        or reached.host is None
-        or not world.is_api_ready(reached.host)
+        connection.outcome is not TcpOutcome.OPEN
+        or connection.host is None
+        or not world.is_api_ready(connection.host)
     ):
         return None
-    cluster = world.get_etcd_cluster(reached.host)
+    cluster = world.get_etcd_cluster(connection.host)
     busy = cluster is None or any(member.learner for member in cluster.members)
     return None if busy else cluster
 
@@ -135,17 +138,17 @@ def _find_joinable_cluster(world: World, host: Host) -> EtcdCluster | None:
 def _add_member(world: World, host: Host, cluster: EtcdCluster, *, learner: bool) -> EtcdMember:
     """Add a member to the cluster, with its database on the host."""
     world.serial += 1
-    number = world.seed.derive_integer("etcd", cluster.key, host.name, str(world.serial))
+    member_id = world.seed.derive_integer("etcd", cluster.key, host.name, str(world.serial))
     member = EtcdMember(
-        number, generate_member_name(world, host), host.name, host.machine.address, learner
+        member_id, generate_member_name(world, host), host.name, host.machine.address, learner
     )
-    cluster.members = sorted([*cluster.members, member], key=lambda each: each.id)
+    cluster.members = sorted([*cluster.members, member], key=lambda other: other.id)
     databases.create_database(host, cluster, member)
     return member
 
 
 def generate_member_name(world: World, host: Host) -> str:
-    """A name for the host's member that changes with the world's serial number."""
+    """Return a name for the host's member that depends on the world's serial number."""
     return (
         f"{host.name}-{world.seed.derive_hex('etcd name', host.name, str(world.serial), digits=8)}"
     )
@@ -159,11 +162,12 @@ async def _promote_learner(world: World, host: Host, member: EtcdMember) -> None
 
 
 def is_bootstrap_server(host: Host) -> bool:
-    """Whether the host's config.yaml names no server to join."""
+    """Return whether the host's config.yaml names no server to join."""
     return b"\nserver:" not in b"\n" + host.files.read("/etc/rancher/rke2/config.yaml")
 
 
 async def _fail_on_corrupt_database(world: World, host: Host, content: bytes) -> bool:
+    """Log retries forever for a corrupt database, or crash and return False if truncated."""
     text = "Failed to test etcd connection: failed to get etcd status: context deadline exceeded"
     while content == databases.CORRUPT_CONTENT:
         journal.write_rke2_journal_entry(world, host, "info", text)

@@ -1,1 +1,1 @@
-"""What only a health run asks for."""
+"""The parts of the lab that only the health checks query."""

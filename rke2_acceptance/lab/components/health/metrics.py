@@ -1,4 +1,4 @@
-"""The metrics of the API servers, and what the kubelets answer through the API server's proxy."""
+"""The API servers' metrics, and the kubelet endpoints behind the API server's proxy."""
 
 import re
 from typing import Final
@@ -32,7 +32,7 @@ rest_client_requests_total{code="200",host="127.0.0.1:6443",method="GET"} 1874
 
 
 def serve_metrics(world: World, path: str) -> ApiResponse | None:
-    """Return the answer to a path without its leading slash, or None if it is not served here."""
+    """Return the response for a path without its leading slash, or None for other paths."""
     if path == "metrics":
         return ApiResponse(200, _API_SERVER_METRICS, PLAIN_TEXT_CONTENT_TYPE)
     if not (match := _NODE_PROXY_PATTERN.fullmatch(path)):

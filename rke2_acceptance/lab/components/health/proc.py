@@ -31,7 +31,7 @@ _PROC_FILES: Final = {
 
 
 def write_proc_files(world: World) -> None:
-    """Put the files on every host."""
+    """Write the /proc files on every host."""
     for host in world.hosts.values():
         for name, text in _PROC_FILES.items():
             host.files.add_file(f"/proc/{name}", text.encode(), 0o444)

@@ -1,4 +1,4 @@
-"""What a cluster has once it has run for a while."""
+"""The objects and files that a cluster has after running for a while."""
 
 import hashlib
 from datetime import timedelta
@@ -18,23 +18,23 @@ _LEADER_LEASES: Final = ("kube-scheduler", "kube-controller-manager")
 
 
 def set_up_steady_state(world: World) -> None:
-    """Scheduled snapshots and a copy, leaders, a chart, and what the kernels count."""
+    """Add scheduled snapshots, their copies, leader Leases, a HelmChart and kernel counters."""
     for host in world.hosts.values():
         host.files.add_file(
             "/proc/meminfo", b"MemTotal:  16374584 kB\nMemAvailable:  12120448 kB\n"
         )
         host.files.add_file("/proc/vmstat", b"pgfault 88211034\noom_kill 0\n")
-        for folder in ("/var/lib/kubelet", "/var/log"):
-            host.files.add_directory(folder)
+        for directory in ("/var/lib/kubelet", "/var/log"):
+            host.files.add_directory(directory)
     _add_scheduled_snapshots(world)
     for name in _LEADER_LEASES:
         holder = f"{world.first_control_plane.name}_{world.seed.derive_uuid(name)}"
         _put_object(world, "Lease", f"kube-system/{name}", spec={"holderIdentity": holder})
-    of_nodes = world.objects.read_hooks["Lease"]
+    renew_node_lease = world.objects.read_hooks["Lease"]
 
     def renew(item: dict[str, Any]) -> None:
         if item["metadata"]["name"] not in _LEADER_LEASES:
-            of_nodes(item)
+            renew_node_lease(item)
         else:
             now = world.now(world.first_control_plane)
             item["spec"].setdefault("renewTime", f"{now:%Y-%m-%dT%H:%M:%S.%fZ}")
@@ -75,18 +75,22 @@ def populate_unlisted_node(world: World, name: str) -> None:
 
 
 def _add_scheduled_snapshots(world: World) -> None:
-    made = world.now().replace(minute=0, second=0, microsecond=0)
-    made -= timedelta(hours=made.hour % 12)
+    created_at = world.now().replace(minute=0, second=0, microsecond=0)
+    created_at -= timedelta(hours=created_at.hour % 12)
     copies = f"{layout.SSH_USER_HOME}/rke2-snapshots"
     world.bastion.files.add_directory(copies, 0o700, layout.SSH_USER)
     for host in world.control_planes:
-        name = f"etcd-snapshot-{host.name}-{made.timestamp():.0f}"
+        name = f"etcd-snapshot-{host.name}-{created_at.timestamp():.0f}"
         host.files.add_file(f"{SNAPSHOTS_DIR}/{name}", _SNAPSHOT_CONTENT, 0o600)
         world.bastion.files.add_file(f"{copies}/{name}", _SNAPSHOT_CONTENT, 0o600, layout.SSH_USER)
-        world.bastion.files.update_entry(f"{copies}/{name}", modified=made.timestamp())
+        world.bastion.files.update_entry(f"{copies}/{name}", modified=created_at.timestamp())
         location, size = f"file://{SNAPSHOTS_DIR}/{name}", str(len(_SNAPSHOT_CONTENT))
         spec = {"snapshotName": name, "nodeName": host.name, "location": location}
-        status = {"size": size, "creationTime": f"{made:%Y-%m-%dT%H:%M:%SZ}", "readyToUse": True}
+        status = {
+            "size": size,
+            "creationTime": f"{created_at:%Y-%m-%dT%H:%M:%SZ}",
+            "readyToUse": True,
+        }
         labels = {"etcd.rke2.cattle.io/snapshot-storage-node": host.name}
         _put_object(world, "ETCDSnapshotFile", f"local-{name}", labels, spec=spec, status=status)
 
@@ -98,8 +102,13 @@ def _build_condition_status(kind: str, status: str) -> dict[str, Any]:
 def _put_object(
     world: World, kind: str, path: str, labels: object = None, **extra_fields: Any
 ) -> None:
+    """Store a minimal object of this kind. `path` is `namespace/name` or just the name."""
     namespace, _, name = path.rpartition("/")
     metadata = {"name": name, "uid": world.seed.derive_uuid(kind, path), "labels": labels or {}}
     metadata |= {"namespace": namespace} if namespace else {}
-    version = next(each.group_version for each in RESOURCE_TYPES if each.kind == kind)
+    version = next(
+        resource_type.group_version
+        for resource_type in RESOURCE_TYPES
+        if resource_type.kind == kind
+    )
     world.objects.put({"apiVersion": version, "kind": kind, "metadata": metadata, **extra_fields})

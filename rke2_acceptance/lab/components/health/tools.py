@@ -1,4 +1,4 @@
-"""The programs that a health run calls on a node, and etcd's metrics."""
+"""The programs that the health checks run on a node, and etcd's metrics."""
 
 import json
 from datetime import timedelta
@@ -11,14 +11,14 @@ from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
 def run_certificate_check(call: Invocation, data_dir: str) -> int:
-    """`rke2 certificate check --output json`, with some of its rows."""
+    """Simulate `rke2 certificate check --output json` for a subset of the certificates."""
     names = ["client-kubelet", "serving-kubelet"]
     if call.files.exists(f"{data_dir}/server/tls"):
         names += ["client-admin", "serving-kube-apiserver", "peer-server-client"]
     days = call.world.faults.certificate_days.get(call.host.name, 364)
     status = "OK" if days > 120 else "WARNING" if days > 0 else "EXPIRED"
-    end = f"{call.world.now() + timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}"
-    rows = [{"Filename": f"{each}.crt", "ExpiryTime": end, "Status": status} for each in names]
+    expiry = f"{call.world.now() + timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}"
+    rows = [{"Filename": f"{name}.crt", "ExpiryTime": expiry, "Status": status} for name in names]
     call.print_lines(json.dumps({"Certificates": rows}))
     return 0
 
@@ -53,7 +53,7 @@ def render_etcd_health(cluster: EtcdCluster) -> tuple[int, str]:
 
 
 async def openssl(call: Invocation) -> int:
-    """`s_client` to the node's own supervisor, and `x509 -noout -enddate [-in FILE]`."""
+    """Simulate `s_client` to the node's supervisor and `x509 -noout -enddate [-in FILE]`."""
     if call.arguments[:1] == ("s_client",):
         if "supervisor" not in call.host.processes:
             return 1
@@ -62,26 +62,26 @@ async def openssl(call: Invocation) -> int:
         )
         return 0
     if call.arguments[:3] != ("x509", "-noout", "-enddate"):
-        raise UsageError("openssl: the lab tells when a certificate ends, and no more")
+        raise UsageError("openssl: the lab supports only `s_client` and `x509 -noout -enddate`")
     try:
         path = call.arguments[4:]
         text = call.files.read(path[0], call.user) if path else await call.streams.stdin.read()
-        end = x509.load_pem_x509_certificate(text).not_valid_after_utc
+        expiry = x509.load_pem_x509_certificate(text).not_valid_after_utc
     except (FileError, ValueError):
         return call.fail("Unable to load certificate")
-    call.print_lines(f"notAfter={end:%b %e %H:%M:%S %Y} GMT")
+    call.print_lines(f"notAfter={expiry:%b %e %H:%M:%S %Y} GMT")
     return 0
 
 
 async def timedatectl(call: Invocation) -> None:
-    """A clock that a fault has set is not synchronized."""
+    """Print NTPSynchronized, which is `no` if a fault has offset the host's clock."""
     if call.arguments != ("show", "-p", "NTPSynchronized", "--value"):
-        raise UsageError("timedatectl: the lab shows NTPSynchronized only")
+        raise UsageError("timedatectl: the lab supports only NTPSynchronized")
     call.print_lines("no" if call.host.clock_offset else "yes")
 
 
 async def nice(call: Invocation) -> int:
-    """`nice -n N COMMAND…`: the lab has no priorities."""
+    """Run the command of `nice -n N COMMAND…`. The lab ignores the priority."""
     return await call.shell.execute(call.arguments[2:], call.streams)
 
 

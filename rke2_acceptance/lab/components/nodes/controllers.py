@@ -1,4 +1,4 @@
-"""What etcd's leader and the controllers do about members and nodes that come and go."""
+"""A simulation of how etcd and the node controllers react when members and nodes fail or return."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class NodeControllers:
-    """Writes only changes: what a scenario put there stays until the state behind it changes.
+    """The controllers that elect etcd leaders and update the conditions of nodes.
 
-    `rebooted_hosts` are machines that have booted, whose nodes are brought back elsewhere.
+    They write only changes, so a value set by a scenario stays until the underlying state changes.
+    `rebooted_hosts` names the rebooted machines, whose nodes are recovered elsewhere.
     """
 
     rebooted_hosts: set[str] = field(default_factory=set)
@@ -31,7 +32,7 @@ class NodeControllers:
     _pending_updates: set[tuple[str, ...]] = field(default_factory=set)
 
     def start(self, world: World) -> None:
-        """Take the present state as written, and the present leaders as elected."""
+        """Record the current state as already written, and the current leaders as elected."""
         for cluster in world.etcd:
             leader = world.refresh_live_members(cluster).leader
             if cluster.leader_node not in cluster.alive_nodes:
@@ -44,7 +45,7 @@ class NodeControllers:
         self._kubelet_up = {host.name: host.is_kubelet_reporting for host in world.hosts.values()}
 
     def reconcile(self, world: World) -> None:
-        """Elect where a leader died; write, after a while, what has changed."""
+        """Replace dead etcd leaders, and schedule updates for the conditions that changed."""
         for host in world.hosts.values():
             self._track_kubelet_state(world, host)
         for cluster in list(world.etcd):
@@ -73,7 +74,7 @@ class NodeControllers:
                     self._schedule_update(world, wait, ("kubelet", cluster.key, host.name))
 
     def _track_kubelet_state(self, world: World, host: Host) -> None:
-        """Remember when a kubelet falls silent, and when it speaks again."""
+        """Record the time at which the host's kubelet stops or resumes reporting."""
         if self._kubelet_up.get(host.name) == host.is_kubelet_reporting:
             return
         self._kubelet_up[host.name] = host.is_kubelet_reporting
@@ -84,13 +85,14 @@ class NodeControllers:
             host.kubelet_stopped_at = world.now(host)
 
     def _schedule_update(self, world: World, delay: float, update: tuple[str, ...]) -> None:
+        """Update a node condition after the delay, unless that update is already pending."""
         if update in self._pending_updates:
             return
 
         def fire() -> None:
             self._pending_updates.discard(update)
             kind, key, name = update
-            cluster = next((each for each in world.etcd if each.key == key), None)
+            cluster = next((candidate for candidate in world.etcd if candidate.key == key), None)
             if cluster is not None and world.refresh_live_members(cluster).has_quorum:
                 write = (
                     self._update_voter_condition
@@ -130,23 +132,24 @@ class NodeControllers:
         if not host.is_kubelet_reporting:
             conditions = node["status"]["conditions"]
             self._previous_ready_conditions[key] = next(
-                (each for each in conditions if each["type"] == "Ready"), {}
+                (condition for condition in conditions if condition["type"] == "Ready"), {}
             )
             nodes.mark_node_unreachable(world, store, host.name)
             return
         before = self._previous_ready_conditions.pop(key, {})
         if host.name in self.rebooted_hosts:
-            # A machine that booted says step by step what it is again.
+            # A rebooted node restores its status step by step in the reboot recovery.
             return
         if before.get("status") == "True":
             nodes.mark_node_ready(world, store, host.name)
         else:
-            why = {name: str(before[name]) for name in ("message", "reason") if name in before}
-            nodes.mark_node_not_ready(world, store, host.name, **why)
+            details = {name: str(before[name]) for name in ("message", "reason") if name in before}
+            nodes.mark_node_not_ready(world, store, host.name, **details)
         nodes.restore_pod_readiness(world, store, host.name)
 
 
 def _elect_leader(world: World, cluster: EtcdCluster) -> None:
+    """Start an election if the cluster has quorum but its leader is dead."""
     if cluster.leaderless or not cluster.has_quorum or cluster.leader_node in cluster.alive_nodes:
         return
     first = not cluster.leader_node
@@ -163,8 +166,8 @@ def _elect_leader(world: World, cluster: EtcdCluster) -> None:
 
 
 def _get_member_status(cluster: EtcdCluster, host: Host) -> tuple[str, str]:
-    """What the leader sees of a node: its member's name and state."""
-    member = next((each for each in cluster.members if each.node == host.name), None)
+    """Return the name of the host's member and the reason for its EtcdIsVoter condition."""
+    member = next((candidate for candidate in cluster.members if candidate.node == host.name), None)
     if member is None:
         return "", "NotAMember"
     state = "MemberIsLearner" if member.learner else "MemberNotLearner"

@@ -1,4 +1,4 @@
-"""A unit's drop-ins, and what they have to say before it starts."""
+"""The drop-in files of systemd units, and the start preconditions that they define."""
 
 import re
 
@@ -9,17 +9,21 @@ from rke2_acceptance.lab.shell.streams import Streams
 
 
 def list_drop_in_paths(host: Host, unit: str) -> list[str]:
-    """Their paths."""
-    folder = f"/etc/systemd/system/{unit}.d"
+    """Return the paths of the unit's drop-in files."""
+    directory = f"/etc/systemd/system/{unit}.d"
     return [
-        f"{folder}/{each}" for each in host.files.list_directory(folder) if each.endswith(".conf")
+        f"{directory}/{name}"
+        for name in host.files.list_directory(directory)
+        if name.endswith(".conf")
     ]
 
 
 async def run_start_preconditions(world: World, host: Host, unit: str) -> bool:
-    """Whether their asserts hold, and each `ExecStartPre` ends with 0."""
+    """Run the drop-ins' assertions and `ExecStartPre` commands; return whether all succeed."""
     text = "\n".join(host.files.read(path).decode() for path in list_drop_in_paths(host, unit))
-    lines = [f"! ls -d {each}" for each in re.findall(r"(?m)^AssertPathExistsGlob=!(.+)", text)]
+    lines = [
+        f"! ls -d {pattern}" for pattern in re.findall(r"(?m)^AssertPathExistsGlob=!(.+)", text)
+    ]
     for line in [*lines, *re.findall(r"(?m)^ExecStartPre=(/.+)", text)]:
         if await Shell.login(world, host, "root").run_line(line, Streams()):
             return False

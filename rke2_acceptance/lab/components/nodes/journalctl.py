@@ -1,4 +1,4 @@
-"""journalctl 255: what units wrote, as text or as JSON."""
+"""A simulation of journalctl 255, which prints the logs of units as text or JSON."""
 
 import json
 import re
@@ -10,38 +10,44 @@ from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, 
 
 _SECONDS_PER_UNIT = {"sec": 1, "s": 1, "min": 60, "m": 60, "hour": 3600, "h": 3600}
 _PRIORITY_NAMES = ("emerg", "alert", "crit", "err", "warning", "notice", "info", "debug")
-_PRIORITIES = {key: at for at, name in enumerate(_PRIORITY_NAMES) for key in (name, str(at))}
+_PRIORITIES = {
+    key: priority for priority, name in enumerate(_PRIORITY_NAMES) for key in (name, str(priority))
+}
 
 
 async def journalctl(call: Invocation) -> None:
-    """`journalctl -u UNIT [-n N] [-p LEVEL] [--since=@EPOCH] [-o short|cat|json] [--no-pager]`."""
-    valued = "-u|--unit -n|--lines -o|--output --since --until -p|--priority --output-fields"
+    """Simulate `journalctl -u UNIT [-n N] [-p LEVEL] [--since=@EPOCH] [-o short|cat|json]`."""
+    value_options = "-u|--unit -n|--lines -o|--output --since --until -p|--priority --output-fields"
     options = call.parse_options(
-        "--no-pager -q|--quiet -r -e -b -a|--all", valued, INVALID_OPTION_TEMPLATE
+        "--no-pager -q|--quiet -r -e -b -a|--all", value_options, INVALID_OPTION_TEMPLATE
     )
-    form, level = options.get("-o") or "short", options.get("-p") or "debug"
-    if form not in ("short", "cat", "json"):
-        raise UsageError(f"Unknown output format '{form}'.")
+    output_format, level = options.get("-o") or "short", options.get("-p") or "debug"
+    if output_format not in ("short", "cat", "json"):
+        raise UsageError(f"Unknown output format '{output_format}'.")
     if level not in _PRIORITIES:
         raise UsageError(f"Unknown log level {level}")
     names = [name if "." in name else f"{name}.service" for name in options.get_all("-u")]
     lines = [line for line in call.host.journal if line.priority <= _PRIORITIES[level]]
-    lines = [each for each in lines if any(fnmatchcase(each.unit, n) for n in names or ["*"])]
-    for option, keeps in (("--since", True), ("--until", False)):
+    lines = [
+        entry
+        for entry in lines
+        if any(fnmatchcase(entry.unit, pattern) for pattern in names or ["*"])
+    ]
+    for option, keep_later in (("--since", True), ("--until", False)):
         if (text := options.get(option)) is not None:
-            edge = _parse_timestamp(call, text)
-            lines = [line for line in lines if (line.timestamp >= edge) == keeps]
+            boundary = _parse_timestamp(call, text)
+            lines = [line for line in lines if (line.timestamp >= boundary) == keep_later]
     if count := options.get("-n"):
         lines = lines[-int(count) :] if int(count) else []
     if call.user != "root" and not call.host.sudo:
         lines = []
     for line in reversed(lines) if "-r" in options else lines:
-        head = f"{line.timestamp:%b %d %H:%M:%S} {call.host.name} {line.program}[{line.pid}]: "
-        if form == "json":
+        prefix = f"{line.timestamp:%b %d %H:%M:%S} {call.host.name} {line.program}[{line.pid}]: "
+        if output_format == "json":
             call.print_lines(_format_json_entry(call, line, options.get("--output-fields")))
         else:
-            call.print_lines(line.message if form == "cat" else head + line.message)
-    if not lines and form != "json" and "-q" not in options:
+            call.print_lines(line.message if output_format == "cat" else prefix + line.message)
+    if not lines and output_format != "json" and "-q" not in options:
         call.print_lines("-- No entries --")
 
 
@@ -75,9 +81,9 @@ def _format_json_entry(call: Invocation, line: JournalEntry, output_fields: str 
         "PRIORITY": str(line.priority),
         "MESSAGE": line.message,
     }
-    kept = {
+    selected = {
         "__REALTIME_TIMESTAMP",
         "_BOOT_ID",
         *(output_fields.split(",") if output_fields else fields),
     }
-    return json.dumps({key: each for key, each in fields.items() if key in kept})
+    return json.dumps({key: value for key, value in fields.items() if key in selected})

@@ -1,4 +1,4 @@
-"""rke2-server as it starts, joins, fails and starts again (facts/real-run, Restore and Quorum)."""
+"""A simulation of how rke2-server starts, joins, fails and restarts, based on a real run."""
 
 import asyncio
 import math
@@ -12,7 +12,8 @@ from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome, RepeatedLogLine
 from rke2_acceptance.lab.model.world import SERVER_UNIT, World
 
-# What the unit itself runs. `KillMode=process`: the containers outlive it, etcd and the API too.
+# The unit runs these processes itself. With `KillMode=process`, the containers outlive it,
+# including etcd and the API server.
 UNIT_PROCESSES = frozenset({"supervisor", "kubelet", "containerd"})
 API_PROCESSES = frozenset(
     {"kube-apiserver", "kube-controller-manager", "kube-scheduler", "cloud-controller-manager"}
@@ -22,7 +23,7 @@ AGENT_PROCESSES = frozenset({"kubelet", "containerd", "kube-proxy"})
 
 
 def start_rke2_server(world: World, host: Host) -> asyncio.Task[int]:
-    """`systemctl start rke2-server`; the task ends when the unit is active, with status 0."""
+    """Start rke2-server and return a task that yields status 0 once the unit is active."""
     if host.jobs.server_start_task is not None and not host.jobs.server_start_task.done():
         return host.jobs.server_start_task
     unit = host.units[SERVER_UNIT].as_running(world.now(host), 4711)
@@ -36,7 +37,7 @@ def start_rke2_server(world: World, host: Host) -> asyncio.Task[int]:
 
 
 def stop_rke2_server(world: World, host: Host) -> None:
-    """`systemctl stop rke2-server`: supervisor and kubelet end, the containers go on."""
+    """Stop rke2-server. The supervisor and the kubelet exit, but containers keep running."""
     if host.jobs.server_start_task is not None:
         host.jobs.server_start_task.cancel()
         host.jobs.server_start_task = None
@@ -66,19 +67,20 @@ async def _restart_until_started(world: World, host: Host) -> int:
 
 
 async def _start_once(world: World, host: Host) -> bool:
-    pace, timeline, log = (
+    """Make one attempt to start RKE2, and return whether it succeeded."""
+    delays, timeline, log = (
         world.delays,
         world.timeline,
         partial(journal.write_rke2_journal_entry, world, host),
     )
     log("info", f"Starting rke2 {layout.RKE2_VERSION} (c4f306e6)")
-    await timeline.sleep(pace.supervisor_start)
+    await timeline.sleep(delays.supervisor_start)
     if databases.read_database(host) is None:
-        # Without a database RKE2 takes it for a rejoin and ends the static pods first.
+        # Without a database, RKE2 assumes a rejoin and stops the static pods first.
         host.processes -= STATIC_POD_PROCESSES
     host.processes |= UNIT_PROCESSES
     log("error", "Sending HTTP/2.0 503 response to 127.0.0.1:47170: starting")
-    await timeline.sleep(pace.etcd_start)
+    await timeline.sleep(delays.etcd_start)
     if host.name in world.faults.start_failure_nodes:
         log("fatal", "starting kubernetes: preparing server: failed to start")
         return False
@@ -87,37 +89,38 @@ async def _start_once(world: World, host: Host) -> bool:
     log("info", "Connection to etcd is ready")
     log("info", "ETCD server is now running")
     while not world.is_etcd_available(host) or membership.is_learner(world, host):
-        await timeline.sleep(pace.join_retry)
-    await timeline.sleep(pace.api_start)
+        await timeline.sleep(delays.join_retry)
+    await timeline.sleep(delays.api_start)
     host.processes |= STATIC_POD_PROCESSES
     log("info", "Kube API server is now running")
     if world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.NEVER_READY:
         await timeline.sleep(math.inf)
-    await timeline.sleep(pace.server_ready)
+    await timeline.sleep(delays.server_ready)
     log("info", "rke2 is up and running")
     _log_systemd_message(world, host, "Started {}.")
     host.units[SERVER_UNIT] = replace(host.units[SERVER_UNIT], active="active", sub="running")
     timeline.call_later(
-        pace.reset_flag_removal, lambda: host.files.remove(databases.RESET_FLAG_PATH)
+        delays.reset_flag_removal, lambda: host.files.remove(databases.RESET_FLAG_PATH)
     )
-    for murmur in world.faults.repeated_log_lines.get(host.name, ()):
-        timeline.start_task(_repeat_log_line(world, host, murmur))
+    for line in world.faults.repeated_log_lines.get(host.name, ()):
+        timeline.start_task(_repeat_log_line(world, host, line))
     timeline.notify_watchers()
     return True
 
 
 async def _repeat_log_line(world: World, host: Host, line: RepeatedLogLine) -> int:
-    said = 0
-    while not line.times or said < line.times:
+    written = 0
+    while not line.times or written < line.times:
         if line.unit == "etcd":
             journal.write_etcd_log(world, host, line.text)
         else:
             journal.write_journal_entry(world, host, SERVER_UNIT, line.text)
-        said += 1
+        written += 1
         await world.timeline.sleep(line.interval)
     return 0
 
 
 def _log_systemd_message(world: World, host: Host, template: str) -> None:
+    """Write a systemd journal entry for rke2-server. `{}` stands for the unit's title."""
     title = f"{SERVER_UNIT} - {host.units[SERVER_UNIT].description}"
     journal.write_journal_entry(world, host, SERVER_UNIT, template.format(title), program="systemd")

@@ -1,4 +1,7 @@
-"""systemctl 255 (Ubuntu 24.04): what it tells of units; what it changes is in `unit_changes`."""
+"""A simulation of systemctl 255 (Ubuntu 24.04).
+
+Verbs that change units are in `unit_changes`.
+"""
 
 import re
 from fnmatch import fnmatchcase
@@ -21,22 +24,25 @@ _RKE2_UNITS = frozenset({"rke2-server.service", "rke2-agent.service"})
 
 
 async def systemctl(call: Invocation) -> int:
-    """`systemctl [OPTIONS] VERB UNITS…`."""
+    """Simulate `systemctl [OPTIONS] VERB UNITS…`."""
     options = call.parse_options(
         "--no-pager -q|--quiet --now --value -l|--full --no-legend --plain -a|--all --failed "
         "--no-block",
         "-p|--property -s|--signal --kill-whom|--kill-who -n|--lines -t|--type --state",
         UNRECOGNIZED_OPTION_TEMPLATE,
     )
-    verb, *words = options.positional or ["list-units"]
-    names = [word if re.search(r"[.*?\[]", word) else f"{word}.service" for word in words]
+    verb, *arguments = options.positional or ["list-units"]
+    names = [
+        argument if re.search(r"[.*?\[]", argument) else f"{argument}.service"
+        for argument in arguments
+    ]
     units = [call.host.units.get(name) or _build_missing_unit(name) for name in names]
     if verb == "reboot":
         return reboot_host(call)
     if verb in MUTATING_VERBS:
         return await change_units(call, verb, names, options)
     if verb == "list-units":
-        _print_unit_list(call, words or ["*"], options)
+        _print_unit_list(call, arguments or ["*"], options)
     elif verb == "show":
         call.write("\n".join(_format_properties(call, unit, options) for unit in units))
     elif verb in ("is-active", "is-failed", "is-enabled"):
@@ -54,7 +60,7 @@ def _build_missing_unit(name: str) -> SystemdUnit:
 
 
 def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptions) -> str:
-    """In the manager's order, not in the order asked for."""
+    """Return the output of `systemctl show`, in systemd's order, not the requested one."""
     name = unit.name
     invocation = call.world.seed.derive_hex("invocation", call.host.name, name, digits=32)
     values = {
@@ -79,13 +85,15 @@ def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptio
         "KillMode": "process" if name in _RKE2_UNITS else "control-group",
         "InvocationID": invocation if unit.started else "",
     }
-    chosen = {
+    requested = {
         key for flag, keys in options.flags_in_order if flag == "-p" for key in keys.split(",")
     }
-    for unknown in chosen - values.keys():
+    for unknown in requested - values.keys():
         call.record_unsupported(f"systemctl property {unknown}")
-    form = "{1}\n" if "--value" in options else "{0}={1}\n"
-    return "".join(form.format(key, values[key]) for key in values if not chosen or key in chosen)
+    template = "{1}\n" if "--value" in options else "{0}={1}\n"
+    return "".join(
+        template.format(key, values[key]) for key in values if not requested or key in requested
+    )
 
 
 def _format_start_time(unit: SystemdUnit) -> str:
@@ -99,20 +107,21 @@ def _get_fragment_path(unit: SystemdUnit) -> str:
         return f"/etc/systemd/system/{unit.name}"
     if unit.is_transient:
         return f"/run/systemd/transient/{unit.name}"
-    folder = "/usr/local/lib" if unit.name in _RKE2_UNITS else "/usr/lib"
-    return f"{folder}/systemd/system/{unit.name}"
+    directory = "/usr/local/lib" if unit.name in _RKE2_UNITS else "/usr/lib"
+    return f"{directory}/systemd/system/{unit.name}"
 
 
 def _run_state_query(call: Invocation, verb: str, unit: SystemdUnit, options: ParsedOptions) -> int:
+    """Simulate `is-active`, `is-failed` or `is-enabled` and return the exit status."""
     file_state = "masked" if unit.masked else unit.file_state or unit.load
-    state, wanted, otherwise = {
+    state, success_states, failure_status = {
         "is-active": (unit.active, _ACTIVE_STATES, 3),
         "is-failed": (unit.active, {"failed"}, 1),
         "is-enabled": (file_state, {"enabled", "static", "transient"}, 1),
     }[verb]
     if "-q" not in options:
         call.print_lines(state)
-    return 0 if state in wanted else 4 if unit.load == "not-found" else otherwise
+    return 0 if state in success_states else 4 if unit.load == "not-found" else failure_status
 
 
 def _print_unit_status(call: Invocation, unit: SystemdUnit) -> None:

@@ -1,4 +1,4 @@
-"""systemd-run 255: one-shot services and timers under a name of the caller's choice."""
+"""A simulation of systemd-run 255, which creates named one-shot services and timers."""
 
 import re
 
@@ -28,17 +28,19 @@ _SECONDS_PER_UNIT = {
 
 
 async def systemd_run(call: Invocation) -> int:
-    """`systemd-run [--quiet] [--no-block] --unit=NAME [--on-active=T] [-p K=V…] -- ARGV…`."""
+    """Simulate `systemd-run [-q] [--no-block] --unit=NAME [--on-active=T] [-p K=V…] -- ARGV…`."""
     flags = "-q|--quiet --no-block -G|--collect"
-    valued = "-u|--unit -p|--property|--timer-property --on-active"
-    options = call.parse_options(flags, valued, UNRECOGNIZED_OPTION_TEMPLATE, stop_at_first=True)
+    value_options = "-u|--unit -p|--property|--timer-property --on-active"
+    options = call.parse_options(
+        flags, value_options, UNRECOGNIZED_OPTION_TEMPLATE, stop_at_first=True
+    )
     if not options.positional:
         raise UsageError("Command line to execute required.")
     name = (options.get("-u") or "run-u71").removesuffix(".service")
     kinds = ["service", "timer"] if "--on-active" in options else ["service"]
-    failed = "Failed to start transient {} unit: {}.".format
+    format_failure = "Failed to start transient {} unit: {}.".format
     if call.user != "root":
-        return call.fail(failed(kinds[-1], "Interactive authentication required"))
+        return call.fail(format_failure(kinds[-1], "Interactive authentication required"))
     if (path := call.shell.find_executable(options.positional[0])) is None:
         return call.fail(
             f"Failed to find executable {options.positional[0]}: No such file or directory"
@@ -46,7 +48,9 @@ async def systemd_run(call: Invocation) -> int:
     service = _build_service(call, options, f"{name}.service", path)
     for kind in kinds:
         if (unit := f"{name}.{kind}") in call.host.units:
-            return call.fail(failed(kind, f"Unit {unit} was already loaded or has a fragment file"))
+            return call.fail(
+                format_failure(kind, f"Unit {unit} was already loaded or has a fragment file")
+            )
     if "--on-active" in options:
         transient_units.start_transient_timer(
             call.world, call.host, service, _parse_seconds(options.values["--on-active"])
@@ -66,19 +70,19 @@ async def systemd_run(call: Invocation) -> int:
 def _build_service(
     call: Invocation, options: ParsedOptions, name: str, path: str
 ) -> TransientService:
-    given = {"StandardOutput": "", "StandardError": "", "RestartSec": "100ms"}
+    properties = {"StandardOutput": "", "StandardError": "", "RestartSec": "100ms"}
     for setting in (value for flag, value in options.flags_in_order if flag == "-p"):
         if not _SUPPORTED_PROPERTY_PATTERN.fullmatch(setting):
             call.record_unsupported(f"systemd-run property {setting}")
         key, _, value = setting.partition("=")
-        given[key] = value.removeprefix("append:")
+        properties[key] = value.removeprefix("append:")
     return TransientService(
         name,
         (path, *options.positional[1:]),
-        remain_after_exit=given.get("RemainAfterExit") in ("yes", "true", "1"),
-        output_paths=(given["StandardOutput"], given["StandardError"]),
-        restart_delay=_parse_seconds(given["RestartSec"])
-        if given.get("Restart") == "on-failure"
+        remain_after_exit=properties.get("RemainAfterExit") in ("yes", "true", "1"),
+        output_paths=(properties["StandardOutput"], properties["StandardError"]),
+        restart_delay=_parse_seconds(properties["RestartSec"])
+        if properties.get("Restart") == "on-failure"
         else None,
     )
 

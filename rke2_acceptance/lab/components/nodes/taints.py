@@ -1,4 +1,4 @@
-"""Taints that the node controllers set and take away."""
+"""The taints that the node controllers add and remove."""
 
 from datetime import UTC, datetime
 
@@ -13,17 +13,17 @@ BLOCKING_EFFECTS = ("NoSchedule", "NoExecute")
 
 
 def get_taints(node: KubeObject) -> list[KubeObject]:
-    """The node's taints."""
+    """Return the node's taints."""
     return node["spec"].get("taints") or []
 
 
 def has_taint(node: KubeObject, key: str) -> bool:
-    """Whether the node has a taint of that key."""
+    """Return whether the node has a taint with this key."""
     return any(taint["key"] == key for taint in get_taints(node))
 
 
 def add_taint(store: ObjectStore, node_name: str, key: str, *effects: str) -> None:
-    """Taint the node, if it is there and has no such taint yet."""
+    """Add the taint if the node exists and has no taint with this key yet."""
     node = store.peek("Node", "", node_name)
     if node is None or has_taint(node, key):
         return
@@ -33,9 +33,9 @@ def add_taint(store: ObjectStore, node_name: str, key: str, *effects: str) -> No
 
 
 def remove_taints(store: ObjectStore, node_name: str, *keys: str) -> None:
-    """Take every taint of these keys away."""
+    """Remove every taint with one of these keys from the node."""
     node = store.peek("Node", "", node_name)
     if node is None or not any(has_taint(node, key) for key in keys):
         return
-    left = [taint for taint in get_taints(node) if taint["key"] not in keys]
-    store.merge("Node", "", node_name, {"spec": {"taints": left or None}})
+    remaining = [taint for taint in get_taints(node) if taint["key"] not in keys]
+    store.merge("Node", "", node_name, {"spec": {"taints": remaining or None}})

@@ -1,4 +1,4 @@
-"""systemctl's verbs that change units."""
+"""The systemctl verbs that change units."""
 
 import asyncio
 import fnmatch
@@ -25,7 +25,7 @@ _VERBS_IMPLIED_BY_NOW = {"enable": "start", "disable": "stop", "mask": "stop"}
 async def change_units(
     call: Invocation, verb: str, names: list[str], options: ParsedOptions
 ) -> int:
-    """Make the change to each unit; the exit status."""
+    """Apply the verb to each unit and return the exit status."""
     if call.user != "root":
         for name in names:
             call.print_error(f"Failed to {verb} {name}: Interactive authentication required.")
@@ -33,12 +33,14 @@ async def change_units(
                 call.print_error(f"See system logs and 'systemctl status {name}' for details.")
         return 1
     units = call.host.units
-    for word in names:
-        if word not in units and set(word).isdisjoint("*?["):
-            why = f"Unit {word} not {'loaded' if verb in _VERBS_FOR_LOADED_UNITS else 'found'}"
-            call.fail(f"Failed to {verb} {word}: {why}.", 1 if verb == "reset-failed" else 5)
-        # One that matched may be gone by its turn: a timer takes its service along.
-        for name in (each for each in fnmatch.filter(units, word) if each in units):
+    for pattern in names:
+        if pattern not in units and set(pattern).isdisjoint("*?["):
+            reason = (
+                f"Unit {pattern} not {'loaded' if verb in _VERBS_FOR_LOADED_UNITS else 'found'}"
+            )
+            call.fail(f"Failed to {verb} {pattern}: {reason}.", 1 if verb == "reset-failed" else 5)
+        # A matching unit may be gone before its turn, because a timer removes its service too.
+        for name in (match for match in fnmatch.filter(units, pattern) if match in units):
             call.rc = await _apply_verb(call, verb, name, options) or call.rc
             if "--now" in options and verb in _VERBS_IMPLIED_BY_NOW:
                 call.rc = (
@@ -61,8 +63,8 @@ async def _apply_verb(call: Invocation, verb: str, name: str, options: ParsedOpt
         case "stop":
             return await _stop_unit(call, name)
         case "kill":
-            hard = (options.get("-s") or "").upper() in ("SIGKILL", "KILL", "9")
-            (actions.kill_unit if hard else actions.stop_unit)(call.world, call.host, name)
+            is_sigkill = (options.get("-s") or "").upper() in ("SIGKILL", "KILL", "9")
+            (actions.kill_unit if is_sigkill else actions.stop_unit)(call.world, call.host, name)
         case "mask" if not unit.masked:
             call.files.put(link, FileEntry(FileType.LINK, 0o777, target="/dev/null"))
             call.print_error(f"Created symlink {link} \u2192 /dev/null.")
@@ -106,12 +108,15 @@ async def _start_unit(call: Invocation, name: str, options: ParsedOptions) -> in
 
 
 async def wait_for_job(job: asyncio.Task[int]) -> int | None:
-    """Its status, None if it was cancelled; the job goes on when whoever waits is gone."""
+    """Wait for the job and return its status, or None if it was cancelled.
+
+    The job keeps running if the caller is cancelled.
+    """
     await asyncio.wait({job})
     return None if job.cancelled() else job.result()
 
 
 def report_job_failure(call: Invocation, name: str, reason: str) -> int:
-    """Say so in systemd's words; 1."""
+    """Print systemd's message for a failed job and return exit status 1."""
     call.print_error(f"Job for {name} failed because {reason}.")
     return call.fail(f'See "systemctl status {name}" and "journalctl -xeu {name}" for details.')

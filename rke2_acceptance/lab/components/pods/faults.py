@@ -1,4 +1,4 @@
-"""Faults of pods, their controllers, images and budgets, by namespace, label and node."""
+"""Faults of pods and their controllers, images and PodDisruptionBudgets."""
 
 from collections.abc import Iterator
 from datetime import timedelta
@@ -20,74 +20,81 @@ _SYSTEM_NAMESPACE = "kube-system"
 _WORKLOAD_IMAGE = "docker.io/library/nginx:1.27"
 
 
-@fault("pods-crash-loop", "the pods with the label crash as often as they are started")
+@fault("pods-crash-loop", "the pods with the label are crash-looping")
 def inject_pods_crash_loop(
     world: World, label: str, namespace: str = _SYSTEM_NAMESPACE, node: str = ""
 ) -> None:
-    """Those that come in their place, too."""
-    world.faults.crashing_pods.append(pods := _parse_pod_selector(label, namespace, node))
-    for item in _select_pods(world, pods):
-        for status in item["status"].get("containerStatuses", []):
+    """Make the selected pods crash-loop, and also any pods that replace them."""
+    world.faults.crashing_pods.append(selector := _parse_pod_selector(label, namespace, node))
+    for pod in _select_pods(world, selector):
+        for status in pod["status"].get("containerStatuses", []):
             status["restartCount"] = status.get("restartCount", 0) + 7
-        if item["status"].get("containerStatuses"):
-            text = f"back-off 5m0s restarting failed container in pod {item['metadata']['name']}"
-            pod_status.mark_containers_waiting(item, "CrashLoopBackOff", text, world.now())
-        world.objects.put(item)
+        if pod["status"].get("containerStatuses"):
+            text = f"back-off 5m0s restarting failed container in pod {pod['metadata']['name']}"
+            pod_status.mark_containers_waiting(pod, "CrashLoopBackOff", text, world.now())
+        world.objects.put(pod)
 
 
-@fault("pods-missing", "the pods with the label are gone, and nobody makes up for them")
+@fault("pods-missing", "the pods with the label are missing and are not replaced")
 def inject_pods_missing(
     world: World, label: str, namespace: str = _SYSTEM_NAMESPACE, node: str = ""
 ) -> None:
-    """One fewer, all others Running."""
-    for item in _select_pods(world, _parse_pod_selector(label, namespace, node)):
+    """Delete the selected pods while all other pods stay Running."""
+    for pod in _select_pods(world, _parse_pod_selector(label, namespace, node)):
         for kind in ("Pod", "CiliumEndpoint"):
-            world.objects.delete(kind, namespace, item["metadata"]["name"])
+            world.objects.delete(kind, namespace, pod["metadata"]["name"])
 
 
-@fault("pods-moved", "the pods with the label on one node run on another, beside those there")
+@fault(
+    "pods-moved", "the pods with the label are moved from the node `source` to the node `target`"
+)
 def inject_pods_moved(
     world: World, label: str, source: str, target: str, namespace: str = _SYSTEM_NAMESPACE
 ) -> None:
-    """As many as before: two on one node, none on the other."""
+    """Move the selected pods to another node without changing their total number."""
     host = require_host(world, target)
-    for item in _select_pods(
+    for pod in _select_pods(
         world, _parse_pod_selector(label, namespace, require_host(world, source).name)
     ):
-        item["spec"]["nodeName"] = host.name
-        item["status"]["hostIP"] = host.machine.address
-        if item["spec"].get("hostNetwork"):
-            pod_status.set_pod_address(item, host.machine.address)
-        world.objects.put(item)
+        pod["spec"]["nodeName"] = host.name
+        pod["status"]["hostIP"] = host.machine.address
+        if pod["spec"].get("hostNetwork"):
+            pod_status.set_pod_address(pod, host.machine.address)
+        world.objects.put(pod)
 
 
-@fault("pod-terminating", "the pods with the label are deleted, and do not go")
+@fault("pod-terminating", "the pods with the label are stuck in Terminating")
 def inject_pod_terminating(
     world: World, label: str, namespace: str = _SYSTEM_NAMESPACE, node: str = ""
 ) -> None:
-    """Their phase is Running still."""
-    world.faults.stuck_terminating_pods.append(pods := _parse_pod_selector(label, namespace, node))
-    for item in _select_pods(world, pods):
-        item["metadata"]["deletionTimestamp"] = builders.format_timestamp(world.now())
-        item["metadata"]["deletionGracePeriodSeconds"] = 30
-        world.objects.put(item)
+    """Mark the selected pods as deleted while their phase stays Running."""
+    world.faults.stuck_terminating_pods.append(
+        selector := _parse_pod_selector(label, namespace, node)
+    )
+    for pod in _select_pods(world, selector):
+        pod["metadata"]["deletionTimestamp"] = builders.format_timestamp(world.now())
+        pod["metadata"]["deletionGracePeriodSeconds"] = 30
+        world.objects.put(pod)
 
 
-@fault("eviction-accepted-but-pod-stays", "evictions of pods with the label are accepted: 201")
+@fault(
+    "eviction-accepted-but-pod-stays",
+    "evictions of pods with the label return 201, but the pods stay",
+)
 def inject_stuck_eviction(
     world: World, label: str, namespace: str = _SYSTEM_NAMESPACE, node: str = ""
 ) -> None:
-    """They are deleted then, and do not go."""
+    """Make the selected pods stay in Terminating once they are evicted."""
     world.faults.stuck_terminating_pods.append(_parse_pod_selector(label, namespace, node))
 
 
-@fault("pods-pending", "the pods with the label are not scheduled: no node is as they want it")
+@fault("pods-pending", "the pods with the label are Pending because no node matches their selector")
 def inject_pods_pending(
     world: World, label: str, namespace: str = _SYSTEM_NAMESPACE, node: str = ""
 ) -> None:
-    """Their template asks for a label that no node has."""
+    """Unschedule the selected pods and give them a node selector that matches no node."""
     count, now = len(list(world.objects.iterate("Node"))), world.now()
-    why = (
+    message = (
         f"0/{count} nodes are available: {count} node(s) didn't match Pod's node affinity/selector."
     )
     for pod in _select_pods(world, _parse_pod_selector(label, namespace, node)):
@@ -96,33 +103,33 @@ def inject_pods_pending(
         pod["spec"].pop("nodeName", None)
         pod["status"] = {"phase": "Pending", "qosClass": "BestEffort"}
         conditions.set_condition(
-            pod, "PodScheduled", now, value=False, message=why, reason="Unschedulable"
+            pod, "PodScheduled", now, value=False, message=message, reason="Unschedulable"
         )
         world.objects.put(pod)
 
 
-@fault("image-pull-fails", "no registry has images whose name contains this")
+@fault("image-pull-fails", "images whose name contains this text cannot be pulled")
 def inject_image_pull_fails(world: World, image: str) -> None:
-    """For pods that are made from now on."""
+    """Make matching image pulls fail for pods that are created from now on."""
     world.faults.unpullable_images.append(image)
 
 
-@fault("component-label-lost", "the pods of a component have lost the label: it selects nothing")
+@fault("component-label-lost", "a component's pods have lost the label, so it selects nothing")
 def inject_component_label_lost(
     world: World, label: str, namespace: str = _SYSTEM_NAMESPACE
 ) -> None:
-    """A chart that changed (rke2#5848)."""
+    """Remove the label from its pods, as a changed chart would (rke2#5848)."""
     key = label.partition("=")[0]
-    for item in _select_pods(world, _parse_pod_selector(label, namespace, "")):
-        item["metadata"]["labels"].pop(key)
-        world.objects.put(item)
+    for pod in _select_pods(world, _parse_pod_selector(label, namespace, "")):
+        pod["metadata"]["labels"].pop(key)
+        world.objects.put(pod)
 
 
-@fault("pdb-forbids", "a budget forbids every eviction of pods with the label")
+@fault("pdb-forbids", "a PodDisruptionBudget forbids every eviction of pods with the label")
 def inject_blocking_pdb(
     world: World, label: str, namespace: str = _SYSTEM_NAMESPACE, name: str = "nothing-may-go"
 ) -> None:
-    """A drain waits for ever."""
+    """Add a PodDisruptionBudget that blocks a drain forever."""
     spec = {
         "maxUnavailable": 0,
         "selector": {"matchLabels": _parse_pod_selector(label, namespace, "").labels},
@@ -141,7 +148,7 @@ def inject_blocking_pdb(
 def inject_unmanaged_pod(
     world: World, node: str, name: str = "by-hand", namespace: str = "default"
 ) -> None:
-    """Only --force lets a drain remove it."""
+    """Add a pod without a controller, which a drain removes only with --force."""
     _add_running_pod(world, node, name, namespace)
 
 
@@ -149,7 +156,7 @@ def inject_unmanaged_pod(
 def inject_emptydir_pod(
     world: World, node: str, name: str = "scratch", namespace: str = "default"
 ) -> None:
-    """What is in it is lost when it is evicted."""
+    """Add a pod with an emptyDir volume, whose data is lost on eviction."""
     _add_running_pod(world, node, name, namespace, empty_dirs=("cache",))
 
 
@@ -159,18 +166,20 @@ def _add_running_pod(
     host, store, seed = require_host(world, node), world.objects, world.seed
     if store.peek("Node", "", node) is None or not world.phase.has_reached(Phase.E):
         return
-    shape = PodTemplate(
+    template = PodTemplate(
         name, namespace, node, {"app": name}, None, name, _WORKLOAD_IMAGE, scratch=empty_dirs
     )
-    shape.host_address, created = host.machine.address, seed.created_at - timedelta(minutes=4)
+    template.host_address, created = host.machine.address, seed.created_at - timedelta(minutes=4)
     if empty_dirs:
-        hashed = shape.labels["pod-template-hash"] = seed.derive_name_suffix(name, digits=9)
-        shape.name = f"{name}-{hashed}-{seed.derive_name_suffix(name, node, digits=5)}"
-        shape.owner = "ReplicaSet", f"{name}-{hashed}"
+        template_hash = template.labels["pod-template-hash"] = seed.derive_name_suffix(
+            name, digits=9
+        )
+        template.name = f"{name}-{template_hash}-{seed.derive_name_suffix(name, node, digits=5)}"
+        template.owner = "ReplicaSet", f"{name}-{template_hash}"
     if store.peek("Namespace", "", namespace) is None:
         store.put(builders.build_namespace(seed, namespace, created))
-    add_pod_to_host(world, host, shape, created)
-    for owner in build_pod_owners(seed, [shape], created):
+    add_pod_to_host(world, host, template, created)
+    for owner in build_pod_owners(seed, [template], created):
         store.put(owner)
 
 

@@ -1,6 +1,6 @@
-"""What runs inside the lab's containers, for `kubectl exec` and the API's own exec.
+"""Runs programs inside the lab's containers, for `kubectl exec` and the exec API.
 
-Which programs are in which image: `rke2_acceptance/lab/cluster/kubelet/images.py`.
+`rke2_acceptance/lab/cluster/kubelet/images.py` lists the programs in each image.
 """
 
 from importlib import import_module
@@ -16,7 +16,10 @@ from rke2_acceptance.lab.tools.call import Invocation
 
 
 class ExecStartError(Exception):
-    """The API's refusal to start a program; without an HTTP `code` it had agreed to run it."""
+    """A program could not be started in a container.
+
+    `code` is the HTTP status, or None if the API server had already accepted the request.
+    """
 
     def __init__(self, text: str, code: int | None = None, reason: str = "InternalError") -> None:
         super().__init__(text)
@@ -24,7 +27,7 @@ class ExecStartError(Exception):
 
 
 def container_not_found_error(name: str) -> ExecStartError:
-    """The kubelet runs no such container now."""
+    """Return the error for a container that the kubelet is not running."""
     return ExecStartError(
         f'Internal error occurred: unable to upgrade connection: container not found ("{name}")'
     )
@@ -39,10 +42,10 @@ def find_pod_host(world: World, pod: KubeObject) -> Host | None:
 
 
 def require_container_host(world: World, pod: KubeObject, container: str) -> Host:
-    """The host whose kubelet runs the container; a NotStartedError if the API finds none."""
+    """Return the host that runs the container, or raise ExecStartError."""
     name = pod["metadata"]["name"]
     host = find_pod_host(world, pod)
-    if container not in [each["name"] for each in pod["spec"]["containers"]]:
+    if container not in [spec["name"] for spec in pod["spec"]["containers"]]:
         text = f"container {container} is not valid for pod {name}"
         raise ExecStartError(text, 400, "BadRequest")
     if host is None:
@@ -58,73 +61,78 @@ def require_container_host(world: World, pod: KubeObject, container: str) -> Hos
 async def run_in_pod(
     shell: Shell, streams: Streams, pod: KubeObject, container: str, command: list[str]
 ) -> int:
-    """Run a command in that container, or in the first; its exit status, or a NotStartedError."""
+    """Run a command in the named container, or the first one, and return its exit status.
+
+    Raise ExecStartError if the command cannot be started.
+    """
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     container = container or pod["spec"]["containers"][0]["name"]
     host = require_container_host(shell.world, pod, container)
     if pod.get("status", {}).get("phase") in ("Succeeded", "Failed"):
         raise container_not_found_error(container)
     line = " ".join(command)
-    place = f"{namespace}/{name}"
+    pod_key = f"{namespace}/{name}"
     for reply in shell.world.replies:
-        if reply.matches_pod_command(place, line):
+        if reply.matches_pod_command(pod_key, line):
             await reply.consume_and_wait()
             streams.out += reply.stdout * reply.repeat
             streams.err += reply.stderr * reply.repeat
             return reply.rc
     image = find_image(containers.get_container_spec(pod, container)["image"])
     if image is None:
-        shell.session.unsupported.append(f"exec in {place}: {line}")
+        shell.session.unsupported.append(f"exec in {pod_key}: {line}")
         raise _executable_not_found_error(command[0])
-    inside = shell.fork(user="root", variables=containers.build_pod_environment(pod), name="sh")
+    pod_shell = shell.fork(user="root", variables=containers.build_pod_environment(pod), name="sh")
     function = image.container_programs.get(command[0].rpartition("/")[2])
     if function is not None:
-        inside.host = host
+        pod_shell.host = host
         return await _run_simulated_program(
-            Invocation(inside, tuple(command), streams), pod, function
+            Invocation(pod_shell, tuple(command), streams), pod, function
         )
-    inside.host = shell.world.containers.get_or_create(shell.world, pod, container).host
-    inside.cwd = "/"
-    path = inside.find_executable(command[0])
+    pod_shell.host = shell.world.containers.get_or_create(shell.world, pod, container).host
+    pod_shell.cwd = "/"
+    path = pod_shell.find_executable(command[0])
     if path is None:
         raise _executable_not_found_error(command[0])
     try:
-        return await inside.execute_path(path, command, streams)
-    except ShellExitError as leave:
-        return leave.rc
+        return await pod_shell.execute_path(path, command, streams)
+    except ShellExitError as shell_exit:
+        return shell_exit.rc
 
 
 async def in_pod(call: Invocation) -> int:
-    """What only containers have, run by a shell in one."""
-    world, place = call.world, call.host.pod
-    assert place is not None
-    pod = world.objects.get("Pod", *place)
+    """Run a program that exists only in containers, when a container's shell calls it."""
+    world, pod_key = call.world, call.host.pod
+    assert pod_key is not None
+    pod = world.objects.get("Pod", *pod_key)
     if pod is None:
-        return 137  # killed with its pod
-    images = (find_image(each["image"]) for each in pod["spec"]["containers"])
+        # The process was killed together with its pod.
+        return 137
+    images = (find_image(spec["image"]) for spec in pod["spec"]["containers"])
     image = next(image for image in images if image and call.name in image.container_programs)
-    inside = call.shell.fork()
-    inside.host = find_pod_host(world, pod) or inside.host
+    pod_shell = call.shell.fork()
+    pod_shell.host = find_pod_host(world, pod) or pod_shell.host
     return await _run_simulated_program(
-        Invocation(inside, call.argv, call.streams), pod, image.container_programs[call.name]
+        Invocation(pod_shell, call.argv, call.streams), pod, image.container_programs[call.name]
     )
 
 
 async def _run_simulated_program(call: Invocation, pod: KubeObject, function_path: str) -> int:
-    family, _, attribute = function_path.rpartition(".")
-    program = getattr(import_module(f"rke2_acceptance.lab.components.{family}"), attribute)
-    return await call.run(lambda it: program(it, pod))
+    """Import the function at this dotted path below `components` and run it for the pod."""
+    module, _, attribute = function_path.rpartition(".")
+    program = getattr(import_module(f"rke2_acceptance.lab.components.{module}"), attribute)
+    return await call.run(lambda invocation: program(invocation, pod))
 
 
 async def run_kubectl_exec(
     call: Invocation, pod: KubeObject, container: str, command: list[str]
 ) -> int:
-    """`kubectl exec`, once it has found the pod."""
+    """Run the command of `kubectl exec` in the pod and report errors as kubectl does."""
     try:
         rc = await run_in_pod(call.shell, call.streams, pod, container, command)
-    except ExecStartError as refusal:
-        server = "Error from server" + (f" ({refusal.reason})" if refusal.reason else "")
-        return call.fail(f"{'error' if refusal.code is None else server}: {refusal}")
+    except ExecStartError as error:
+        server = "Error from server" + (f" ({error.reason})" if error.reason else "")
+        return call.fail(f"{'error' if error.code is None else server}: {error}")
     if rc:
         call.print_error(f"command terminated with exit code {rc}")
     return rc

@@ -1,4 +1,4 @@
-"""nslookup in containers: BIND's of jessie-dnsutils (9.9), and busybox' (captures: dns2.out)."""
+"""The nslookup of jessie-dnsutils (BIND 9.9) and of busybox (captures: dns2.out)."""
 
 from collections.abc import Iterable
 
@@ -9,41 +9,52 @@ from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
 async def run_bind_nslookup(call: Invocation, pod: KubeObject) -> int:
-    """`nslookup NAME`: the search list comes first, and only IPv4 is asked for."""
+    """Simulate BIND's `nslookup NAME`, which uses the search list and queries only IPv4."""
     if not _contact_dns_server(call, "#"):
         return 1
     (name,) = call.arguments
-    found = dns.resolve_name_in_pod(call.world.objects, pod, name)
-    return _print_addresses(call, *found) if found else _print_addresses(call, name, None)
+    resolved = dns.resolve_name_in_pod(call.world.objects, pod, name)
+    return _print_addresses(call, *resolved) if resolved else _print_addresses(call, name, None)
 
 
 async def run_busybox_nslookup(call: Invocation, pod: KubeObject) -> int:
-    """`nslookup NAME`: a name with a dot is asked for as it is, whatever the search list."""
+    """Simulate busybox's `nslookup NAME`, which ignores the search list for dotted names."""
     if not _contact_dns_server(call, ":"):
         return 1
     (name,) = call.arguments
-    wanted = (
-        [name] if "." in name else [f"{name}.{each}" for each in dns.get_dns_search_domains(pod)]
+    candidates = (
+        [name]
+        if "." in name
+        else [f"{name}.{domain}" for domain in dns.get_dns_search_domains(pod)]
     )
-    ipv4 = [(each, dns.find_service_addresses(call.world.objects, each)) for each in wanted]
-    ipv6 = [(each, None if found is None else found[:0]) for each, found in ipv4]
-    return max(_print_addresses(call, *answer) for answer in ipv4 + ipv6)
+    ipv4 = [
+        (candidate, dns.find_service_addresses(call.world.objects, candidate))
+        for candidate in candidates
+    ]
+    ipv6 = [
+        (candidate, None if addresses is None else addresses[:0]) for candidate, addresses in ipv4
+    ]
+    return max(_print_addresses(call, *record) for record in ipv4 + ipv6)
 
 
 def _contact_dns_server(call: Invocation, port_separator: str) -> bool:
+    """Print the DNS server's address or a timeout, and return whether CoreDNS is available."""
     if len(call.arguments) != 1 or call.arguments[0].startswith("-"):
-        raise UsageError(f"nslookup: the lab knows one name and no option, not {call.arguments}")
-    answered = dns.is_coredns_available(call.world.objects)
+        raise UsageError(
+            f"nslookup: the lab supports only one name without options, not {call.arguments}"
+        )
+    is_available = dns.is_coredns_available(call.world.objects)
     server = (
         f"Server:\t\t{layout.CLUSTER_DNS_IP}\nAddress:\t{layout.CLUSTER_DNS_IP}{port_separator}53\n"
     )
     call.print_lines(
-        server if answered else ";; connection timed out; no servers could be reached\n"
+        server if is_available else ";; connection timed out; no servers could be reached\n"
     )
-    return answered
+    return is_available
 
 
 def _print_addresses(call: Invocation, name: str, addresses: Iterable[str] | None) -> int:
+    """Print the addresses, or NXDOMAIN for None, and return the exit status."""
     if addresses is None:
         call.print_lines(f"** server can't find {name}: NXDOMAIN\n")
         return 1

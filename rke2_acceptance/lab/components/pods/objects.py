@@ -1,4 +1,4 @@
-"""Builds Pod objects as kubelet and API server leave them."""
+"""Builders for Pod objects as the kubelet and the API server write them."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -7,33 +7,38 @@ from rke2_acceptance.lab.api.builders import build_metadata, format_timestamp
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.model.seed import Seed
 
-# The annotation of what stands for a static pod in the API; its value is the manifest's hash.
+# This annotation marks the mirror pod of a static pod. Its value is the manifest's hash.
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 
 
 @dataclass(slots=True)
 class PodTemplate:
-    """What differs between pods."""
+    """The properties from which a Pod object is built."""
 
     name: str
     namespace: str
     node: str | None
     labels: dict[str, str]
-    owner: tuple[str, str] | None  # kind and name of the controller; `Node` makes a mirror pod
+    # The kind and name of the controller. The kind `Node` makes it a mirror pod.
+    owner: tuple[str, str] | None
     container: str
     image: str
     phase: str = "Running"  # `Running`, `Pending` or `Succeeded`
-    address: str | None = None  # the pod IP; the host's own with `host_network`
+    # The pod IP, which is the host's address with `host_network`.
+    address: str | None = None
     host_address: str | None = None
     host_network: bool = False
     node_selector: dict[str, str] | None = None
-    tolerates: tuple[str, ...] = ()  # keys of taints that it tolerates; an empty key is every taint
-    scratch: tuple[str, ...] = ()  # names of its emptyDir volumes, which a drain empties
-    sidecars: tuple[str, ...] = ()  # names of containers beside the first one
+    # The keys of the tolerated taints. An empty key tolerates every taint.
+    tolerates: tuple[str, ...] = ()
+    # The names of its emptyDir volumes, whose data a drain deletes.
+    scratch: tuple[str, ...] = ()
+    # The names of the containers other than the first.
+    sidecars: tuple[str, ...] = ()
 
 
 def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObject:
-    """A pod of that shape."""
+    """Return a Pod object built from the template."""
     uid, labels = seed.derive_uuid("pod", template.namespace, template.name), dict(template.labels)
     metadata = build_metadata(
         template.name, uid, created, labels=labels, namespace=template.namespace
@@ -43,10 +48,10 @@ def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObjec
         uid = seed.derive_uuid(kind.lower(), owner)
         metadata["ownerReferences"] = build_owner_references(kind, owner, uid, controller=True)
     if kind == "Node":
-        hashed = seed.derive_hex("static", template.name, digits=32)
+        manifest_hash = seed.derive_hex("static", template.name, digits=32)
         config = {
-            "hash": hashed,
-            "mirror": hashed,
+            "hash": manifest_hash,
+            "mirror": manifest_hash,
             "seen": format_timestamp(created),
             "source": "file",
         }
@@ -61,7 +66,7 @@ def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObjec
 
 
 def build_pod_spec(template: PodTemplate) -> KubeObject:
-    """What a pod of that shape runs, wherever it runs: also its controller's template."""
+    """Return the pod's spec without a node name, which also serves as a controller's template."""
     names, exists = (template.container, *template.sidecars), {"operator": "Exists"}
     spec = {
         "containers": [{"image": template.image, "name": name} for name in names],
@@ -77,29 +82,44 @@ def build_pod_spec(template: PodTemplate) -> KubeObject:
 
 
 def build_owner_references(kind: str, name: str, uid: str, **flags: bool) -> list[KubeObject]:
-    """The `ownerReferences` of what belongs to that object."""
+    """Return the `ownerReferences` for an object that belongs to this owner."""
     group = "" if kind in ("Node", "Pod", "Service") else "batch/" if kind == "Job" else "apps/"
     return [{"apiVersion": f"{group}v1", **flags, "kind": kind, "name": name, "uid": uid}]
 
 
 def _build_pod_status(template: PodTemplate, since: str) -> KubeObject:
-    def condition(kind: str, holds: bool, **more: str) -> KubeObject:
-        return {"lastTransitionTime": since, "status": str(holds), "type": kind, **more}
+    def condition(kind: str, is_true: bool, **extra_fields: str) -> KubeObject:
+        return {"lastTransitionTime": since, "status": str(is_true), "type": kind, **extra_fields}
 
     if template.phase == "Pending":
-        why = "0/3 nodes are available: 3 node(s) had untolerated taint(s)."
+        message = "0/3 nodes are available: 3 node(s) had untolerated taint(s)."
         return {
-            "conditions": [condition("PodScheduled", False, message=why, reason="Unschedulable")]
+            "conditions": [
+                condition("PodScheduled", False, message=message, reason="Unschedulable")
+            ]
         }
-    runs = template.phase == "Running"
-    ended = {"exitCode": 0, "finishedAt": since, "reason": "Completed", "startedAt": since}
-    state: KubeObject = {"running": {"startedAt": since}} if runs else {"terminated": ended}
-    holds = {"Initialized": True, "Ready": runs, "ContainersReady": runs, "PodScheduled": True}
-    life = {"ready": runs, "restartCount": 0, "started": runs}
+    is_running = template.phase == "Running"
+    terminated = {"exitCode": 0, "finishedAt": since, "reason": "Completed", "startedAt": since}
+    state: KubeObject = (
+        {"running": {"startedAt": since}} if is_running else {"terminated": terminated}
+    )
+    conditions = {
+        "Initialized": True,
+        "Ready": is_running,
+        "ContainersReady": is_running,
+        "PodScheduled": True,
+    }
+    readiness = {"ready": is_running, "restartCount": 0, "started": is_running}
     status = {
-        "conditions": [condition(*each) for each in holds.items()],
+        "conditions": [condition(*pair) for pair in conditions.items()],
         "containerStatuses": [
-            {"image": template.image, "imageID": "", "name": name, **life, "state": dict(state)}
+            {
+                "image": template.image,
+                "imageID": "",
+                "name": name,
+                **readiness,
+                "state": dict(state),
+            }
             for name in (template.container, *template.sidecars)
         ],
         "startTime": since,

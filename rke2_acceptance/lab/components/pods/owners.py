@@ -1,4 +1,4 @@
-"""The controllers of the built-in pods, whose templates make up for an evicted one."""
+"""The controllers of the built-in pods, which replace a pod after it is evicted."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
@@ -13,26 +13,26 @@ from rke2_acceptance.lab.components.pods.objects import (
 )
 from rke2_acceptance.lab.model.seed import Seed
 
-# Labels that a controller adds to what its template says.
+# A controller adds these labels to those in its template.
 CONTROLLER_ADDED_LABELS = frozenset({"controller-revision-hash", "pod-template-hash"})
 
 
 def build_pod_owners(
     seed: Seed, templates: Iterable[PodTemplate], created: datetime
 ) -> Iterator[KubeObject]:
-    """The controllers that own these pods."""
+    """Yield the DaemonSets, Deployments, ReplicaSets and StatefulSets that own these pods."""
     owned = defaultdict(list)
-    for shape in templates:
-        if shape.owner and shape.owner[0] in ("DaemonSet", "ReplicaSet", "StatefulSet"):
-            owned[*shape.owner, shape.namespace].append(shape)
+    for pod in templates:
+        if pod.owner and pod.owner[0] in ("DaemonSet", "ReplicaSet", "StatefulSet"):
+            owned[*pod.owner, pod.namespace].append(pod)
     for (kind, name, _), pods in owned.items():
         item = _build_owner(seed, kind, name, pods, created)
         if kind == "ReplicaSet":
-            above = name.rpartition("-")[0]
-            yield _build_owner(seed, "Deployment", above, pods, created)
-            uid = seed.derive_uuid("deployment", above)
+            deployment_name = name.rpartition("-")[0]
+            yield _build_owner(seed, "Deployment", deployment_name, pods, created)
+            uid = seed.derive_uuid("deployment", deployment_name)
             owner = build_owner_references(
-                "Deployment", above, uid, blockOwnerDeletion=True, controller=True
+                "Deployment", deployment_name, uid, blockOwnerDeletion=True, controller=True
             )
             item["metadata"]["ownerReferences"] = owner
         yield item
@@ -47,7 +47,7 @@ def _build_owner(
     metadata = build_metadata(name, uid, created, generation=1, labels=labels, namespace=namespace)
     template = {"metadata": {"labels": dict(labels)}, "spec": build_pod_spec(pods[0])}
     spec: KubeObject = {"selector": {"matchLabels": dict(labels)}, "template": template}
-    count, running = len(pods), sum(shape.phase == "Running" for shape in pods)
+    count, running = len(pods), sum(pod.phase == "Running" for pod in pods)
     if kind == "DaemonSet":
         template["spec"].setdefault("volumes", []).extend(
             {"name": f"cni-{index}", "hostPath": {"path": path, "type": "DirectoryOrCreate"}}

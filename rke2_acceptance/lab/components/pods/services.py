@@ -1,4 +1,4 @@
-"""Services and their EndpointSlices: the built-in ones, and what follows from a selector."""
+"""The built-in Services, and the EndpointSlices that are derived from selectors."""
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
@@ -18,7 +18,8 @@ _SERVICE_NETWORK = IPv4Network(layout.SERVICE_CIDR)
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 _FIRST_DYNAMIC_OFFSET = 16
 _DNS_PORTS = [("udp-53", 53, "UDP", 53), ("tcp-53", 53, "TCP", 53)]
-# Name, place in the service range, selector and ports; the first two are there before a CNI.
+# Each row has the name, the offset in the service range, the selector and the ports. The first two
+# Services exist before a CNI is installed.
 _BUILT_IN_SERVICES: tuple[tuple[str, int, dict[str, str], list[tuple[str, int, str, int]]], ...] = (
     ("kubernetes", 1, {}, [("https", 443, "TCP", 6443)]),
     ("rke2-coredns-rke2-coredns", 10, {"k8s-app": "kube-dns"}, _DNS_PORTS),
@@ -37,7 +38,10 @@ _PORT_FIELDS = ("name", "port", "protocol", "targetPort")
 def build_built_in_services(
     seed: Seed, phase: Phase, servers: Iterable[Host], created: datetime
 ) -> Iterator[KubeObject]:
-    """The Services that exist at that phase, and the slice of `kubernetes`, which has no pods."""
+    """Yield the Services that exist at this phase, and the EndpointSlice of `kubernetes`.
+
+    That Service has no selector, so its slice cannot be derived from pods.
+    """
     count = (
         len(_BUILT_IN_SERVICES)
         if phase.has_reached(Phase.E)
@@ -46,9 +50,9 @@ def build_built_in_services(
         else 1
     )
     for name, number, selector, ports in _BUILT_IN_SERVICES[:count]:
-        space, address = "kube-system" if selector else "default", str(_SERVICE_NETWORK[number])
+        namespace, address = "kube-system" if selector else "default", str(_SERVICE_NETWORK[number])
         metadata = build_metadata(
-            name, seed.derive_uuid("service", space, name), created, namespace=space
+            name, seed.derive_uuid("service", namespace, name), created, namespace=namespace
         )
         if number in _LABELS_BY_OFFSET:
             metadata["labels"] = dict(_LABELS_BY_OFFSET[number])
@@ -66,16 +70,21 @@ def build_built_in_services(
         item = {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
         yield {**item, "status": {"loadBalancer": {}}}
         if not selector:
-            uid, labels = seed.derive_uuid("endpointslice", space, name), {SERVICE_NAME_LABEL: name}
+            uid, labels = (
+                seed.derive_uuid("endpointslice", namespace, name),
+                {SERVICE_NAME_LABEL: name},
+            )
             addresses = (host.machine.address for host in servers)
-            ends = [{"addresses": [each], "conditions": {"ready": True}} for each in addresses]
+            endpoints = [{"addresses": [ip], "conditions": {"ready": True}} for ip in addresses]
             yield _assemble_endpoint_slice(
-                build_metadata(name, uid, created, labels=labels, namespace=space), spec, ends
+                build_metadata(name, uid, created, labels=labels, namespace=namespace),
+                spec,
+                endpoints,
             )
 
 
 def allocate_cluster_ip(store: ObjectStore, seed: Seed, *names: str) -> str:
-    """A cluster address that no Service has, as random as the real allocator's."""
+    """Return a pseudo-random cluster IP that no Service uses."""
     taken = {item["spec"].get("clusterIP") for item in store.iterate("Service")}
     span = _SERVICE_NETWORK.num_addresses - _FIRST_DYNAMIC_OFFSET - 1
     number = seed.derive_integer("cluster address", *names) % span
@@ -87,24 +96,28 @@ def allocate_cluster_ip(store: ObjectStore, seed: Seed, *names: str) -> str:
 def build_endpoint_slice(
     seed: Seed, store: ObjectStore, service_object: KubeObject, created: datetime
 ) -> KubeObject | None:
-    """The slice that the Service's selector makes of the pods there are; None without selector."""
+    """Return the Service's EndpointSlice, or None if the Service has no selector."""
     if not (selector := service_object["spec"].get("selector")):
         return None
-    space, service, uid = (service_object["metadata"][key] for key in ("namespace", "name", "uid"))
-    name = f"{service}-{seed.derive_name_suffix('slice', space, service, digits=5)}"
-    if made := store.peek("EndpointSlice", space, name):
-        metadata = dict(made["metadata"])
+    namespace, service, uid = (
+        service_object["metadata"][key] for key in ("namespace", "name", "uid")
+    )
+    name = f"{service}-{seed.derive_name_suffix('slice', namespace, service, digits=5)}"
+    if existing := store.peek("EndpointSlice", namespace, name):
+        metadata = dict(existing["metadata"])
     else:
         owner = build_owner_references("Service", service, uid, controller=True)
-        more = {
+        extra_fields = {
             "labels": {SERVICE_NAME_LABEL: service},
-            "namespace": space,
+            "namespace": namespace,
             "ownerReferences": owner,
         }
-        metadata = build_metadata(name, seed.derive_uuid("endpointslice", uid), created, **more)
-    pods = (pod for pod in store.iterate("Pod", space) if has_labels(pod, selector))
-    ends = [_build_endpoint(pod) for pod in pods if pod["status"].get("podIP")]
-    return _assemble_endpoint_slice(metadata, service_object["spec"], ends)
+        metadata = build_metadata(
+            name, seed.derive_uuid("endpointslice", uid), created, **extra_fields
+        )
+    pods = (pod for pod in store.iterate("Pod", namespace) if has_labels(pod, selector))
+    endpoints = [_build_endpoint(pod) for pod in pods if pod["status"].get("podIP")]
+    return _assemble_endpoint_slice(metadata, service_object["spec"], endpoints)
 
 
 def _assemble_endpoint_slice(
@@ -123,11 +136,11 @@ def _assemble_endpoint_slice(
 
 
 def _build_endpoint(pod: KubeObject) -> KubeObject:
-    ready, goes = is_pod_ready(pod), "deletionTimestamp" in pod["metadata"]
+    ready, is_terminating = is_pod_ready(pod), "deletionTimestamp" in pod["metadata"]
     reference = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
     return {
         "addresses": [pod["status"]["podIP"]],
-        "conditions": {"ready": ready, "serving": ready, "terminating": goes},
+        "conditions": {"ready": ready, "serving": ready, "terminating": is_terminating},
         "nodeName": pod["spec"].get("nodeName", ""),
         "targetRef": {"kind": "Pod", **reference},
     }

@@ -1,4 +1,4 @@
-"""busybox' wget in containers, for `http://HOST[:PORT]/`; its seconds are scaled down."""
+"""A simulation of busybox's wget for `http://HOST[:PORT]/`, with shortened timeouts."""
 
 import asyncio
 import ipaddress
@@ -14,31 +14,31 @@ _DEFAULT_TIMEOUT_SECONDS = 900.0
 
 
 async def run_busybox_wget(call: Invocation, pod: KubeObject) -> int:
-    """`wget -qO- [-T SECONDS] URL`: the page, or why not."""
+    """Simulate `wget -qO- [-T SECONDS] URL`, printing the page or an error."""
     options = call.parse_options(
         "-q|--quiet --spider", "-O|--output-document -T|--timeout", UNRECOGNIZED_OPTION_TEMPLATE
     )
-    shown = "--spider" not in options
+    downloads = "--spider" not in options
     url, store = (
         urlsplit(options.positional[0] if len(options.positional) == 1 else ""),
         call.world.objects,
     )
-    to_file = shown and options.get("-O") != "-"
+    to_file = downloads and options.get("-O") != "-"
     if url.scheme != "http" or not url.hostname or url.path[1:] or to_file:
-        raise UsageError(f"wget: the lab knows `-O- http://HOST` only, not {call.arguments}")
+        raise UsageError(f"wget: the lab supports only `-O- http://HOST`, not {call.arguments}")
     try:
         address = str(ipaddress.IPv4Address(url.hostname))
     except ValueError:
         if not dns.is_coredns_available(store) or not (
-            found := dns.resolve_name_in_pod(store, pod, url.hostname)
+            resolved := dns.resolve_name_in_pod(store, pod, url.hostname)
         ):
             return call.fail(f"wget: bad address '{url.netloc}'")
-        address = found[1][0]
-    way = connections.connect_from_pod(call.world, store, pod, address, url.port or 80)
-    if way.outcome is PodConnectionOutcome.SERVED:
-        call.write(way.content if shown else "")
+        address = resolved[1][0]
+    connection = connections.connect_from_pod(call.world, store, pod, address, url.port or 80)
+    if connection.outcome is PodConnectionOutcome.SERVED:
+        call.write(connection.content if downloads else "")
         return 0
-    if way.outcome is PodConnectionOutcome.REFUSED:
+    if connection.outcome is PodConnectionOutcome.REFUSED:
         return call.fail(f"wget: can't connect to remote host ({address}): Connection refused")
     await asyncio.sleep(float(options.get("-T") or _DEFAULT_TIMEOUT_SECONDS) * _TIME_SCALE)
     return call.fail("wget: download timed out")

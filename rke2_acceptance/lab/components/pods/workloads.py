@@ -1,4 +1,4 @@
-"""Which pods and namespaces the cluster has at each phase."""
+"""The pods and namespaces that the cluster has at each phase."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ RANCHER_REGISTRY = "index.docker.io/rancher/"
 KUBERNETES_IMAGE = "hardened-kubernetes:v1.36.3-rke2r1-build20260716"
 _NAME_LABEL = "app.kubernetes.io/name"
 _SERVER_TAINTS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/etcd")
-# By where a chart runs its pods; an empty key is every taint.
+# The tolerations depend on where a chart runs its pods. An empty key tolerates every taint.
 _TOLERATIONS_BY_PLACEMENT = {"servers": _SERVER_TAINTS, "agents": (), "all": ("",)}
 _ARGOCD_COMPONENTS = (
     "application-controller",
@@ -40,7 +40,7 @@ _STATIC_POD_IMAGES = {
 
 
 def iterate_namespaces(phase: Phase) -> Iterator[str]:
-    """The namespaces that exist at that phase."""
+    """Yield the namespaces that exist at this phase."""
     yield from ("default", "kube-node-lease", "kube-public", SYSTEM_NAMESPACE)
     if phase.has_reached(Phase.E):
         yield "cilium-secrets"
@@ -49,7 +49,7 @@ def iterate_namespaces(phase: Phase) -> Iterator[str]:
 
 
 class Workloads:
-    """The pods of one cluster: `servers` and `agents` are the nodes that have joined."""
+    """The pods of one cluster, whose joined nodes are `servers` and `agents`."""
 
     def __init__(self, seed: Seed, phase: Phase, servers: list[Host], agents: list[Host]) -> None:
         self._seed, self._phase = seed, phase
@@ -57,9 +57,11 @@ class Workloads:
         self._address_counts = Counter[str]()
 
     def build_pod_templates(self) -> Iterator[PodTemplate]:
-        """Every pod."""
+        """Yield a template for every pod of the cluster."""
         static = [
-            (host, *each) for host in self._hosts["servers"] for each in _STATIC_POD_IMAGES.items()
+            (host, *name_and_image)
+            for host in self._hosts["servers"]
+            for name_and_image in _STATIC_POD_IMAGES.items()
         ]
         static += [(host, "kube-proxy", KUBERNETES_IMAGE) for host in self._hosts["all"]]
         for host, name, image in static:
@@ -67,11 +69,11 @@ class Workloads:
             pod = _build_template(name, labels, RANCHER_REGISTRY + image, host_network=True)
             yield self._schedule_on_host(pod, host, f"{name}-{host.name}", ("Node", host.name))
         yield from (self._build_helm_install_pod(release.name) for release in RKE2_RELEASES)
-        for pod, on, replicas in (
+        for pod, placement, replicas in (
             _iterate_chart_workloads(self._phase) if self._phase.has_reached(Phase.B) else ()
         ):
-            pod.tolerates = _TOLERATIONS_BY_PLACEMENT[on]
-            yield from self._build_replicas(pod, self._hosts[on], replicas)
+            pod.tolerates = _TOLERATIONS_BY_PLACEMENT[placement]
+            yield from self._build_replicas(pod, self._hosts[placement], replicas)
 
     def _build_helm_install_pod(self, chart: str) -> PodTemplate:
         job, image = (
@@ -90,12 +92,15 @@ class Workloads:
     def _build_replicas(
         self, pod: PodTemplate, hosts: list[Host], replicas: int
     ) -> Iterator[PodTemplate]:
+        """Yield the pods of one workload. With 0 replicas, yield one on each host."""
         if pod.name == "argocd-application-controller":
             yield self._schedule_on_host(pod, hosts[0], f"{pod.name}-0", ("StatefulSet", pod.name))
             return
-        hashed = self._seed.derive_name_suffix(pod.name, digits=9)
-        pod.labels["pod-template-hash" if replicas else "controller-revision-hash"] = hashed
-        owner = ("ReplicaSet", f"{pod.name}-{hashed}") if replicas else ("DaemonSet", pod.name)
+        template_hash = self._seed.derive_name_suffix(pod.name, digits=9)
+        pod.labels["pod-template-hash" if replicas else "controller-revision-hash"] = template_hash
+        owner = (
+            ("ReplicaSet", f"{pod.name}-{template_hash}") if replicas else ("DaemonSet", pod.name)
+        )
         for index, host in enumerate(hosts[: replicas or None]):
             suffix = self._seed.derive_name_suffix(
                 f"{pod.name} {index if replicas else host.name}", digits=5
@@ -105,6 +110,7 @@ class Workloads:
     def _schedule_on_host(
         self, template: PodTemplate, host: Host, name: str, owner: tuple[str, str]
     ) -> PodTemplate:
+        """Return the template placed on the host with an address, or Pending without a CNI."""
         pod = replace(template, name=name, owner=owner)
         if not pod.host_network and not self._phase.has_reached(Phase.E):
             return replace(pod, phase="Pending")  # there is no CNI yet
@@ -140,7 +146,10 @@ def _build_ceph_csi_template(component: str, main_container: str, *sidecars: str
 
 
 def _iterate_chart_workloads(phase: Phase) -> Iterator[tuple[PodTemplate, str, int]]:
-    """The pods that charts have brought: where they run, and how many; 0 is one on each node."""
+    """Yield the template, placement and replica count of each workload that charts install.
+
+    A count of 0 means one pod on each node.
+    """
     name, image = (
         "rke2-coredns-rke2-coredns",
         f"{RANCHER_REGISTRY}hardened-coredns:v1.13.1-build20260710",

@@ -1,11 +1,11 @@
-"""ansible-playbook of the venv on ops01: its version."""
+"""A simulation of ansible-playbook in the virtual environment on ops01."""
 
 from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
 async def ansible_playbook(call: Invocation) -> int:
-    """`ansible-playbook --version`."""
+    """Simulate `ansible-playbook --version`."""
     if call.arguments != ("--version",):
         raise UsageError("usage: ansible-playbook [-h] [--version] …", 2)
     library = f"{CHECKOUT_DIR}/.venv/lib/python3.12/site-packages/ansible"

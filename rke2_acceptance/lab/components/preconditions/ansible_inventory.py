@@ -1,4 +1,4 @@
-"""Stands for `ansible-inventory -i FILE --list` on the labs' controller: each host's variables."""
+"""A stand-in for `ansible-inventory -i FILE --list` on the lab's workstation."""
 
 import json
 import sys
@@ -10,45 +10,56 @@ import yaml
 
 
 def resolve_hostvars(path: Path) -> dict[str, dict[str, Any]]:
-    """By Ansible's precedence: groups in the file, group_vars, the host in the file, host_vars."""
+    """Return the variables of each host, merged according to Ansible's precedence.
+
+    From lowest to highest, the order is: groups in the file, group_vars, the host in the file,
+    host_vars.
+    """
     groups = sorted(
-        _walk_groups(json.loads(path.read_text()), ("all",)), key=lambda e: (len(e[0]), e[0])
+        _walk_groups(json.loads(path.read_text()), ("all",)),
+        key=lambda entry: (len(entry[0]), entry[0]),
     )
-    found: dict[str, dict[str, Any]] = {}
+    hostvars: dict[str, dict[str, Any]] = {}
     for host in {name for _, group in groups for name in group.get("hosts") or ()}:
-        own = [
-            (line, group["hosts"][host])
-            for line, group in groups
+        memberships = [
+            (lineage, group["hosts"][host])
+            for lineage, group in groups
             if host in (group.get("hosts") or ())
         ]
-        names = dict.fromkeys(name for line, _ in own for name in line)
+        names = dict.fromkeys(name for lineage, _ in memberships for name in lineage)
         for layer in (
-            *(group.get("vars") for line, group in groups if line[-1] in names),
+            *(group.get("vars") for lineage, group in groups if lineage[-1] in names),
             *(
-                each
+                variables
                 for name in names
-                for each in _load_variable_files(path.parent / "group_vars" / name)
+                for variables in _load_variable_files(path.parent / "group_vars" / name)
             ),
-            *(each for _, each in own),
+            *(variables for _, variables in memberships),
             *_load_variable_files(path.parent / "host_vars" / host),
         ):
-            found.setdefault(host, {}).update(layer or {})
-    return found
+            hostvars.setdefault(host, {}).update(layer or {})
+    return hostvars
 
 
 def _walk_groups(
     children: dict[str, Any], ancestors: tuple[str, ...]
 ) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """Yield each group, recursively, together with the names on the path from `all` to it."""
     for name, group in children.items():
-        line = ancestors if name == "all" else (*ancestors, name)
-        yield line, group or {}
-        yield from _walk_groups((group or {}).get("children") or {}, line)
+        lineage = ancestors if name == "all" else (*ancestors, name)
+        yield lineage, group or {}
+        yield from _walk_groups((group or {}).get("children") or {}, lineage)
 
 
 def _load_variable_files(base: Path) -> list[Any]:
-    named = [Path(f"{base}{suffix}") for suffix in ("", ".yml", ".yaml", ".json")]
-    files = sorted(base.rglob("*")) if base.is_dir() else [e for e in named if e.exists()][:1]
-    return [yaml.safe_load(each.read_text()) for each in files if each.is_file()]
+    """Load the YAML files in the directory `base`, or the first file with that base name."""
+    candidates = [Path(f"{base}{suffix}") for suffix in ("", ".yml", ".yaml", ".json")]
+    files = (
+        sorted(base.rglob("*"))
+        if base.is_dir()
+        else [file for file in candidates if file.exists()][:1]
+    )
+    return [yaml.safe_load(file.read_text()) for file in files if file.is_file()]
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What the runbook provisions on ops01 before phase E: checkout, venv, inventory, programs."""
+"""The checkout, virtual environment, inventory and programs on ops01 before phase E."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ BIN_DIR = f"{layout.SSH_USER_HOME}/bin"
 
 
 def provision_bastion(world: World) -> None:
-    """Everything but the kubeconfig."""
+    """Create everything that the runbook provisions on the bastion, except the kubeconfig."""
     files, user = world.bastion.files, layout.SSH_USER
     files.add_directory(CHECKOUT_DIR, 0o755, user)
     files.add_directory(f"{CHECKOUT_DIR}/.git", 0o755, user)
@@ -44,6 +44,6 @@ def provision_bastion(world: World) -> None:
 
 
 def format_hosts_json(hosts: dict[str, Any]) -> str:
-    """Ansible's inventory of these hosts and of the controller."""
+    """Return an Ansible inventory in JSON with these hosts and localhost."""
     local = {"ansible_connection": "local", "ansible_become": False}
     return json.dumps({"all": {"hosts": {**hosts, "localhost": local}}}, indent=2) + "\n"

@@ -19,7 +19,10 @@ GROUP_VAR_NAMES = {
     "tls_san": "rke2_tls_san",
     "server_url": "rke2_server_url",
 }
-"""The variables that hold the cluster's facts; but for the last one the names are the lab's own."""
+"""The Ansible variables for the cluster's settings.
+
+All names but the last are made up.
+"""
 _TLS_SAN_LINES = "".join(f"  - {address}\n" for address in layout.TLS_SAN)
 _GROUP_VARS_YAML = f"""\
 # What all plays of the cluster share.
@@ -46,7 +49,7 @@ def _build_ceph_csi_files(cluster_id: str, monitor: str) -> dict[str, str]:
         f"provisioner: rbd.csi.ceph.com\nparameters:\n  clusterID: {cluster_id}\n  pool: "
         f"{CEPH_POOL}\n"
     )
-    # Comments may still name what stood there.
+    # A comment may still contain the placeholder, and checks must tolerate that.
     return {
         "kubernetes/ceph-csi/values.yaml": f"# clusterID: <cluster-id>, see README\n{values}",
         "kubernetes/ceph-csi/storageclass.yaml": storage_class,
@@ -55,7 +58,7 @@ def _build_ceph_csi_files(cluster_id: str, monitor: str) -> dict[str, str]:
 
 @cache
 def build_infrastructure_history() -> GitHistory:
-    """The infrastructure repository (runbook, STEP 0; handbook 2.1)."""
+    """Return the history of the infrastructure repository (runbook, STEP 0; handbook 2.1)."""
     first = {
         ".gitignore": _GITIGNORE,
         "ansible/playbooks/cilium.yml": "---\n",
@@ -80,7 +83,7 @@ def build_infrastructure_history() -> GitHistory:
 
 @cache
 def build_docs_history() -> GitHistory:
-    """The repository of the design documents."""
+    """Return the history of the repository with the design documents."""
     commits = {
         "Begin": {"README.md": "Design documents.\n"},
         "Decide on the API endpoint and on Cilium as the first addon": {

@@ -1,4 +1,4 @@
-"""Faults of what is provisioned on ops01, and of the VMs' snapshots on their Proxmox nodes."""
+"""Faults of the files and programs on ops01, and of the VM snapshots in Proxmox."""
 
 from datetime import timedelta
 
@@ -27,11 +27,12 @@ _CHECKOUT_STATES = (
 
 @fault("ops-checkout", f"the infrastructure checkout on ops01 is {', '.join(_CHECKOUT_STATES)}")
 def inject_bastion_checkout_state(world: World, how: str) -> None:
-    """Not what the runbook wants applied from."""
+    """Put the checkout on ops01 into a state that the runbook does not allow."""
     require_choice("how", how, _CHECKOUT_STATES)
     repository = world.operations.repositories.get((world.bastion.name, CHECKOUT_DIR))
     if repository is None:
-        return  # it is cloned in phase E
+        # The checkout does not exist before phase E.
+        return
     if how == "absent":
         world.bastion.files.remove(CHECKOUT_DIR)
     elif how == "changed":
@@ -46,38 +47,39 @@ def inject_bastion_checkout_state(world: World, how: str) -> None:
     elif how == "shallow":
         repository.parents, repository.shallow = {list(repository.parents)[-1]: None}, True
     else:
-        repository.head = list(repository.parents)[1]  # the one before the wanted commit
+        # This is the parent of the required commit.
+        repository.head = list(repository.parents)[1]
 
 
 @fault("ops-hosts-json-missing", "the rendered Ansible inventory is not on ops01")
 def inject_ops_hosts_json_missing(world: World) -> None:
-    """Neither rendered there nor copied over."""
+    """Remove hosts.json from ops01, as if it had been neither rendered nor copied there."""
     world.bastion.files.remove(HOSTS_JSON_PATH)
 
 
-@fault("ops-tool-version", "a program on ops01 says that it is of another version")
+@fault("ops-tool-version", "a program on ops01 reports a different version")
 def inject_ops_tool_version(
     world: World, tool: str = "cilium-cli", version: str = "v0.18.3"
 ) -> None:
-    """`tool` as the inventory's `versions:` calls it."""
+    """Set the version of a tool, which is named by its key under `versions:` in the inventory."""
     world.operations.versions[require_choice("tool", tool, world.operations.versions)] = version
 
 
-@fault("left-in-tmp", "the file lies in the host's /tmp")
+@fault("left-in-tmp", "the file was left behind in the host's /tmp")
 def inject_leftover_tmp_file(
     world: World, name: str = "rke2-admin-kubeconfig", host: str = "rke-cp01"
 ) -> None:
-    """The relay's copy was not removed."""
+    """Leave a file in /tmp, as if a temporary copy had not been removed after a transfer."""
     files = require_host(world, host).files
-    files.add_file(f"/tmp/{name}", b"apiVersion: v1\n", 0o600, layout.SSH_USER)  # noqa: S108 of the lab
+    files.add_file(f"/tmp/{name}", b"apiVersion: v1\n", 0o600, layout.SSH_USER)  # noqa: S108 simulated path
 
 
 @fault(
     "vm-snapshot-missing",
-    f"the VM of that machine has no snapshot {SNAPSHOT_NAME}, only one named like",
+    f"the machine's VM has no snapshot {SNAPSHOT_NAME}, only one with a similar name",
 )
 def inject_vm_snapshot_missing(world: World, machine: str) -> None:
-    """The description of the other names it."""
+    """Rename the snapshot, and put the expected name into its description."""
     vm = _get_vm(world, machine)
     vm.snapshot_name, vm.description = (
         f"{SNAPSHOT_NAME}-2",
@@ -87,35 +89,40 @@ def inject_vm_snapshot_missing(world: World, machine: str) -> None:
 
 @fault(
     "vm-snapshot-late",
-    f"{SNAPSHOT_NAME} of that machine's VM is from after the first rke2-server start",
+    f"the VM's snapshot {SNAPSHOT_NAME} was taken after rke2-server first started",
 )
 def inject_vm_snapshot_late(world: World, machine: str, minutes: int = 5) -> None:
-    """A rollback to it would bring back a machine that was applied to."""
+    """Postdate the snapshot, so that a rollback would restore an already applied machine."""
     _get_vm(world, machine).snapshot_time = get_first_server_start_time(world.seed) + timedelta(
         minutes=minutes
     )
 
 
 @fault(
-    "vm-snapshot-incomplete", f"the making of {SNAPSHOT_NAME} of that machine's VM was cut short"
+    "vm-snapshot-incomplete", f"the creation of the VM's snapshot {SNAPSHOT_NAME} was interrupted"
 )
 def inject_vm_snapshot_incomplete(world: World, machine: str, state: str = "prepare") -> None:
-    """The list shows it like a whole one, and no rollback to it is possible."""
+    """Mark the snapshot as incomplete.
+
+    It is listed normally, but a rollback is impossible.
+    """
     _get_vm(world, machine).snapshot_state = state
 
 
-@fault("vm-elsewhere", "the VM of that machine was moved to another Proxmox node")
+@fault("vm-elsewhere", "the machine's VM was migrated to another Proxmox node")
 def inject_vm_migrated(world: World, machine: str) -> None:
-    """The node that the inventory names does not know it."""
+    """Move the VM away from the Proxmox node that the inventory names."""
     vm = _get_vm(world, machine)
-    vm.node = next(each.name for each in world.layout.hypervisors if each.name != vm.node)
+    vm.node = next(
+        hypervisor.name for hypervisor in world.layout.hypervisors if hypervisor.name != vm.node
+    )
 
 
-@fault("proxmox-untold", "the inventory does not tell how that Proxmox node is reached")
+@fault("proxmox-untold", "the inventory has no connection settings for this Proxmox node")
 def inject_proxmox_access_missing(world: World, hypervisor: str) -> None:
-    """What only a human can see then is stated."""
+    """Omit the node's access from the inventory, so that its snapshots must be attested."""
     if require_host(world, hypervisor).machine.role is not MachineRole.HYPERVISOR:
-        raise FaultError(f"`{hypervisor}` is no Proxmox node of this lab")
+        raise FaultError(f"`{hypervisor}` is not a Proxmox node of this lab")
     world.proxmox.nodes_without_access.add(hypervisor)
 
 

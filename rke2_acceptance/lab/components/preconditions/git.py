@@ -1,4 +1,4 @@
-"""git: the questions that gates ask about a checkout."""
+"""A simulation of the git commands that the gates run on a checkout."""
 
 import posixpath
 from collections.abc import Iterator
@@ -19,19 +19,19 @@ _FATAL_EXIT_CODE = 128
 
 
 async def git(call: Invocation) -> int:
-    """`git [-C PATH] rev-parse|merge-base|status|ls-files|grep|log …`."""
+    """Simulate `git [-C PATH] rev-parse|merge-base|status|ls-files|grep|log …`."""
     if call.arguments == ("--version",):
         call.print_lines("git version 2.43.0")
         return 0
     flags = "--no-replace-objects --no-optional-locks"
     options = call.parse_options(flags, "-c -C", UNRECOGNIZED_OPTION_TEMPLATE, stop_at_first=True)
-    folder = posixpath.normpath(call.make_absolute(options.get("-C") or "."))
+    directory = posixpath.normpath(call.make_absolute(options.get("-C") or "."))
     try:
-        call.files.get_entry(folder, call.user)
+        call.files.get_entry(directory, call.user)
     except FileError as error:
-        return call.fail(f"fatal: cannot change to '{folder}': {error.reason}", _FATAL_EXIT_CODE)
-    repository = call.world.operations.repositories.get((call.host.name, folder))
-    if repository is None or not call.files.exists(f"{folder}/.git"):
+        return call.fail(f"fatal: cannot change to '{directory}': {error.reason}", _FATAL_EXIT_CODE)
+    repository = call.world.operations.repositories.get((call.host.name, directory))
+    if repository is None or not call.files.exists(f"{directory}/.git"):
         text = "fatal: not a git repository (or any of the parent directories): .git"
         return call.fail(text, _FATAL_EXIT_CODE)
     match options.positional:
@@ -58,23 +58,29 @@ def _run_rev_parse(call: Invocation, repository: GitRepository, name: str) -> in
 def _run_merge_base(
     call: Invocation, repository: GitRepository, ancestor: str, descendant: str
 ) -> int:
-    wanted, at = repository.resolve_revision(ancestor), repository.resolve_revision(descendant)
-    if not (wanted and at):
+    """Simulate `git merge-base --is-ancestor` and return its exit status."""
+    ancestor_id, commit = (
+        repository.resolve_revision(ancestor),
+        repository.resolve_revision(descendant),
+    )
+    if not (ancestor_id and commit):
         return call.fail(
-            f"fatal: Not a valid commit name {descendant if wanted else ancestor}", _FATAL_EXIT_CODE
+            f"fatal: Not a valid commit name {descendant if ancestor_id else ancestor}",
+            _FATAL_EXIT_CODE,
         )
-    while at and at != wanted:
-        at = repository.parents.get(at)
-    return int(at != wanted)
+    while commit and commit != ancestor_id:
+        commit = repository.parents.get(commit)
+    return int(commit != ancestor_id)
 
 
 def _generate_output_lines(
     world: World, repository: GitRepository, arguments: list[str]
 ) -> Iterator[str]:
-    """What the questions print that cannot fail."""
+    """Yield the output of the supported git commands that always succeed."""
     lan = world.ceph_lan
-    # No lab flips while it runs, and none starts before its seed is drawn.
-    flip = {
+    # Ceph routing is never enabled while a lab runs, and no lab starts before its seed is created,
+    # so the commit can be dated just before the seed.
+    routing_commit = {
         "--format=%H": repository.head,
         "--format=%ct": int(world.seed.created_at.timestamp()) - 60,
     }
@@ -83,9 +89,9 @@ def _generate_output_lines(
             yield str(repository.shallow).lower()
         case ["rev-parse", "--is-inside-work-tree", "--show-prefix"]:
             yield "true\n"
-        case ["status", "--porcelain", *more]:
+        case ["status", "--porcelain", *flags]:
             options = parse_arguments(
-                more, value_flags=("--untracked-files", "--ignore-submodules"), name="git"
+                flags, value_flags=("--untracked-files", "--ignore-submodules"), name="git"
             )
             untracked = options.get("--untracked-files") != "no"
             yield from (line for line in repository.changes if untracked or line[:2] != "??")
@@ -94,12 +100,12 @@ def _generate_output_lines(
         case ["grep", "-h", "-e", "^natgw_ceph_", "HEAD", "--", checkouts.GROUP_VARS_PATH]:
             yield f"{_CEPH_ROUTING_VARIABLE}: {str(lan.routing_enabled).lower()}"
             yield f'natgw_ceph_address: "{lan.gateway_address if lan.routing_enabled else ""}"'
-        case ["log", "-1", form, pattern, *_] if (
-            form in flip and pattern == f"-G^{_CEPH_ROUTING_VARIABLE}:"
+        case ["log", "-1", log_format, pattern, *_] if (
+            log_format in routing_commit and pattern == f"-G^{_CEPH_ROUTING_VARIABLE}:"
         ):
             if lan.routing_enabled:
-                yield str(flip[form])
+                yield str(routing_commit[log_format])
         case ["log", "--oneline", "-1"]:
             yield f"{repository.head[:7]} (HEAD -> main, origin/main) The commit's subject"
         case _:
-            raise UsageError(f"git: the lab does not know `{' '.join(arguments)}`", 129)
+            raise UsageError(f"git: the lab does not support `{' '.join(arguments)}`", 129)

@@ -1,4 +1,4 @@
-"""The VMs as their Proxmox nodes know them: where each is, and its snapshots (runbook 0.6)."""
+"""The VMs in Proxmox, with their nodes and snapshots (runbook 0.6)."""
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -17,19 +17,20 @@ class Vm:
     snapshot_time: datetime
     snapshot_name: str = SNAPSHOT_NAME
     description: str = "no-description"
-    snapshot_state: str = ""  # `prepare` or `delete` if its making or removal was cut short
+    # This is `prepare` or `delete` if the creation or removal was interrupted.
+    snapshot_state: str = ""
 
 
 @dataclass(slots=True)
 class ProxmoxState:
-    """All VMs by their ids, and the Proxmox nodes whose access the inventory does not tell."""
+    """The VMs by ID, and the Proxmox nodes for which the inventory has no access settings."""
 
     vms: dict[int, Vm] = field(default_factory=dict)
     nodes_without_access: set[str] = field(default_factory=set)
 
 
 def build_proxmox_state(seed: Seed, layout: Layout) -> ProxmoxState:
-    """Every VM where the runbook's table has it, with its snapshot from before phase B."""
+    """Return every VM on its node from the runbook, with a snapshot from before phase B."""
     proxmox, first = ProxmoxState(), seed.created_at - timedelta(minutes=110)
     for order, machine in enumerate(layout.machines):
         proxmox.vms[machine.vm_id] = Vm(machine.proxmox_node, first + timedelta(seconds=7 * order))
@@ -37,5 +38,5 @@ def build_proxmox_state(seed: Seed, layout: Layout) -> ProxmoxState:
 
 
 def get_first_server_start_time(seed: Seed) -> datetime:
-    """When rke2-server starts on the first control plane, once phase B is applied."""
+    """Return when rke2-server starts on the first server, once phase B is applied."""
     return seed.created_at - timedelta(minutes=39, seconds=12)

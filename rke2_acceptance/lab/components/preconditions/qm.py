@@ -1,32 +1,33 @@
-"""qm, as far as it tells of snapshots.
+"""A simulation of the qm commands that report snapshots.
 
-There is no capture of it. The forms are those of Proxmox VE's source: `print_snapshot_tree` of
-pve-guest-common, the printer of `qm config` of qemu-server, and `load_config` for what is missing.
+There is no capture of the real program. The formats follow Proxmox VE's source:
+`print_snapshot_tree` in pve-guest-common, the printer of `qm config` in qemu-server, and
+`load_config` for a missing VM.
 """
 
 from datetime import timedelta, timezone
 
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
-# perl's die ends with errno: a configuration that is not there leaves ENOENT behind.
+# Perl's die exits with errno, which is ENOENT after a missing configuration file.
 _ENOENT_EXIT_CODE = 2
-# Not UTC, as on many a host: what is printed is no time that can be compared.
+# Like many hosts, this one is not on UTC, so the printed times cannot be compared.
 _LOCAL_TIMEZONE = timezone(timedelta(hours=2))
 
 
 async def qm(call: Invocation) -> int:
-    """`qm listsnapshot VMID`, `qm config VMID --snapshot NAME`."""
+    """Simulate `qm listsnapshot VMID` and `qm config VMID --snapshot NAME`."""
     match call.arguments:
-        case ("listsnapshot", number) | ("config", number, "--snapshot", _) if number.isdigit():
-            vm = call.world.proxmox.vms.get(int(number))
+        case ("listsnapshot", vm_id) | ("config", vm_id, "--snapshot", _) if vm_id.isdigit():
+            vm = call.world.proxmox.vms.get(int(vm_id))
         case _:
             raise UsageError(f"ERROR: unknown command 'qm {' '.join(call.arguments[:1])}'", 255)
     if call.user != "root":
         call.print_error("ipcc_send_rec[1] failed: Unknown error -1")
         return call.fail("Unable to load access control list: Unknown error -1", 255)
     if vm is None or vm.node != call.host.name:
-        where = f"nodes/{call.host.name}/qemu-server/{number}.conf"
-        return call.fail(f"Configuration file '{where}' does not exist", _ENOENT_EXIT_CODE)
+        config_path = f"nodes/{call.host.name}/qemu-server/{vm_id}.conf"
+        return call.fail(f"Configuration file '{config_path}' does not exist", _ENOENT_EXIT_CODE)
     taken = vm.snapshot_time.replace(microsecond=0) + timedelta(seconds=call.host.clock_offset)
     if call.arguments[0] == "listsnapshot":
         local = f"{taken.astimezone(_LOCAL_TIMEZONE):%Y-%m-%d %H:%M:%S}"

@@ -1,4 +1,4 @@
-"""The operator's workstation, in the lab's own folder: real Git and a real shell answer there."""
+"""The operator's workstation: a directory of the lab that real Git and a real shell use."""
 
 import shlex
 import shutil
@@ -15,7 +15,7 @@ from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.scenario import WorkstationFile
 
 TMP_DIR = "tmp"
-"""Stands for the controller's /tmp, so that what lies in the machine's own plays no part."""
+"""The stand-in for the workstation's /tmp, so that files in the real /tmp have no effect."""
 
 INFRASTRUCTURE_DIR = "infrastructure"
 DOCS_DIR = "docs"
@@ -25,7 +25,7 @@ ANSIBLE_PLAYBOOK_PATH = f"{INFRASTRUCTURE_DIR}/.venv/bin/ansible-playbook"
 _ANSIBLE_INVENTORY_MODULE = "rke2_acceptance.lab.components.preconditions.ansible_inventory"
 _ANSIBLE_PLAYBOOK_SCRIPT = """\
 #!/bin/sh
-[ "$*" = --version ] || { echo "the lab only tells its version" >&2; exit 2; }
+[ "$*" = --version ] || { echo "the lab supports only --version" >&2; exit 2; }
 echo "ansible-playbook [core {version}]"
 echo "  python version = 3.12.3 (main, Aug 14 2026) [GCC 13.2.0]"
 """
@@ -34,7 +34,10 @@ echo "  python version = 3.12.3 (main, Aug 14 2026) [GCC 13.2.0]"
 def create_workstation(
     folder: Path, world: World, bastion_port: int, files: Iterable[WorkstationFile]
 ) -> None:
-    """Make it for the bastion at that port of loopback, and apply the scenarios' files."""
+    """Create the workstation's files in `folder`, then apply the scenarios' file changes.
+
+    `bastion_port` is the loopback port on which the lab's bastion listens.
+    """
     (folder / TMP_DIR).mkdir(mode=0o700, exist_ok=True)
     files = tuple(files)
     states = {file.path: file.git for file in files if file.git}
@@ -53,23 +56,27 @@ def create_workstation(
     script = f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m {_ANSIBLE_INVENTORY_MODULE} "$@"\n'
     _write_file((folder / ANSIBLE_PLAYBOOK_PATH).with_name("ansible-inventory"), script, 0o700)
     for file in (file for file in files if not file.git):
-        # A path that names none of the controller's folders is one of the infrastructure checkout.
-        named = file.path.split("/")[0] in (TMP_DIR, INFRASTRUCTURE_DIR, DOCS_DIR)
-        place = folder / (file.path if named else f"{INFRASTRUCTURE_DIR}/{file.path}")
+        # A path that starts with none of the workstation's directories is relative to the
+        # infrastructure checkout.
+        has_directory = file.path.split("/")[0] in (TMP_DIR, INFRASTRUCTURE_DIR, DOCS_DIR)
+        path = folder / (file.path if has_directory else f"{INFRASTRUCTURE_DIR}/{file.path}")
         if file.delete:
-            shutil.rmtree(place) if place.is_dir() else place.unlink(missing_ok=True)
+            shutil.rmtree(path) if path.is_dir() else path.unlink(missing_ok=True)
             continue
-        if file.content is not None or not place.exists():
-            _write_file(place, file.content or "")
+        if file.content is not None or not path.exists():
+            _write_file(path, file.content or "")
         if file.mode is not None:
-            place.chmod(file.mode)
+            path.chmod(file.mode)
 
 
 def _render_hosts_json(world: World, bastion_port: int) -> str:
-    """Ansible's inventory as it is rendered: each VM through the bastion."""
+    """Return the Ansible inventory, in which each VM is reached through the bastion."""
     jump = f"-o ProxyJump={layout.SSH_USER}@127.0.0.1:{bastion_port}"
     login = {"ansible_user": layout.SSH_USER, "ansible_ssh_common_args": jump}
-    hosts = {each.name: {"ansible_host": each.address, **login} for each in world.layout.machines}
+    hosts = {
+        machine.name: {"ansible_host": machine.address, **login}
+        for machine in world.layout.machines
+    }
     bastion = {"ansible_host": "127.0.0.1", "ansible_port": bastion_port}
     return format_hosts_json({**hosts, world.bastion.name: bastion})
 

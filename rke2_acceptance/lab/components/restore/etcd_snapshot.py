@@ -1,4 +1,4 @@
-"""`rke2 etcd-snapshot save|ls|delete` (captures: k3s-snapshot.out)."""
+"""A simulation of `rke2 etcd-snapshot save|ls|delete` (captures: k3s-snapshot.out)."""
 
 import json
 from contextlib import suppress
@@ -17,34 +17,37 @@ from rke2_acceptance.lab.model.injected_faults import SnapshotSaveOutcome
 from rke2_acceptance.lab.model.layout import SSH_USER, SSH_USER_HOME
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_arguments
 
-# The subcommand's own keys; everything else in config.yaml is for the server alone.
+# The subcommand accepts these keys. All other keys in config.yaml are only for the server.
 _ACCEPTED_CONFIG_KEYS = ("data-dir", "debug", "node-name", "etcd-snapshot-dir")
 _SUPERVISOR_ADDRESS = "127.0.0.1:9345"
 
 
 async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
-    """`save [--name NAME]`, `ls [-o json]`, `delete NAMES…`; warnings of config.yaml come first."""
+    """Simulate `save [--name NAME]`, `ls [-o json]` and `delete NAMES…`.
+
+    Like the real command, it first warns about the keys in config.yaml that it does not know.
+    """
     with suppress(FileError):
         config = yaml.safe_load(call.files.read("/etc/rancher/rke2/config.yaml", call.user)) or {}
         for key in (key for key in config if key not in _ACCEPTED_CONFIG_KEYS):
-            # Once per value, and the newline is literal.
+            # The real command warns once per value, and prints a literal backslash and n.
             for _ in config[key] if isinstance(config[key], list) else [key]:
                 text = f"Unknown flag --{key} found in config.yaml, skipping\\n"
                 journal.print_logrus_line(call, "warning", text)
-    refuse = "Incorrect Usage: flag provided but not defined: {flag}"
+    error_template = "Incorrect Usage: flag provided but not defined: {flag}"
     options = parse_arguments(
-        arguments, value_flags=("--name", "-o|--output"), name="rke2", error_template=refuse
+        arguments, value_flags=("--name", "-o|--output"), name="rke2", error_template=error_template
     )
     verb, *names = options.positional or [""]
-    known = ("delete",) if names else ("save", "ls", "list", "l")
-    if verb not in known or options.get("-o") not in (None, "json"):
-        raise UsageError("rke2: the lab knows `save`, `ls [-o json]` and `delete NAMES` only", 3)
+    supported_verbs = ("delete",) if names else ("save", "ls", "list", "l")
+    if verb not in supported_verbs or options.get("-o") not in (None, "json"):
+        raise UsageError("rke2: the lab supports only `save`, `ls [-o json]` and `delete NAMES`", 3)
     if "supervisor" not in call.host.processes:
-        why = (
+        reason = (
             f'Get "https://{_SUPERVISOR_ADDRESS}/cacerts": dial tcp {_SUPERVISOR_ADDRESS}: '
             f"connect: connection refused"
         )
-        return journal.fail_with_fatal_log(call, f"failed to get CA certs: {why}")
+        return journal.fail_with_fatal_log(call, f"failed to get CA certs: {reason}")
     if verb == "save":
         return _save_snapshot(call, options.get("--name") or "on-demand")
     for name in names:
@@ -59,52 +62,55 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
 
 
 def _save_snapshot(call: Invocation, name_prefix: str) -> int:
-    world, host, trouble = call.world, call.host, call.world.faults.save_outcome
-    if refusal := _get_save_error(call):
+    """Save a snapshot, or fail as the injected fault requires, and return the exit status."""
+    world, host, outcome = call.world, call.host, call.world.faults.save_outcome
+    if error := _get_save_error(call):
         text = "etcd-snapshot error ID 10767"
-        journal.write_rke2_journal_entry(world, host, "error", f"{text}: {refusal}")
+        journal.write_rke2_journal_entry(world, host, "error", f"{text}: {error}")
         return journal.fail_with_fatal_log(
             call, f"see server log for details: Internal error occurred: {text}"
         )
     cluster = world.get_etcd_cluster(host)
     assert cluster is not None
-    if trouble is SnapshotSaveOutcome.LEARNER or cluster.list_members_on(host.name)[0].learner:
+    if outcome is SnapshotSaveOutcome.LEARNER or cluster.list_members_on(host.name)[0].learner:
         journal.print_logrus_line(
             call, "warning", "Unable to take snapshot: not supported for learner"
         )
         return 0
-    name_prefix = "etcd-snapshot" if trouble is SnapshotSaveOutcome.OTHER_NAME else name_prefix
-    ending = ".zip" if trouble is SnapshotSaveOutcome.COMPRESSED else ""
-    name = f"{name_prefix}-{host.name}-{int(world.now(host).timestamp())}{ending}"
+    name_prefix = "etcd-snapshot" if outcome is SnapshotSaveOutcome.OTHER_NAME else name_prefix
+    suffix = ".zip" if outcome is SnapshotSaveOutcome.COMPRESSED else ""
+    name = f"{name_prefix}-{host.name}-{int(world.now(host).timestamp())}{suffix}"
     path = f"{SNAPSHOTS_DIR}/{name}"
     content = (
-        b"" if trouble is SnapshotSaveOutcome.EMPTY else snapshots.build_snapshot(world, cluster)
+        b"" if outcome is SnapshotSaveOutcome.EMPTY else snapshots.build_snapshot(world, cluster)
     )
-    if "/" in name or trouble is SnapshotSaveOutcome.SILENT or host.free_disk_bytes < len(content):
-        why = "no such file or directory" if "/" in name else "no space left on device"
-        text = f"Failed to take etcd snapshot: could not write snapshot: write {path}.part: {why}"
+    if "/" in name or outcome is SnapshotSaveOutcome.SILENT or host.free_disk_bytes < len(content):
+        reason = "no such file or directory" if "/" in name else "no space left on device"
+        text = (
+            f"Failed to take etcd snapshot: could not write snapshot: write {path}.part: {reason}"
+        )
         journal.write_rke2_journal_entry(world, host, "error", text)
         return 0
     host.files.add_file(path, content, 0o600)
     for other in world.faults.snapshot_name_clash_hosts:
-        # An earlier run's copy that only its content tells from this one.
+        # This copy from an earlier run differs from the new snapshot only in its content.
         world.hosts[other].files.add_directory(f"{SSH_USER_HOME}/rke2-snapshots", 0o700, SSH_USER)
         world.hosts[other].files.add_file(
             f"{SSH_USER_HOME}/rke2-snapshots/{name}", content[::-1], 0o600, SSH_USER
         )
     journal.write_rke2_journal_entry(world, host, "info", f"Saving etcd snapshot to {path}")
-    if trouble is SnapshotSaveOutcome.TIMEOUT:
-        why = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+    if outcome is SnapshotSaveOutcome.TIMEOUT:
+        reason = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
         return journal.fail_with_fatal_log(
-            call, f'Post "https://{_SUPERVISOR_ADDRESS}/db/snapshot": {why}'
+            call, f'Post "https://{_SUPERVISOR_ADDRESS}/db/snapshot": {reason}'
         )
-    if trouble is not SnapshotSaveOutcome.NO_LINE:
+    if outcome is not SnapshotSaveOutcome.NO_LINE:
         journal.print_logrus_line(call, "info", f"Snapshot {name} saved.")
     return 0
 
 
 def _get_save_error(call: Invocation) -> str:
-    """What the server side logs when it does not even begin."""
+    """Return the error that the server logs if a save cannot start, or an empty string."""
     if not call.shell.exists(SNAPSHOTS_DIR):
         return f"failed to get etcd-snapshot-dir: stat {SNAPSHOTS_DIR}: no such file or directory"
     if call.files.get_entry(SNAPSHOTS_DIR).kind is not FileType.DIRECTORY:
@@ -116,14 +122,16 @@ def _get_save_error(call: Invocation) -> str:
 
 
 def _print_snapshot_list(call: Invocation, *, as_json: bool) -> None:
-    """Every file, oldest first; half-written ones too."""
-    born = call.world.seed.created_at.timestamp()
+    """Print every file in the snapshot directory, including partial ones, oldest first."""
+    default_time = call.world.seed.created_at.timestamp()
     files = {
         name: call.files.get_entry(f"{SNAPSHOTS_DIR}/{name}")
         for name in call.files.list_directory(SNAPSHOTS_DIR)
     }
     rows = [("Name", "Location", "Size", "Created")]
-    for seconds, name in sorted((entry.modified or born, name) for name, entry in files.items()):
+    for seconds, name in sorted(
+        (entry.modified or default_time, name) for name, entry in files.items()
+    ):
         created = format_timestamp(datetime.fromtimestamp(seconds, UTC))
         rows.append((name, f"file://{SNAPSHOTS_DIR}/{name}", str(files[name].length), created))
     if as_json:

@@ -1,4 +1,4 @@
-"""Faults of snapshots and of the restore: each shows only when it is tried."""
+"""Faults of snapshots and restores, which take effect only when the operation is attempted."""
 
 from dataclasses import replace
 
@@ -14,43 +14,49 @@ from rke2_acceptance.lab.model.provision import RKE2_DATA_DIR
 from rke2_acceptance.lab.model.world import World
 
 
-@fault("snapshot-save", f"what becomes of a save: {', '.join(SnapshotSaveOutcome)}")
+@fault("snapshot-save", f"saving a snapshot has this outcome: {', '.join(SnapshotSaveOutcome)}")
 def inject_snapshot_save_failure(world: World, how: str) -> None:
-    """Rc 0 alone proves nothing (facts/real-run 17)."""
+    """Set the outcome of saving a snapshot. A real save can fail and still exit 0."""
     world.faults.save_outcome = SnapshotSaveOutcome(
         require_choice("how", how, list(SnapshotSaveOutcome))
     )
 
 
-@fault("snapshot-copy-damaged", "a byte of what is copied to the host gets lost")
+@fault("snapshot-copy-damaged", "one byte is corrupted in files that are copied to the host")
 def inject_snapshot_copy_damaged(world: World, host: str = "wetopi-ops01") -> None:
-    """The copy has the size of the original, and another digest."""
+    """Corrupt copies to the host, so that they have the right size but another digest."""
     world.faults.corrupt_copy_hosts.add(require_host(world, host).name)
 
 
 @fault("snapshot-name-taken", "an older copy on the host has the next snapshot's name and size")
 def inject_snapshot_name_taken(world: World, host: str = "wetopi-ops01") -> None:
-    """Two saves within one second get one name."""
+    """Make the next snapshot's name collide with an older copy on the host.
+
+    This happens when two snapshots are saved within one second.
+    """
     world.faults.snapshot_name_clash_hosts.add(require_host(world, host).name)
 
 
-@fault("disk-full", "so many bytes are free on the host")
+@fault("disk-full", "the host has only this many bytes of free disk space")
 def inject_disk_full(world: World, host: str, bytes: int = 4096) -> None:  # noqa: A002
-    """A save fails silently, a copy has no room."""
+    """Limit the free disk space, so that a save fails silently and a copy does not fit."""
     require_host(world, host).free_disk_bytes = bytes
 
 
-@fault("cluster-reset", f"what becomes of a cluster-reset: {', '.join(ClusterResetOutcome)}")
+@fault("cluster-reset", f"a cluster reset has this outcome: {', '.join(ClusterResetOutcome)}")
 def inject_cluster_reset_failure(world: World, how: str) -> None:
-    """The rows of facts/real-run, Restore, and commands.md 4.2."""
+    """Set the outcome of `rke2 server --cluster-reset`."""
     world.faults.reset_outcome = ClusterResetOutcome(
         require_choice("how", how, list(ClusterResetOutcome))
     )
 
 
-@fault("peer-rejoins", f"how the node comes up without its database: {', '.join(RejoinOutcome)}")
+@fault(
+    "peer-rejoins",
+    f"starting the node without its database has this outcome: {', '.join(RejoinOutcome)}",
+)
 def inject_peer_rejoin_failure(world: World, how: str, node: str = "rke-cp02") -> None:
-    """A third voter that never is one."""
+    """Set the outcome of the node's rejoin, for example that it never becomes a voter."""
     world.faults.rejoin_outcomes[require_host(world, node).name] = RejoinOutcome(
         require_choice("how", how, list(RejoinOutcome))
     )
@@ -60,7 +66,7 @@ def inject_peer_rejoin_failure(world: World, how: str, node: str = "rke-cp02") -
 def inject_stray_pod(
     world: World, node: str = "rke-cp02", name: str = "made-after-the-snapshot"
 ) -> None:
-    """It was made after the snapshot (kubernetes#131115)."""
+    """Add a pod that only the runtime knows, as if made after the snapshot (kubernetes#131115)."""
     world.faults.orphaned_pods[require_host(world, node).name] = name
 
 
@@ -74,16 +80,16 @@ def inject_server_log_line(
     every: float = 0.1,
     unit: str = "rke2-server",
 ) -> None:
-    """`times: 0` is for ever."""
+    """Log the line `times` times, `every` seconds apart, or forever if `times` is 0."""
     if unit not in ("rke2-server", "etcd"):
         raise FaultError(f"`unit` is rke2-server or etcd, not `{unit}`")
     lines = world.faults.repeated_log_lines.setdefault(require_host(world, node).name, [])
     lines.append(RepeatedLogLine(text, times, every, unit))
 
 
-@fault("token-differs", "the node's token file holds another secret than the controller's")
+@fault("token-differs", "the token on the node differs from the one on the workstation")
 def inject_token_differs(world: World, node: str = "rke-cp01") -> None:
-    """A reset would end in `encrypted with different token`."""
+    """Replace the node's token. A reset would fail with `encrypted with different token`."""
     files = require_host(world, node).files
     files.add_file(
         f"{RKE2_DATA_DIR}/server/token", f"K10{'0' * 64}::server:{'1' * 32}\n".encode(), 0o600
@@ -92,11 +98,11 @@ def inject_token_differs(world: World, node: str = "rke-cp01") -> None:
 
 @fault("token-missing", "the node has no token file")
 def inject_token_missing(world: World, node: str = "rke-cp01") -> None:
-    """A reset would not begin."""
+    """Remove the node's token file, without which a reset does not start."""
     require_host(world, node).files.remove(f"{RKE2_DATA_DIR}/server/token")
 
 
-@fault("encryption", "what secrets-encrypt says on the node of status, stage and hash")
+@fault("encryption", "secrets-encrypt reports this status, stage and hash on the node")
 def inject_encryption_status(
     world: World,
     *,
@@ -106,7 +112,10 @@ def inject_encryption_status(
     key: str = "aescbckey",
     hash_matches: bool = True,
 ) -> None:
-    """Each server has its own view; only annotated nodes are compared."""
+    """Set the node's encryption status.
+
+    Each server has its own status, and only the hashes of annotated nodes are compared.
+    """
     host = require_host(world, node)
     host.encryption = replace(host.encryption, enabled=enabled, stage=stage, key=key)
     if not hash_matches and world.objects.get("Node", "", host.name):
@@ -115,9 +124,12 @@ def inject_encryption_status(
         world.objects.merge("Node", "", host.name, {"metadata": {"annotations": annotations}})
 
 
-@fault("encryption-not-annotated", "the node has no encryption hash: it is skipped in silence")
+@fault(
+    "encryption-not-annotated",
+    "the node has no encryption hash annotation, so it is silently skipped",
+)
 def inject_encryption_not_annotated(world: World, node: str = "rke-cp03") -> None:
-    """`All hashes match` is printed nevertheless (facts/real-run 24)."""
+    """Remove the node's hash annotation. RKE2 still prints `All hashes match`."""
     name = require_host(world, node).name
     if world.objects.get("Node", "", name):
         annotations = {"rke2.io/encryption-config-hash": None}

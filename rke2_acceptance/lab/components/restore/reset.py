@@ -1,6 +1,6 @@
-"""`rke2 server --cluster-reset`: what a reset does, and each way in which it fails.
+"""A simulation of `rke2 server --cluster-reset` and of each way in which it can fail.
 
-Wording, streams and exit codes: facts/real-run 1 to 12, captures k3s-reset.out.
+The wording, streams and exit codes were measured on a real run (captures: k3s-reset.out).
 """
 
 import math
@@ -37,11 +37,11 @@ _ETCD_UNREACHABLE_MESSAGE = (
 
 
 class _FatalError(Exception):
-    """The process ends with this text at level=fatal and status 1."""
+    """The process logs this message at level=fatal and exits with status 1."""
 
 
 class ClusterReset:
-    """One run of it; without a `path`, or with a script's empty one, it restores nothing."""
+    """One run of a cluster reset. It restores nothing if `path` is None or empty."""
 
     def __init__(self, call: Invocation, path: str | None) -> None:
         self._call, self._snapshot_path = call, path
@@ -50,7 +50,7 @@ class ClusterReset:
         self._fault = call.world.faults.reset_outcome
 
     async def run(self) -> int:
-        """Reset; the exit status."""
+        """Reset the cluster and return the exit status."""
         try:
             await self._prepare()
             cluster = self._start_single_member_cluster(
@@ -64,31 +64,32 @@ class ClusterReset:
         return 0
 
     async def _prepare(self) -> None:
-        world, host, say = self._call.world, self._call.host, self._log
+        """Check the preconditions of a reset and stop the static pods."""
+        world, host, log = self._call.world, self._call.host, self._log
         if not is_bootstrap_server(host):
-            why = "while server URL is set - remove server from configuration before resetting"
-            raise _FatalError(f"Error: cannot perform cluster-reset {why}")
+            reason = "while server URL is set - remove server from configuration before resetting"
+            raise _FatalError(f"Error: cannot perform cluster-reset {reason}")
         if not host.files.exists(_TOKEN_PATH):
-            why = "does not exist, please pass --token to complete the restoration"
-            raise _FatalError(f"Error: {_TOKEN_PATH} {why}")
+            reason = "does not exist, please pass --token to complete the restoration"
+            raise _FatalError(f"Error: {_TOKEN_PATH} {reason}")
         if self._fault is ClusterResetOutcome.FLAG_IGNORED:
-            say("info", "Running kube-apiserver --advertise-port=6443 --allow-privileged=true")
+            log("info", "Running kube-apiserver --advertise-port=6443 --allow-privileged=true")
             await self._pause(math.inf)
         if "supervisor" in host.processes:
             if not world.is_etcd_available(host):
-                # Measured: 577 s without an error, and the flag is written.
+                # On a real cluster, this hung for 577 s without an error, and the flag was written.
                 host.files.add_file(databases.RESET_FLAG_PATH, b"", 0o600)
                 await self._pause(math.inf)
-            why = "listen tcp 127.0.0.1:6444: bind: address already in use"
-            say("warning", f"Error starting load balancer: {why}")
-            raise _FatalError(f"Error: {why}")
-        say("info", "Static pod cleanup in progress")
+            reason = "listen tcp 127.0.0.1:6444: bind: address already in use"
+            log("warning", f"Error starting load balancer: {reason}")
+            raise _FatalError(f"Error: {reason}")
+        log("info", "Static pod cleanup in progress")
         if self._fault is ClusterResetOutcome.CLEANUP_TIMEOUT:
             await self._pause(world.delays.cluster_reset)
             raise _FatalError("static pod cleanup timed out")
         host.processes -= STATIC_POD_PROCESSES
-        say("info", "Static pod cleanup completed successfully")
-        say("info", "Managed etcd cluster bootstrap already complete and initialized")
+        log("info", "Static pod cleanup completed successfully")
+        log("info", "Managed etcd cluster bootstrap already complete and initialized")
         await self._pause(
             math.inf
             if self._fault is ClusterResetOutcome.HANGS
@@ -104,7 +105,10 @@ class ClusterReset:
             )
 
     def _restore_snapshot(self, path: str) -> ObjectStore:
-        """Read the snapshot; the old database is moved away before the file is looked at."""
+        """Return the objects in the snapshot.
+
+        As in RKE2, the old database is moved away before the snapshot is validated.
+        """
         host, content = self._call.host, self._read_snapshot(path)
         stamp = int(self._call.world.now(host).timestamp())
         while host.files.exists(target := f"{databases.DB_DIR}/etcd-old-{stamp}"):
@@ -133,6 +137,7 @@ class ClusterReset:
         return store
 
     def _read_snapshot(self, path: str) -> bytes:
+        """Return the content of the snapshot file, altered as the injected fault requires."""
         files = self._call.files
         if (
             not path.startswith("/")
@@ -153,29 +158,34 @@ class ClusterReset:
         return b"" if self._fault is ClusterResetOutcome.FILE_EMPTY else content
 
     def _abort(self, reason: str) -> NoReturn:
+        """Log the shutdown messages and raise a fatal database error with this reason."""
         self._log("info", "Shutdown request received")
         self._log("warning", "failed to list etcd members: context canceled")
         raise _FatalError(f"{_DATABASE_ERROR_PREFIX}{reason}")
 
     def _start_single_member_cluster(self, store: ObjectStore | None) -> EtcdCluster:
-        """The cluster of one that a reset leaves."""
+        """Create and return the single-member etcd cluster that a reset leaves behind."""
         world, host = self._call.world, self._call.host
         world.serial += 1
         self._log("info", "Starting etcd for new cluster, cluster-reset=true")
-        # The ids come from the peer URL and the token, so a second restore finds them unchanged.
-        number = world.seed.derive_integer("restored cluster")
-        own = world.seed.derive_integer("restored member", host.name)
+        # The IDs are derived from the peer URL and the token, so a second restore keeps them.
+        cluster_id = world.seed.derive_integer("restored cluster")
+        member_id = world.seed.derive_integer("restored member", host.name)
         if store is None or self._fault is ClusterResetOutcome.WITHOUT_RESTORE:
             store = world.get_host_store(host)
         elif self._fault is ClusterResetOutcome.EMPTIED:
             store = ObjectStore()
         if (before := world.get_etcd_cluster(host)) and not self._snapshot_path:
-            number, own = before.id, before.list_members_on(host.name)[0].id
+            cluster_id, member_id = before.id, before.list_members_on(host.name)[0].id
             world.etcd.remove(before)
-        for each in world.etcd:
-            each.detach_node(host.name)
-        member = EtcdMember(own, generate_member_name(world, host), host.name, host.machine.address)
-        cluster = EtcdCluster(number, 2, 1200, [member], key=f"reset {world.serial}", objects=store)
+        for old_cluster in world.etcd:
+            old_cluster.detach_node(host.name)
+        member = EtcdMember(
+            member_id, generate_member_name(world, host), host.name, host.machine.address
+        )
+        cluster = EtcdCluster(
+            cluster_id, 2, 1200, [member], key=f"reset {world.serial}", objects=store
+        )
         world.etcd.insert(0, cluster)
         databases.create_database(host, cluster, member)
         if self._fault is ClusterResetOutcome.EMPTIED:
@@ -183,31 +193,32 @@ class ClusterReset:
         return cluster
 
     async def _finish(self) -> None:
-        say, trouble = self._log, self._fault
-        while trouble is ClusterResetOutcome.LOOPS:
-            say("info", _ETCD_UNREACHABLE_MESSAGE)
-            say("info", "Waiting for etcd server to become available")
+        """Write the reset flag and log the final messages, or fail as the fault requires."""
+        log, outcome = self._log, self._fault
+        while outcome is ClusterResetOutcome.LOOPS:
+            log("info", _ETCD_UNREACHABLE_MESSAGE)
+            log("info", "Waiting for etcd server to become available")
             await self._pause(self._call.world.delays.cluster_reset_failure)
-        say("info", _ETCD_UNREACHABLE_MESSAGE)
+        log("info", _ETCD_UNREACHABLE_MESSAGE)
         self._call.files.add_file(databases.RESET_FLAG_PATH, b"", 0o600)
         await self._pause(self._call.world.delays.cluster_reset)
-        if trouble is ClusterResetOutcome.DIES_LATE:
+        if outcome is ClusterResetOutcome.DIES_LATE:
             raise _FatalError("context canceled")
-        say("info", "Connection to etcd is ready")
-        say("info", "ETCD server is now running")
-        say("info", "rke2 is up and running")
-        if trouble is ClusterResetOutcome.OTHER_TOKEN:
-            why = "bootstrap data already found and encrypted with different token"
-            say("error", f'Shutdown request received: "failed to save bootstrap data: {why}"')
-            say("info", "Stopping etcd server...")
+        log("info", "Connection to etcd is ready")
+        log("info", "ETCD server is now running")
+        log("info", "rke2 is up and running")
+        if outcome is ClusterResetOutcome.OTHER_TOKEN:
+            reason = "bootstrap data already found and encrypted with different token"
+            log("error", f'Shutdown request received: "failed to save bootstrap data: {reason}"')
+            log("info", "Stopping etcd server...")
             raise _FatalError("context canceled")
-        say("warning", "Bootstrap key already exists")
-        for port in range(40100, 40110) if trouble is ClusterResetOutcome.ERRORS_FIRST else ():
-            say("error", f"Sending HTTP/1.1 503 response to 127.0.0.1:{port}")
-        say("warning", "Updating bootstrap data on disk from datastore")
-        if trouble is ClusterResetOutcome.OLD_WORDING:
-            say("info", _RESET_SUCCESS_MESSAGE)
-        elif trouble is not ClusterResetOutcome.NO_MESSAGE:
-            say("error", f'Shutdown request received: "{_RESET_SUCCESS_MESSAGE}"')
-        say("info", "Stopping etcd server...")
-        say("info", "etcd server stopped")
+        log("warning", "Bootstrap key already exists")
+        for port in range(40100, 40110) if outcome is ClusterResetOutcome.ERRORS_FIRST else ():
+            log("error", f"Sending HTTP/1.1 503 response to 127.0.0.1:{port}")
+        log("warning", "Updating bootstrap data on disk from datastore")
+        if outcome is ClusterResetOutcome.OLD_WORDING:
+            log("info", _RESET_SUCCESS_MESSAGE)
+        elif outcome is not ClusterResetOutcome.NO_MESSAGE:
+            log("error", f'Shutdown request received: "{_RESET_SUCCESS_MESSAGE}"')
+        log("info", "Stopping etcd server...")
+        log("info", "etcd server stopped")

@@ -1,4 +1,4 @@
-"""Snapshot files: the cluster's objects, with etcd's own trailer."""
+"""Snapshot files, which contain the cluster's objects followed by etcd's checksum."""
 
 import hashlib
 import json
@@ -7,7 +7,7 @@ from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.model.world import World
 
-# A page of a database comes first, so that the file looks like one for its size as well.
+# The file starts with the header of a database page, so that it resembles a real snapshot.
 _FILE_HEADER = b"\0\0\0\0\0\0\0\0\4\0\0\0\0\0\0\0\xed\xda\x0c\xed\2\0\0\0lab snapshot\n"
 _PAGE_BYTES = 512
 _MIN_BODY_BYTES = 651_264
@@ -15,11 +15,14 @@ _CHECKSUM_BYTES = 32
 
 
 class SnapshotError(Exception):
-    """Why a file cannot be restored, in etcd's words."""
+    """A snapshot cannot be restored. The message is the one that etcd prints."""
 
 
 def build_snapshot(world: World, cluster: EtcdCluster) -> bytes:
-    """The file that a save makes now: size mod 512 is 32, the last 32 bytes hash the rest."""
+    """Return the content of a snapshot of the cluster's current objects.
+
+    Its size modulo 512 is 32, and the last 32 bytes are the SHA-256 digest of the rest.
+    """
     objects = world.get_cluster_store(cluster).list_all()
     text = json.dumps({"cluster": cluster.key, "objects": objects}).encode()
     body = _FILE_HEADER + text
@@ -28,15 +31,20 @@ def build_snapshot(world: World, cluster: EtcdCluster) -> bytes:
 
 
 def load_snapshot(path: str, content: bytes) -> ObjectStore:
-    """The objects in a snapshot; a damaged one is refused as by etcd (captures: k3s-reset.out)."""
+    """Return the objects in a snapshot, or raise SnapshotError if it is corrupt.
+
+    The errors are those of etcd (captures: k3s-reset.out).
+    """
     if len(content) < _CHECKSUM_BYTES:
         raise SnapshotError(f"seek {path}: invalid argument")
     if len(content) % _PAGE_BYTES != _CHECKSUM_BYTES:
         raise SnapshotError("snapshot missing hash but --skip-hash-check=false")
     body, trailer = content[:-_CHECKSUM_BYTES], content[-_CHECKSUM_BYTES:]
-    expected, got = (" ".join(map(str, each)) for each in (trailer, hashlib.sha256(body).digest()))
-    if got != expected:
-        raise SnapshotError(f"expected sha256 [{expected}], got [{got}]")
+    expected, actual = (
+        " ".join(map(str, digest)) for digest in (trailer, hashlib.sha256(body).digest())
+    )
+    if actual != expected:
+        raise SnapshotError(f"expected sha256 [{expected}], got [{actual}]")
     store = ObjectStore()
     for item in json.loads(body.removeprefix(_FILE_HEADER).rstrip(b"\0"))["objects"]:
         store.put(item)

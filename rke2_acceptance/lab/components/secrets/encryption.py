@@ -1,4 +1,4 @@
-"""`rke2 secrets-encrypt status` (captures: k3s-encrypt.out)."""
+"""A simulation of `rke2 secrets-encrypt status` (captures: k3s-encrypt.out)."""
 
 import json
 
@@ -10,10 +10,10 @@ _HASH_ANNOTATION = "rke2.io/encryption-config-hash"
 
 
 async def run_secrets_encrypt(call: Invocation, arguments: list[str]) -> int:
-    """`status [-o json]`; everything but JSON prints the text form."""
-    refuse = "Incorrect Usage: flag provided but not defined: {flag}"
+    """Simulate `status [-o json]`. Any other output format prints text."""
+    error_template = "Incorrect Usage: flag provided but not defined: {flag}"
     options = parse_arguments(
-        arguments, value_flags=("-o", "--output"), name="rke2", error_template=refuse
+        arguments, value_flags=("-o", "--output"), name="rke2", error_template=error_template
     )
     if options.positional != ["status"]:
         raise UsageError(f"No help topic for '{' '.join(options.positional)}'", 3)
@@ -30,29 +30,32 @@ async def run_secrets_encrypt(call: Invocation, arguments: list[str]) -> int:
         return journal.fail_with_fatal_log(
             call, f"see server log for details: Internal error occurred: {error}"
         )
-    known, problem = host.encryption, _find_hash_mismatch(call)
+    encryption, hash_error = host.encryption, _find_hash_mismatch(call)
     if options.get("-o", "--output") == "json":
-        call.print_lines(json.dumps(_build_status_document(known, problem), indent="\t"))
+        call.print_lines(json.dumps(_build_status_document(encryption, hash_error), indent="\t"))
     else:
-        call.write(_format_status(known, problem))
+        call.write(_format_status(encryption, hash_error))
     return 0
 
 
 def _find_hash_mismatch(call: Invocation) -> str:
-    """Only nodes with the annotation are compared: one without it is skipped."""
-    first_with: dict[str, str] = {}
+    """Return a message if two nodes have different encryption hashes, or an empty string.
+
+    Nodes without the annotation are skipped.
+    """
+    node_by_hash: dict[str, str] = {}
     for node in call.world.get_host_store(call.host).iterate("Node"):
-        if found := node["metadata"].get("annotations", {}).get(_HASH_ANNOTATION):
-            first_with.setdefault(found, node["metadata"]["name"])
-    names = list(first_with.values())
+        if config_hash := node["metadata"].get("annotations", {}).get(_HASH_ANNOTATION):
+            node_by_hash.setdefault(config_hash, node["metadata"]["name"])
+    names = list(node_by_hash.values())
     return f"hash does not match between {names[0]} and {names[1]}" if names[1:] else ""
 
 
 def _build_status_document(encryption: EncryptionState, hash_error: str) -> dict[str, object]:
     key = f"{encryption.kind} {encryption.key}"
-    told = {"stage": encryption.stage, "activekey": key, "enable": encryption.enabled}
-    told |= {"hasherror": hash_error} if hash_error else {"hashmatch": True}
-    return told if encryption.enabled else told | {"activekey": "", "inactivekeys": [key]}
+    document = {"stage": encryption.stage, "activekey": key, "enable": encryption.enabled}
+    document |= {"hasherror": hash_error} if hash_error else {"hashmatch": True}
+    return document if encryption.enabled else document | {"activekey": "", "inactivekeys": [key]}
 
 
 def _format_status(encryption: EncryptionState, hash_error: str) -> str:

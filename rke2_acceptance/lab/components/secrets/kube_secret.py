@@ -1,4 +1,4 @@
-"""A Secret as the API has it, and what its values are."""
+"""Helpers for building Secret objects and reading their values."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def build_secret(world: World, namespace: str, name: str, data: KubeObject) -> KubeObject:
-    """A Secret."""
+    """Return an Opaque Secret with this base64-encoded data."""
     uid = world.seed.derive_uuid("secret", namespace, name)
     return build_object("Secret", namespace, name, world.seed.created_at, uid) | {
         "data": data,
@@ -22,10 +22,10 @@ def build_secret(world: World, namespace: str, name: str, data: KubeObject) -> K
 
 
 def encode_base64(content: str) -> str:
-    """As a Secret holds it."""
+    """Return the text encoded in base64, as a Secret stores it."""
     return b64encode(content.encode()).decode()
 
 
 def decode_secret_value(secret: KubeObject, key: str) -> str:
-    """A value of a Secret."""
+    """Return the decoded value of a key in the Secret, or an empty string if it is missing."""
     return b64decode(secret.get("data", {}).get(key, "")).decode()

@@ -1,4 +1,4 @@
-"""Which control planes have the VIP: keepalived's election, and how it takes its time."""
+"""A simulation of keepalived's election of the VIP holder, including its delays."""
 
 from __future__ import annotations
 
@@ -19,14 +19,15 @@ _KEEPALIVED_UNIT = "keepalived.service"
 
 @dataclass(slots=True)
 class VipElection:
-    """The state of every keepalived beyond its unit.
+    """The VRRP state of keepalived on all servers.
 
-    While the world stands still the master is the best at once. When time runs, a check script's
-    result counts after its fall or rise, a silent master is missed after a while, and a higher
-    priority takes over from a living master.
+    Before the timeline starts, the best candidate is the master immediately. Afterwards, a check
+    script's result takes effect only after its fall or rise time, a silent master is detected after
+    a delay, and a server with a higher priority preempts a live master.
     """
 
-    partitioned_nodes: frozenset[str] = frozenset()  # control planes that do not hear each other
+    # These servers do not receive each other's advertisements.
+    partitioned_nodes: frozenset[str] = frozenset()
     _masters: tuple[str, ...] = ()
     _check_results: dict[str, bool] = field(default_factory=dict)
     _check_timers: dict[str, asyncio.TimerHandle | None] = field(default_factory=dict)
@@ -34,7 +35,7 @@ class VipElection:
     _started: bool = False
 
     def start(self, world: World) -> None:
-        """Let time count from the present state on."""
+        """Elect masters from the current state, and apply delays to all later changes."""
         for host in world.control_planes:
             self._check_results[host.name] = host.is_unit_active(
                 _KEEPALIVED_UNIT
@@ -43,11 +44,11 @@ class VipElection:
         self._started = True
 
     def get_masters(self, world: World) -> tuple[str, ...]:
-        """The control planes that announce the VIP now."""
+        """Return the names of the servers that currently announce the VIP."""
         return self._masters if self._started else self._compute_masters(world)
 
     def get_effective_priority(self, world: World, host: Host) -> int:
-        """What the host advertises; 0 when it does not take part."""
+        """Return the priority that the host advertises, or 0 if it does not take part."""
         if (
             host.vrrp is None
             or not host.is_unit_active(_KEEPALIVED_UNIT)
@@ -65,29 +66,32 @@ class VipElection:
         return host.vrrp.priority + host.vrrp.weight if host.vrrp.weight else 0
 
     def reconcile(self, world: World) -> None:
-        """Take note of what has changed: begin what will follow, drop what no longer will."""
+        """Schedule a failover if the masters should change, or cancel one that is obsolete."""
         for host in world.control_planes:
             self._track_check_script(world, host)
-        # Who cannot go on gives the address back at once; the others only miss the advertisements.
+        # A failed master releases the address immediately. The others notice only when its
+        # advertisements stop.
         self._masters = tuple(
-            m for m in self._masters if self.get_effective_priority(world, world.hosts[m]) > 0
+            name
+            for name in self._masters
+            if self.get_effective_priority(world, world.hosts[name]) > 0
         )
         if self._compute_masters(world) == self._masters:
             if self._failover_timer is not None:
                 self._failover_timer.cancel()
             self._failover_timer = None
         elif self._failover_timer is None:
-            wait = world.delays.vip_preempt if self._masters else world.delays.vip_takeover
+            delay = world.delays.vip_preempt if self._masters else world.delays.vip_takeover
             self._failover_timer = world.timeline.call_later(
-                wait, lambda: self._complete_election(world)
+                delay, lambda: self._complete_election(world)
             )
 
     def _complete_election(self, world: World) -> None:
         self._failover_timer, self._masters = None, self._compute_masters(world)
 
     def _compute_masters(self, world: World) -> tuple[str, ...]:
-        """The masters once everybody has heard everybody."""
-        bids = {
+        """Return the servers that will be masters once the election has settled."""
+        priorities = {
             host.name: self.get_effective_priority(world, host)
             for host in world.control_planes
             if host.name in self._masters
@@ -95,21 +99,29 @@ class VipElection:
         }
         return tuple(
             name
-            for name, bid in bids.items()
-            if bid > 0
-            and all(bid >= bids[other] or {name, other} <= self.partitioned_nodes for other in bids)
+            for name, priority in priorities.items()
+            if priority > 0
+            and all(
+                priority >= priorities[other] or {name, other} <= self.partitioned_nodes
+                for other in priorities
+            )
         )
 
     def _track_check_script(self, world: World, host: Host) -> None:
-        name, runs = host.name, host.is_unit_active(_KEEPALIVED_UNIT)
-        believed = self._check_results[name] = runs and self._check_results.get(name, False)
-        if not runs or world.is_vip_check_passing(host) == believed:
-            if doubt := self._check_timers.pop(name, None):
-                doubt.cancel()
+        """Start or cancel the fall or rise timer, depending on the check script's result."""
+        name, is_active = host.name, host.is_unit_active(_KEEPALIVED_UNIT)
+        accepted_result = self._check_results[name] = is_active and self._check_results.get(
+            name, False
+        )
+        if not is_active or world.is_vip_check_passing(host) == accepted_result:
+            if timer := self._check_timers.pop(name, None):
+                timer.cancel()
         elif name not in self._check_timers:
-            wait = world.delays.keepalived_fall if believed else world.delays.keepalived_rise
+            delay = (
+                world.delays.keepalived_fall if accepted_result else world.delays.keepalived_rise
+            )
             self._check_timers[name] = world.timeline.call_later(
-                wait, partial(self._accept_check_result, world, host)
+                delay, partial(self._accept_check_result, world, host)
             )
 
     def _accept_check_result(self, world: World, host: Host) -> None:

@@ -1,4 +1,4 @@
-"""A machine that restarts: what runs on it ends, its connections drop, what is enabled returns."""
+"""A simulation of a reboot: processes stop, connections drop and enabled units start again."""
 
 from dataclasses import replace
 
@@ -13,21 +13,24 @@ _VOLATILE_DIRS = ("/run", "/tmp")  # noqa: S108 paths on a host of the lab
 
 
 async def reboot(call: Invocation) -> int:
-    """`reboot`: says nothing; the answer may or may not come before the connection ends."""
+    """Simulate `reboot`, which prints nothing. The connection may drop before it exits."""
     if call.arguments:
-        raise UsageError("reboot: the lab knows no arguments")
+        raise UsageError("reboot: the lab supports no arguments")
     return reboot_host(call)
 
 
 async def shutdown(call: Invocation) -> int:
-    """`shutdown -r now`."""
+    """Simulate `shutdown -r now`."""
     if call.arguments not in (("-r", "now"), ("-r", "+0"), ("--reboot", "now")):
-        raise UsageError("shutdown: the lab knows `-r now` only")
+        raise UsageError("shutdown: the lab supports only `-r now`")
     return reboot_host(call)
 
 
 def reboot_host(call: Invocation) -> int:
-    """Begin to shut down, if the user may; whoever asked is answered just before."""
+    """Schedule the host's reboot if the user is root, and return the exit status.
+
+    The caller gets the status just before the host goes down.
+    """
     world, host = call.world, call.host
     if call.user != "root":
         call.print_error(
@@ -46,6 +49,7 @@ def reboot_host(call: Invocation) -> int:
 
 
 def _power_off(world: World, host: Host) -> None:
+    """Stop everything on the host, clear its volatile directories and schedule its boot."""
     host.link, host.has_stale_vip, jobs = LinkState.DOWN, False, host.jobs
     for job in (jobs.server_start_task, *jobs.services.values(), *jobs.timers.values()):
         if job is not None:
@@ -56,15 +60,16 @@ def _power_off(world: World, host: Host) -> None:
     }
     host.processes.clear()
     world.containers.stop_all_on_host(host)
-    for folder in _VOLATILE_DIRS:
-        for name in host.files.list_directory(folder):
-            host.files.remove(f"{folder}/{name}")
+    for directory in _VOLATILE_DIRS:
+        for name in host.files.list_directory(directory):
+            host.files.remove(f"{directory}/{name}")
     if world.faults.reboot_outcomes.get(host.name) is not RebootOutcome.NEVER_RETURNS:
-        wait = world.faults.boot_seconds.get(host.name, world.delays.boot)
-        world.timeline.call_later(wait, lambda: _boot(world, host))
+        delay = world.faults.boot_seconds.get(host.name, world.delays.boot)
+        world.timeline.call_later(delay, lambda: _boot(world, host))
 
 
 def _boot(world: World, host: Host) -> None:
+    """Bring the host up with a new boot ID and start its enabled units."""
     host.boot_id = world.seed.derive_uuid("boot", host.name, world.next_serial())
     host.link = LinkState.UP
     for name, unit in list(host.units.items()):
@@ -81,8 +86,8 @@ def _boot(world: World, host: Host) -> None:
     for name in host.files.list_directory("/run"):
         host.files.remove(f"/run/{name}")
     for name in (SERVER_UNIT, AGENT_UNIT):
-        found = host.units.get(name)
-        if found is None or found.file_state != "enabled" or found.masked:
+        rke2_unit = host.units.get(name)
+        if rke2_unit is None or rke2_unit.file_state != "enabled" or rke2_unit.masked:
             continue
         if not world.timeline.is_running:
             actions.start_unit(world, host, name)

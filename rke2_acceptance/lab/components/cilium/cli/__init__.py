@@ -1,1 +1,1 @@
-"""The command line `cilium`, one command a file."""
+"""A simulation of the `cilium` CLI, with one module per subcommand."""

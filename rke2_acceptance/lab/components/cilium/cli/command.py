@@ -1,4 +1,4 @@
-"""cilium, the command line v0.19.1 on the bastion; each of its commands is a file of its own."""
+"""The entry point of the simulated cilium CLI v0.19.1 on the bastion."""
 
 from importlib import import_module
 
@@ -9,7 +9,7 @@ from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
 
 _COMMANDS = (("connectivity", "test"), ("hubble", "port-forward"), ("status",))
-# What kubectl says of the way to the API, and the same in the words of the Go client.
+# This maps a phrase in kubectl's connection errors to the Go client's wording.
 _GO_DIAL_ERRORS = {
     "refused": "connect: connection refused",
     "no route": "connect: no route to host",
@@ -18,14 +18,14 @@ _GO_DIAL_ERRORS = {
 
 
 async def cilium(call: Invocation) -> int:
-    """`cilium COMMAND …`: the file of that command has a function `run(call, arguments)`."""
+    """Simulate `cilium COMMAND …` by calling `run` in the module of that subcommand."""
     if call.arguments in (("version",), ("version", "--client")):
         await _print_version(call)
         return 0
-    for words in _COMMANDS:
-        if call.arguments[: len(words)] == words:
-            file = import_module(f"{__package__}.{words[0]}")
-            return int(await file.run(call, call.arguments[len(words) :]))
+    for subcommand in _COMMANDS:
+        if call.arguments[: len(subcommand)] == subcommand:
+            module = import_module(f"{__package__}.{subcommand[0]}")
+            return int(await module.run(call, call.arguments[len(subcommand) :]))
     raise UsageError(f'Error: unknown command "{" ".join(call.arguments[:2])}" for "cilium"')
 
 
@@ -36,23 +36,28 @@ async def _print_version(call: Invocation) -> None:
     call.print_lines("cilium image (default): v1.18.5\ncilium image (stable): unknown")
     if "--client" not in call.arguments:
         store = await connect_to_object_store(call, "/api/v1/namespaces/kube-system/secrets")
-        why = store if isinstance(store, str) else "release: not found"
-        found = [each.app_version for each in operations.releases if each.name == "cilium"]
-        unknown = f"unknown. Unable to obtain cilium version. Reason: {why}"
+        reason = store if isinstance(store, str) else "release: not found"
+        versions = [
+            release.app_version for release in operations.releases if release.name == "cilium"
+        ]
+        unknown = f"unknown. Unable to obtain cilium version. Reason: {reason}"
         call.print_lines(
-            f"cilium image (running): {found[0] if found and why != store else unknown}"
+            f"cilium image (running): {versions[0] if versions and reason != store else unknown}"
         )
 
 
 async def connect_to_object_store(call: Invocation, path: str) -> ObjectStore | str:
-    """What the API that KUBECONFIG names has, or why the request for `path` failed."""
+    """Return the object store of the API server that KUBECONFIG names.
+
+    If the connection fails, return the error message for a request to `path` instead.
+    """
     quiet = Invocation(call.shell, call.argv, Streams())
     api = await open_kubectl_session(quiet, ParsedOptions({}, []))
     if api is not None:
         return call.world.get_host_store(api.host)
-    said = bytes(quiet.streams.err).decode()
-    if "Unauthorized" in said:
+    stderr = bytes(quiet.streams.err).decode()
+    if "Unauthorized" in stderr:
         return "Unauthorized"
-    why = next((way for word, way in _GO_DIAL_ERRORS.items() if word in said), "EOF")
+    reason = next((error for phrase, error in _GO_DIAL_ERRORS.items() if phrase in stderr), "EOF")
     address = f"{layout.VIP}:6443"
-    return f'Get "https://{address}{path}": dial tcp {address}: {why}'
+    return f'Get "https://{address}{path}": dial tcp {address}: {reason}'

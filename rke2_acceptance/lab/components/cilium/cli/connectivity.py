@@ -1,4 +1,4 @@
-"""`cilium connectivity test` v0.19; like the real one, it leaves behind what it makes."""
+"""A simulation of `cilium connectivity test` v0.19, which also leaves its objects behind."""
 
 import asyncio
 import math
@@ -41,11 +41,11 @@ _SIGKILL_EXIT_CODE = 137
 
 
 class _ConnectivityTestError(Exception):
-    """It cannot go on: what it says last."""
+    """The connectivity test cannot continue. The message is its last line of output."""
 
 
 async def run(call: Invocation, arguments: Sequence[str]) -> int:
-    """`cilium connectivity test [--verbose] [--*-image IMAGE]`."""
+    """Simulate `cilium connectivity test [--verbose] [--*-image IMAGE]`."""
     images = " ".join(f"--{name}-image" for name in _IMAGE_OPTION_NAMES)
     options = parse_go_flags("cilium", arguments, "--verbose", images)
     store = await connect_to_object_store(call, "/api/v1/namespaces/kube-system/daemonsets/cilium")
@@ -55,8 +55,8 @@ async def run(call: Invocation, arguments: Sequence[str]) -> int:
     try:
         await test.deploy(options)
         return await test.run_tests()
-    except _ConnectivityTestError as broken:
-        return call.fail(f"Error: connectivity test failed: {broken}")
+    except _ConnectivityTestError as error:
+        return call.fail(f"Error: connectivity test failed: {error}")
 
 
 class _ConnectivityTestRun:
@@ -71,38 +71,45 @@ class _ConnectivityTestRun:
             if not any(taint["effect"] == "NoSchedule" for taint in taints.get_taints(node))
         ]
         self._is_single_node = self._faults.is_single_node or len(self._nodes) == 1
-        self._pods: dict[str, tuple[str, str]] = {}  # name and address, by deployment
+        # The name and address of the pod of each deployment.
+        self._pods: dict[str, tuple[str, str]] = {}
         self._failures: dict[str, str] = {}
         self._test_count = self._action_count = self._skipped_scenario_count = 0
 
     async def deploy(self, options: ParsedOptions) -> None:
-        """Namespaces and deployments, until their pods are ready."""
-        say, nodes = self._print, self._nodes or [""]
-        places = dict.fromkeys((*_CLIENT_DEPLOYMENTS, "echo-same-node"), nodes[0])
+        """Create the test namespaces and deployments, and wait until their pods are ready."""
+        print_line, nodes = self._print, self._nodes or [""]
+        node_by_deployment = dict.fromkeys((*_CLIENT_DEPLOYMENTS, "echo-same-node"), nodes[0])
         if self._is_single_node:
-            say(
+            print_line(
                 f"{_INFO_ICON} Single-node environment detected, enabling single-node "
                 f"connectivity test"
             )
         else:
-            places["echo-other-node"] = nodes[-1]
-        say(f"{_INFO_ICON} Monitor aggregation detected, will skip some flow validation steps")
-        for space in (_TEST_NAMESPACE, "cilium-test-ccnp1", "cilium-test-ccnp2"):
-            if self._store.peek("Namespace", "", space) is None:
-                say(f"✨ [default] Creating namespace {space} for connectivity check...")
-                self._create_object("Namespace", space, {"app.kubernetes.io/name": "cilium-cli"})
+            node_by_deployment["echo-other-node"] = nodes[-1]
+        print_line(
+            f"{_INFO_ICON} Monitor aggregation detected, will skip some flow validation steps"
+        )
+        for namespace in (_TEST_NAMESPACE, "cilium-test-ccnp1", "cilium-test-ccnp2"):
+            if self._store.peek("Namespace", "", namespace) is None:
+                print_line(f"✨ [default] Creating namespace {namespace} for connectivity check...")
+                self._create_object(
+                    "Namespace", namespace, {"app.kubernetes.io/name": "cilium-cli"}
+                )
         curl = options.get("--curl-image") or "quay.io/cilium/alpine-curl:v1.10.0"
         mock = options.get("--json-mock-image") or "quay.io/cilium/json-mock:v1.3.9"
-        for name, node in places.items():
-            say(f"✨ [default] Deploying {name} deployment...")
+        for name, node in node_by_deployment.items():
+            print_line(f"✨ [default] Deploying {name} deployment...")
             kind, image = ("client", curl) if name in _CLIENT_DEPLOYMENTS else ("echo", mock)
-            labels, there = {"name": name, "kind": kind}, {"kubernetes.io/hostname": node}
-            pod = {"containers": [{"name": name, "image": image}], "nodeSelector": there}
+            labels, node_selector = {"name": name, "kind": kind}, {"kubernetes.io/hostname": node}
+            pod = {"containers": [{"name": name, "image": image}], "nodeSelector": node_selector}
             spec = {"replicas": 1, "selector": {"matchLabels": {"name": name}}}
             spec["template"] = {"metadata": {"labels": labels}, "spec": pod}
             self._create_object("Deployment", name, labels, spec=spec)
-        for name in places:
-            say(f"⌛ [default] Waiting for deployment {_TEST_NAMESPACE}/{name} to become ready...")
+        for name in node_by_deployment:
+            print_line(
+                f"⌛ [default] Waiting for deployment {_TEST_NAMESPACE}/{name} to become ready..."
+            )
             self._pods[name] = await self._wait_for_ready_pod(name)
 
     def _create_object(
@@ -110,27 +117,30 @@ class _ConnectivityTestRun:
     ) -> None:
         world, resource = self._call.world, find_resource_type(kind)
         assert resource is not None
-        place = RequestTarget(resource, _TEST_NAMESPACE if resource.namespaced else "")
+        target = RequestTarget(resource, _TEST_NAMESPACE if resource.namespaced else "")
         body = {"metadata": {"name": name, "labels": labels}, **extra_fields}
-        answer = apiwrites.handle_create_request(world, world.first_control_plane, place, body)
-        if answer.status not in (201, 409):
-            raise _ConnectivityTestError(f"unable to create {kind}: {answer.json_body['message']}")
+        response = apiwrites.handle_create_request(world, world.first_control_plane, target, body)
+        if response.status not in (201, 409):
+            raise _ConnectivityTestError(
+                f"unable to create {kind}: {response.json_body['message']}"
+            )
 
     async def _wait_for_ready_pod(self, name: str) -> tuple[str, str]:
-        until = time.monotonic() + self._call.world.delays.connectivity_pod_timeout
-        while time.monotonic() < until:
+        """Wait for a ready pod of the named deployment and return its name and address."""
+        deadline = time.monotonic() + self._call.world.delays.connectivity_pod_timeout
+        while time.monotonic() < deadline:
             for pod in filter(
                 is_pod_ready, self._store.select("Pod", _TEST_NAMESPACE, {"name": name})
             ):
                 return pod["metadata"]["name"], pod["status"]["podIP"]
             await asyncio.sleep(0.02)
-        why = "to become ready (last error: only 0 of 1 replicas are available)"
+        reason = "to become ready (last error: only 0 of 1 replicas are available)"
         raise _ConnectivityTestError(
-            f"timeout reached waiting for deployment {_TEST_NAMESPACE}/{name} {why}"
+            f"timeout reached waiting for deployment {_TEST_NAMESPACE}/{name} {reason}"
         )
 
     async def run_tests(self) -> int:
-        """The tests and their report; how it ends."""
+        """Run the tests, print the report and return the exit status."""
         images = (
             pod["spec"]["containers"][0]["image"]
             for pod in iterate_cilium_pods(self._store, "cilium")
@@ -145,8 +155,8 @@ class _ConnectivityTestRun:
         self._print(f"🏃[{_TEST_NAMESPACE}] Running {len(CONNECTIVITY_TESTS)} tests ...")
         for number, name in enumerate(CONNECTIVITY_TESTS, 1):
             title = f"[{name}] [{number}/{len(CONNECTIVITY_TESTS)}]"
-            if why := self._faults.get_skip_reason(name, is_single_node=self._is_single_node):
-                self._print(f"[=] [{_TEST_NAMESPACE}] Skipping test {title} ({why})")
+            if reason := self._faults.get_skip_reason(name, is_single_node=self._is_single_node):
+                self._print(f"[=] [{_TEST_NAMESPACE}] Skipping test {title} ({reason})")
             elif name == self._faults.killed_in_test:
                 await asyncio.sleep(0)
                 return _SIGKILL_EXIT_CODE
@@ -173,15 +183,16 @@ class _ConnectivityTestRun:
                         "  🟥 curl: (28) Connection timed out after 2002 milliseconds"
                     )
                 if name in self._faults.failing_tests and name not in self._failures:
-                    why = _FAILURE_MESSAGES.get(name, _CURL_FAILURE_MESSAGE)
-                    self._failures[name] = f"{name}/{scenario}:{action}: {why}"
-                    self._print(f"  ❌ {why}")
+                    reason = _FAILURE_MESSAGES.get(name, _CURL_FAILURE_MESSAGE)
+                    self._failures[name] = f"{name}/{scenario}:{action}: {reason}"
+                    self._print(f"  ❌ {reason}")
         if not self._verbose_output:
             self._print("." * 12)
-        stuck = name == self._faults.hanging_test
-        await asyncio.sleep(math.inf if stuck else self._call.world.delays.connectivity_test)
+        hangs = name == self._faults.hanging_test
+        await asyncio.sleep(math.inf if hangs else self._call.world.delays.connectivity_test)
 
     def _list_actions(self, scenario: str) -> list[str]:
+        """Return the label of each action that the scenario performs."""
         clients = [
             f"{_TEST_NAMESPACE}/{pod} ({ip})"
             for pod, ip in (self._pods[name] for name in _CLIENT_DEPLOYMENTS)
@@ -200,7 +211,7 @@ class _ConnectivityTestRun:
 
     def _print_report(self) -> None:
         tests, actions, failed = self._test_count, self._action_count, len(self._failures)
-        rest = (
+        skipped = (
             f"{len(CONNECTIVITY_TESTS) - tests} tests skipped, {self._skipped_scenario_count} "
             f"scenarios skipped"
         )
@@ -208,11 +219,14 @@ class _ConnectivityTestRun:
             self._print(f"\n✅ {tests}/{tests} tests successful (0 warnings)")
         elif not failed:
             self._print(
-                f"\n✅ [{_TEST_NAMESPACE}] All {tests} tests ({actions} actions) successful, {rest}."
+                f"\n✅ [{_TEST_NAMESPACE}] All {tests} tests ({actions} actions) successful, "
+                f"{skipped}."
             )
         else:
             self._print(f"\n📋 Test Report [{_TEST_NAMESPACE}]")
-            self._print(f"❌ {failed}/{tests} tests failed ({failed}/{actions} actions), {rest}:")
+            self._print(
+                f"❌ {failed}/{tests} tests failed ({failed}/{actions} actions), {skipped}:"
+            )
             for name, line in self._failures.items():
                 self._print(f"Test [{name}]:\n  🟥 {line}")
             raise _ConnectivityTestError(f"[{_TEST_NAMESPACE}] {failed} tests failed")

@@ -1,4 +1,4 @@
-"""`cilium hubble port-forward`: a port of the bastion that leads to hubble-relay."""
+"""A simulation of `cilium hubble port-forward` from the bastion to hubble-relay."""
 
 import asyncio
 from collections.abc import Sequence
@@ -12,16 +12,19 @@ _FIRST_FREE_PORT = 32_768
 
 
 async def run(call: Invocation, arguments: Sequence[str]) -> int:
-    """`cilium hubble port-forward [--port-forward PORT]`; 0 is any free port. It never ends."""
+    """Simulate `cilium hubble port-forward [--port-forward PORT]` until it is cancelled.
+
+    Port 0 selects any free port.
+    """
     options = parse_go_flags("cilium", arguments, value_options="--port-forward")
     flows = call.world.flows
-    trouble = flows.port_forward_error or await _get_port_forward_error(call)
-    wanted = int(options.get("--port-forward") or 4245)
-    if not trouble and wanted in flows.forwarded_ports:
-        trouble = f"unable to listen on any of the requested ports: [{{{wanted} 4245}}]"
-    if trouble:
-        return call.fail(f"\nError: Unable to port forward: failed to port forward: {trouble}")
-    port = wanted or max(flows.forwarded_ports, default=_FIRST_FREE_PORT) + 1
+    error = flows.port_forward_error or await _get_port_forward_error(call)
+    requested_port = int(options.get("--port-forward") or 4245)
+    if not error and requested_port in flows.forwarded_ports:
+        error = f"unable to listen on any of the requested ports: [{{{requested_port} 4245}}]"
+    if error:
+        return call.fail(f"\nError: Unable to port forward: failed to port forward: {error}")
+    port = requested_port or max(flows.forwarded_ports, default=_FIRST_FREE_PORT) + 1
     flows.forwarded_ports.add(port)
     try:
         call.print_lines(
@@ -35,6 +38,7 @@ async def run(call: Invocation, arguments: Sequence[str]) -> int:
 
 
 async def _get_port_forward_error(call: Invocation) -> str:
+    """Return the reason why hubble-relay cannot be forwarded to, or an empty string."""
     store = await connect_to_object_store(
         call, f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/services/hubble-relay"
     )

@@ -1,4 +1,4 @@
-"""`cilium status`: what the CLI collects from the API and from each agent (cilium-cli v0.19.1)."""
+"""A simulation of `cilium status` (v0.19.1), which queries the API and each agent."""
 
 from __future__ import annotations
 
@@ -46,25 +46,30 @@ _LOGO_ROWS = (
 
 
 async def run(call: Invocation, arguments: Sequence[str]) -> int:
-    """`cilium status [-o json|summary] [--wait] [--wait-duration T] [--interactive=BOOL]`."""
+    """Simulate `cilium status`.
+
+    It supports `-o json|summary`, `--wait`, `--wait-duration T` and `--interactive=BOOL`.
+    """
     options = parse_go_flags(
         "cilium", arguments, "--wait", "-o|--output --wait-duration --interactive"
     )
-    limit = parse_time_interval("cilium", options.get("--wait-duration") or "300s")
-    until = time.monotonic() + limit
-    while (found := await _CiliumStatus().collect(call)).problems and "--wait" in options:
-        if time.monotonic() > until:
-            call.print_error("\n".join(found.format_summary()))
-            why = "timeout while waiting for status to become successful: context deadline exceeded"
-            return call.fail(f"\nError: Unable to determine status:  {why}")
-        await asyncio.sleep(min(_RETRY_INTERVAL_SECONDS, limit))
+    timeout = parse_time_interval("cilium", options.get("--wait-duration") or "300s")
+    deadline = time.monotonic() + timeout
+    while (status := await _CiliumStatus().collect(call)).problems and "--wait" in options:
+        if time.monotonic() > deadline:
+            call.print_error("\n".join(status.format_summary()))
+            message = (
+                "timeout while waiting for status to become successful: context deadline exceeded"
+            )
+            return call.fail(f"\nError: Unable to determine status:  {message}")
+        await asyncio.sleep(min(_RETRY_INTERVAL_SECONDS, timeout))
     as_json = options.get("-o") == "json"
     call.print_lines(
-        json.dumps(found.build_json_report(), indent=1)
+        json.dumps(status.build_json_report(), indent=1)
         if as_json
-        else "\n".join(found.format_summary())
+        else "\n".join(status.format_summary())
     )
-    failed = ", ".join(found.collection_errors)
+    failed = ", ".join(status.collection_errors)
     return call.fail(f"status check failed: [{failed}]") if failed else 0
 
 
@@ -81,12 +86,14 @@ def _serialize_go_error(text: str) -> KubeObject:
 
 
 class _CiliumStatus:
-    """What is collected at one moment."""
+    """The status of Cilium, as collected at one moment."""
 
     def __init__(self) -> None:
-        self.problems: list[tuple[str, str, str, str]] = []  # level, component, pod, text
-        self.collection_errors: list[str] = []  # what could not be collected
-        self.disabled_components: list[str] = []  # components without a controller
+        # Each problem is a level, a component, a pod and a message.
+        self.problems: list[tuple[str, str, str, str]] = []
+        self.collection_errors: list[str] = []
+        # Components that have no DaemonSet or Deployment.
+        self.disabled_components: list[str] = []
         self.pod_states: KubeObject = {}
         self.agent_statuses: KubeObject = {}
         self.endpoints: KubeObject = {}
@@ -95,6 +102,7 @@ class _CiliumStatus:
         self.pod_count, self.managed_pod_count, self.chart_version = 0, 0, ""
 
     async def collect(self, call: Invocation) -> _CiliumStatus:
+        """Query every component and agent, and return this object."""
         for name, kind in _COMPONENT_KINDS.items():
             store = await connect_to_object_store(
                 call, f"/apis/apps/v1/namespaces/{SYSTEM_NAMESPACE}/{kind.lower()}s/{name}"
@@ -106,9 +114,9 @@ class _CiliumStatus:
                     name, controller["status"], list(iterate_cilium_pods(store, name))
                 )
             elif isinstance(store, str) or name == "cilium":
-                why = store if isinstance(store, str) else 'daemonsets.apps "cilium" not found'
-                self.collection_errors.append(why)
-                self.problems.append(("Errors", name, name, why))
+                message = store if isinstance(store, str) else 'daemonsets.apps "cilium" not found'
+                self.collection_errors.append(message)
+                self.problems.append(("Errors", name, name, message))
             else:
                 self.disabled_components.append(name)
         if not isinstance(store := await connect_to_object_store(call, "/api/v1/pods"), str):
@@ -119,7 +127,9 @@ class _CiliumStatus:
                 pod["status"].get("phase") in ("Running", "Pending") for pod in pods
             )
             self.managed_pod_count = sum(map(is_on_pod_network, pods))
-        charts = (each.chart for each in call.world.operations.releases if each.name == "cilium")
+        charts = (
+            release.chart for release in call.world.operations.releases if release.name == "cilium"
+        )
         self.chart_version = next(charts, "").removeprefix("cilium-")
         return self
 
@@ -139,12 +149,14 @@ class _CiliumStatus:
         for pod in pods:
             phase = pod["status"].get("phase", "Pending")
             self.phase_counts[name][phase] += 1
-            self.image_counts[name].update(each["image"] for each in pod["spec"]["containers"])
+            self.image_counts[name].update(
+                container["image"] for container in pod["spec"]["containers"]
+            )
             if phase == "Pending":
                 self.problems.append(("Warnings", name, pod["metadata"]["name"], "pod is pending"))
 
     def _collect_agent_status(self, world: World, pod: KubeObject) -> None:
-        """The CLI runs `cilium-dbg status` in each agent; this is a part of its answer."""
+        """Record a subset of what `cilium-dbg status` reports in this agent pod."""
         name, host = pod["metadata"]["name"], find_pod_host(world, pod)
         if host is None or not host.is_kubelet_reporting or not is_pod_ready(pod):
             crashing = "CrashLoopBackOff" in json.dumps(pod["status"].get("containerStatuses"))
@@ -157,7 +169,7 @@ class _CiliumStatus:
             self.agent_statuses[name] = self.endpoints[name] = None
             return
         self.endpoints[name] = [{"id": 1, "status": {"state": "ready"}}]
-        said = self.agent_statuses[name] = {
+        agent_status = self.agent_statuses[name] = {
             "cilium": {
                 "state": "Ok",
                 "msg": f"{layout.CILIUM_VERSION} (v{layout.CILIUM_VERSION}-5c4bd2f1)",
@@ -175,15 +187,17 @@ class _CiliumStatus:
         part, state, text = world.cilium.agent_problems[host.name]
         if part == "controller":
             failing = {"consecutive-failure-count": 7, "last-failure-msg": text}
-            said["controllers"] = [{"name": "sync-to-k8s-ciliumendpoint", "status": failing}]
-            level, who = (
+            agent_status["controllers"] = [
+                {"name": "sync-to-k8s-ciliumendpoint", "status": failing}
+            ]
+            level, source = (
                 "Errors",
                 "controller sync-to-k8s-ciliumendpoint is failing since 3m2s (7x)",
             )
         else:
-            said[part] = {"state": state, "msg": text}
-            level, who = "Warnings" if state == "Warning" else "Errors", part.capitalize()
-        self.problems.append((level, "cilium", name, f"{who}: {text}"))
+            agent_status[part] = {"state": state, "msg": text}
+            level, source = "Warnings" if state == "Warning" else "Errors", part.capitalize()
+        self.problems.append((level, "cilium", name, f"{source}: {text}"))
 
     def build_json_report(self) -> KubeObject:
         """Return the JSON report, which leaves out what is empty."""
@@ -212,26 +226,26 @@ class _CiliumStatus:
         return {key: value for key, value in document.items() if value}
 
     def format_summary(self) -> Iterator[str]:
-        """The lines of its text: colours and drawing, in a pipe too."""
-        counted = Counter(row[:2] for row in self.problems)
-        for drawn, title, name in _LOGO_ROWS:
-            words = [
-                f"{colour}{counted[level, name]} {level.lower()}{_RESET}"
+        """Yield the lines of the summary, which has colours and the logo even in a pipe."""
+        problem_counts = Counter(row[:2] for row in self.problems)
+        for logo, title, name in _LOGO_ROWS:
+            problems = [
+                f"{colour}{problem_counts[level, name]} {level.lower()}{_RESET}"
                 for level, colour in (("Errors", _RED), ("Warnings", _YELLOW))
-                if counted[level, name]
+                if problem_counts[level, name]
             ]
-            quiet = (
+            default_text = (
                 f"{_CYAN}disabled{_RESET}"
                 if name in self.disabled_components
                 else f"{_GREEN}OK{_RESET}"
             )
-            yield f"{drawn}{_RESET}    {title:<18} {', '.join(words) or quiet}"
+            yield f"{logo}{_RESET}    {title:<18} {', '.join(problems) or default_text}"
         yield ""
         for name, counts in self.pod_states.items():
-            told = [f"Desired: {counts['Desired']}"] if counts["Desired"] else []
+            cells = [f"Desired: {counts['Desired']}"] if counts["Desired"] else []
             for word in filter(counts.get, ("Ready", "Available", "Unavailable")):
-                told += [f"{word}: {_GREEN}{counts[word]}/{counts['Desired']}{_RESET}"]
-            yield f"{counts['Type']:<22} {name:<24} {', '.join(told)}"
+                cells += [f"{word}: {_GREEN}{counts[word]}/{counts['Desired']}{_RESET}"]
+            yield f"{counts['Type']:<22} {name:<24} {', '.join(cells)}"
         yield f"{'Cluster Pods:':<22} {self.managed_pod_count}/{self.pod_count} managed by Cilium"
         yield f"{'Helm chart version:':<22} {self.chart_version}"
         for level in ("Errors", "Warnings"):

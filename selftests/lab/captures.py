@@ -1,4 +1,4 @@
-"""Measured outputs, cut to what is compared, and a form in which two of them can be compared."""
+"""Loads captured outputs of real programs and normalizes outputs for comparison."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-FOLDER = Path(__file__).parent / "captures"
+CAPTURES_DIR = Path(__file__).parent / "captures"
 
-# What differs between two honest runs: ids, names, addresses, times, sizes.
-_VARIABLE = (
+# These patterns match what varies between correct runs: IDs, names, addresses, times and sizes.
+_NORMALIZATIONS = (
     (r'"(cluster_id|member_id|ID|leader)":"?[0-9a-f]+"?', r'"\1":ID'),
     (r"https?://[\d.]+:\d+", "URL"),
     (r"\d+\.\d+\.\d+\.\d+:\d+", "HOST:PORT"),
@@ -40,7 +40,7 @@ _VARIABLE = (
 
 @dataclass(frozen=True)
 class Capture:
-    """One measured command."""
+    """A real command with its captured output and exit status."""
 
     command: str
     out: str
@@ -48,9 +48,9 @@ class Capture:
     rc: int
 
 
-def load(name):
-    """The captures of a file by their labels."""
-    text = (FOLDER / f"{name}.txt").read_text(encoding="utf-8")
+def load_captures(name):
+    """Return the captures in the named file, by label."""
+    text = (CAPTURES_DIR / f"{name}.txt").read_text(encoding="utf-8")
     pattern = r"## ([^\n]*)\n\$ ([^\n]*)\n--stdout\n(.*?)--stderr\n(.*?)--rc (\d+)\n"
     return {
         label: Capture(command, out, err, int(rc))
@@ -58,8 +58,8 @@ def load(name):
     }
 
 
-def comparable(text):
-    """The text with everything that may differ replaced."""
-    for pattern, replacement in _VARIABLE:
+def normalize(text):
+    """Return the text with placeholders for everything that varies between runs."""
+    for pattern, replacement in _NORMALIZATIONS:
         text = re.sub(pattern, replacement, text)
     return text

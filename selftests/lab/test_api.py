@@ -1,4 +1,4 @@
-"""The Kubernetes API through the bastion: TLS, certificates, statuses."""
+"""Tests of the lab's Kubernetes API through the bastion: TLS, certificates and statuses."""
 
 import asyncio
 import json
@@ -7,13 +7,13 @@ import tempfile
 
 import pytest
 
-from selftests.lab.running import lab_at, run
+from selftests.lab.running_lab import connect_to_lab, run
 
 VIP = "10.72.0.20"
 
 
 async def get(running, path, client=None, *, address=VIP):
-    """GET through a channel of the bastion, TLS verified for the address."""
+    """Send a GET request through the bastion, verifying TLS; return the status and body."""
     context = ssl.create_default_context(
         cadata=running.lab.world.pki.server_ca.certificate.decode()
     )
@@ -28,17 +28,17 @@ async def get(running, path, client=None, *, address=VIP):
             "127.0.0.1", listener.get_port(), ssl=context, server_hostname=address
         )
         writer.write(f"GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
     finally:
         listener.close()
-    head, _, body = answer.partition(b"\r\n\r\n")
+    head, _, body = response.partition(b"\r\n\r\n")
     return int(head.split()[1]), body
 
 
 def test_readyz_needs_a_certificate(tmp_path):
     async def test():
-        async with lab_at(tmp_path, "c") as running:
+        async with connect_to_lab(tmp_path, "c") as running:
             pki = running.lab.world.pki
             assert await get(running, "/readyz", pki.issue_admin_certificate()) == (200, b"ok")
             status, body = await get(running, "/readyz")
@@ -50,9 +50,9 @@ def test_readyz_needs_a_certificate(tmp_path):
     run(test())
 
 
-def test_a_dead_etcd_makes_it_fail(tmp_path):
+def test_readyz_fails_when_etcd_is_down(tmp_path):
     async def test():
-        async with lab_at(tmp_path, "c", ("api-not-ready", "rke-cp02")) as running:
+        async with connect_to_lab(tmp_path, "c", ("api-not-ready", "rke-cp02")) as running:
             admin = running.lab.world.pki.issue_admin_certificate()
             status, body = await get(running, "/readyz", admin, address="10.72.0.22")
             assert status == 500
@@ -64,24 +64,24 @@ def test_a_dead_etcd_makes_it_fail(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("fault", "said"),
+    ("fault", "message"),
     [
         (("api-certificate-names", {"node": "rke-cp01", "names": ["127.0.0.1"]}), "mismatch"),
         (("api-certificate-foreign", "rke-cp01"), "unable to get local issuer"),
     ],
 )
-def test_certificates_that_are_not_the_vips(tmp_path, fault, said):
+def test_certificates_that_are_invalid_for_the_vip_are_rejected(tmp_path, fault, message):
     async def test():
-        async with lab_at(tmp_path, "c", fault) as running:
-            with pytest.raises(ssl.SSLCertVerificationError, match=said):
+        async with connect_to_lab(tmp_path, "c", fault) as running:
+            with pytest.raises(ssl.SSLCertVerificationError, match=message):
                 await get(running, "/readyz", running.lab.world.pki.issue_admin_certificate())
 
     run(test())
 
 
-def test_resources(tmp_path):
+def test_resources_are_listed_selected_and_fetched(tmp_path):
     async def test():
-        async with lab_at(tmp_path, "d") as running:
+        async with connect_to_lab(tmp_path, "d") as running:
             admin = running.lab.world.pki.issue_admin_certificate()
             status, body = await get(running, "/api/v1/nodes", admin)
             listed = json.loads(body)

@@ -1,4 +1,4 @@
-"""The lab's API as the suite's own client meets it, faults included."""
+"""Tests of the lab's API and its faults through the suite's own client."""
 
 import asyncio
 import json
@@ -27,27 +27,27 @@ from selftests.transport.loop import BACKGROUND
 ETCD = ("kube-system", "etcd-rke-cp01", "etcd")
 
 
-class Met:
-    """A lab at phase D2 and an asker."""
+class LabWithClient:
+    """A lab at phase D2 with a client that is connected to it."""
 
     def __init__(self, lab, client):
         self.lab = lab
         self.client = client
 
-    def fault(self, name, parameters=None):
+    def inject_fault(self, name, parameters=None):
         BACKGROUND.call(FAULTS[name].apply, self.lab.world, parameters)
 
-    def ask(self, request):
+    def send(self, request):
         return self.client.refresh([request])[request]
 
     def get(self, path, limit=5):
-        return self.ask(KubeGet(path, limit))
+        return self.send(KubeGet(path, limit))
 
     def execute(self, *argv, limit=5):
-        """One program in an etcd container."""
-        return self.ask(KubeExec(*ETCD, argv, limit))
+        """Run a program in an etcd container."""
+        return self.send(KubeExec(*ETCD, argv, limit))
 
-    def logged(self):
+    def read_command_log(self):
         text = (self.lab.run_directory / "commands.jsonl").read_text(encoding="utf-8")
         return [json.loads(line) for line in text.splitlines()]
 
@@ -60,59 +60,59 @@ def lab(tmp_path_factory):
         return lab, RemoteClient(cluster, BastionTransport(cluster))
 
     lab, client = BACKGROUND.run(start())
-    yield Met(lab, client)
+    yield LabWithClient(lab, client)
     client.close()
     BACKGROUND.run(lab.stop())
 
 
 @pytest.fixture
-def met(lab):
+def harness(lab):
     yield lab
     lab.lab.world.api_rules.clear()
     lab.lab.world.replies.clear()
     lab.client.clear_cache()
 
 
-def test_the_whole_cluster_through_the_vip(met):
-    assert len(json.loads(met.get("/api/v1/nodes").body)["items"]) == 6
+def test_all_nodes_are_listed_through_the_vip(harness):
+    assert len(json.loads(harness.get("/api/v1/nodes").body)["items"]) == 6
 
 
-def test_a_program_as_kubectl_exec_runs_it(met):
-    answer = met.execute("etcdctl", "version-of-nothing")
-    assert isinstance(answer, ExecResult)
-    assert (answer.rc, answer.stdout) == (1, b"")
-    assert answer.stderr.startswith(b'Error: unknown command "version-of-nothing"')
-    last = met.logged()[-1]
+def test_exec_runs_a_program_as_kubectl_does(harness):
+    result = harness.execute("etcdctl", "version-of-nothing")
+    assert isinstance(result, ExecResult)
+    assert (result.rc, result.stdout) == (1, b"")
+    assert result.stderr.startswith(b'Error: unknown command "version-of-nothing"')
+    last = harness.read_command_log()[-1]
     assert last["command"] == "exec kube-system/etcd-rke-cp01 -c etcd -- etcdctl version-of-nothing"
 
 
 @pytest.mark.parametrize(
-    ("pod", "container", "status", "said"),
+    ("pod", "container", "status", "message"),
     [
         ("etcd-rke-cp01", "etcd", 500, 'exec: \\"env\\": executable file not found in $PATH'),
         ("etcd-rke-cp09", "etcd", 404, 'pods \\"etcd-rke-cp09\\" not found'),
         ("etcd-rke-cp01", "none", 400, "container none is not valid for pod etcd-rke-cp01"),
     ],
 )
-def test_a_program_that_cannot_start(met, pod, container, status, said):
-    answer = met.ask(KubeExec("kube-system", pod, container, ("env",), 5))
-    assert answer.status == status
-    assert said in answer.body.decode()
+def test_exec_reports_a_program_that_cannot_start(harness, pod, container, status, message):
+    result = harness.send(KubeExec("kube-system", pod, container, ("env",), 5))
+    assert result.status == status
+    assert message in result.body.decode()
 
 
-def test_streams_codes_and_losses_of_programs(met):
-    replies = met.lab.world.replies
+def test_exec_returns_streams_and_status_and_reports_a_lost_status(harness):
+    replies = harness.lab.world.replies
     replies.append(
         CannedReply(re.compile("three"), pod="*", stdout=b"o\xff", stderr=b"e" * (4 << 20))
     )
     replies[-1].rc = 3
-    answer = met.execute("three", limit=20)
-    assert isinstance(answer, ExecResult)
-    assert (answer.rc, answer.stdout, len(answer.stderr)) == (3, b"o\xff", 4 << 20)
-    met.fault("exec-loses-status", "three")
-    answer = met.execute("three", limit=20)
-    assert isinstance(answer, NoResponse)
-    assert "how the program ended was not reported" in answer.reason
+    result = harness.execute("three", limit=20)
+    assert isinstance(result, ExecResult)
+    assert (result.rc, result.stdout, len(result.stderr)) == (3, b"o\xff", 4 << 20)
+    harness.inject_fault("exec-loses-status", "three")
+    result = harness.execute("three", limit=20)
+    assert isinstance(result, NoResponse)
+    assert "exit status was not reported" in result.reason
 
 
 @pytest.mark.parametrize(
@@ -123,12 +123,12 @@ def test_streams_codes_and_losses_of_programs(met):
         ("api-answers", {"request": "/leases", "status": 302}, 302),
     ],
 )
-def test_faults_that_answer(met, fault, parameters, status):
-    met.fault(fault, parameters)
-    answer = met.get("/apis/coordination.k8s.io/v1/leases")
-    assert answer.status == status
+def test_faults_return_their_http_status(harness, fault, parameters, status):
+    harness.inject_fault(fault, parameters)
+    result = harness.get("/apis/coordination.k8s.io/v1/leases")
+    assert result.status == status
     if status == 403:
-        assert json.loads(answer.body)["message"] == (
+        assert json.loads(result.body)["message"] == (
             'leases.coordination.k8s.io is forbidden: User "system:admin" cannot list resource '
             '"leases" in API group "coordination.k8s.io" at the cluster scope'
         )
@@ -142,73 +142,75 @@ def test_faults_that_answer(met, fault, parameters, status):
         ("api-drips", {"request": "/leases", "seconds": 0.05}),
     ],
 )
-def test_faults_that_do_not_answer_in_time(met, fault, parameters):
-    met.fault(fault, parameters)
-    answer = met.get("/apis/coordination.k8s.io/v1/leases", limit=0.4)
-    assert isinstance(answer, NoResponse)
-    assert "within 0.4 s" in answer.reason
+def test_faults_cause_a_timeout(harness, fault, parameters):
+    harness.inject_fault(fault, parameters)
+    result = harness.get("/apis/coordination.k8s.io/v1/leases", limit=0.4)
+    assert isinstance(result, NoResponse)
+    assert "within 0.4 s" in result.reason
 
 
-def test_a_slow_api_is_none_that_is_silent(met):
-    met.fault("api-slow", {"seconds": 0.3})
-    answer = met.get("/api/v1/nodes")
-    assert isinstance(answer, HttpResponse)
-    assert answer.seconds >= 0.3
+def test_a_slow_api_still_responds(harness):
+    harness.inject_fault("api-slow", {"seconds": 0.3})
+    result = harness.get("/api/v1/nodes")
+    assert isinstance(result, HttpResponse)
+    assert result.seconds >= 0.3
 
 
-def test_an_answer_that_is_cut(met):
-    met.fault("api-cuts", {"request": "/leases", "times": 1})
-    assert not isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
-    assert isinstance(met.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
+def test_a_truncated_response_is_not_accepted(harness):
+    harness.inject_fault("api-cuts", {"request": "/leases", "times": 1})
+    assert not isinstance(harness.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
+    assert isinstance(harness.get("/apis/coordination.k8s.io/v1/leases"), HttpResponse)
 
 
-def test_a_list_in_pages_and_one_that_changes(met, monkeypatch):
-    whole = met.get("/api/v1/pods")
+def test_a_paginated_list_is_complete_unless_it_changes(harness, monkeypatch):
+    unpaged = harness.get("/api/v1/pods")
     monkeypatch.setattr(pagination, "PAGE_SIZE", 7)
-    paged = met.get("/api/v1/pods")
-    assert json.loads(whole.body)["items"] == json.loads(paged.body)["items"]
-    met.fault("list-changes-midway")
-    answer = met.get("/api/v1/pods")
-    assert isinstance(answer, NoResponse)
-    assert "the list changed while it was read" in answer.reason
+    paged = harness.get("/api/v1/pods")
+    assert json.loads(unpaged.body)["items"] == json.loads(paged.body)["items"]
+    harness.inject_fault("list-changes-midway")
+    result = harness.get("/api/v1/pods")
+    assert isinstance(result, NoResponse)
+    assert "the list changed while it was read" in result.reason
 
 
-def test_writes_reach_the_world(met):
+def test_writes_reach_the_world(harness):
     body = json.dumps({"metadata": {"name": "from-the-suite"}})
     path = "/api/v1/namespaces/default/configmaps"
-    assert met.ask(KubeChange("POST", path, 5, body)).status == 201
-    assert met.lab.world.objects.get("ConfigMap", "default", "from-the-suite")
-    assert met.ask(KubeChange("DELETE", f"{path}/from-the-suite", 5)).status == 200
-    assert met.lab.world.objects.get("ConfigMap", "default", "from-the-suite") is None
+    assert harness.send(KubeChange("POST", path, 5, body)).status == 201
+    assert harness.lab.world.objects.get("ConfigMap", "default", "from-the-suite")
+    assert harness.send(KubeChange("DELETE", f"{path}/from-the-suite", 5)).status == 200
+    assert harness.lab.world.objects.get("ConfigMap", "default", "from-the-suite") is None
 
 
-def test_what_nobody_waits_for_any_more_is_given_up(met):
-    met.lab.world.replies.append(CannedReply(re.compile("hang"), pod="*", after=float("inf")))
-    assert isinstance(met.execute("hang", limit=0.3), NoResponse)
+def test_an_exec_is_cancelled_when_the_client_times_out(harness):
+    harness.lab.world.replies.append(CannedReply(re.compile("hang"), pod="*", after=float("inf")))
+    assert isinstance(harness.execute("hang", limit=0.3), NoResponse)
 
     async def settled():
-        while not any("hang" in str(line["command"]) for line in met.logged()):
+        while not any("hang" in str(line["command"]) for line in harness.read_command_log()):
             await asyncio.sleep(0.02)
 
     BACKGROUND.run(asyncio.wait_for(settled(), 5))
 
 
 @pytest.mark.parametrize(
-    ("fault", "parameters", "said"),
+    ("fault", "parameters", "message"),
     [
-        ("ops-kubeconfig-mode", "640", "has mode 640, it must be 600"),
-        ("ops-kubeconfig-server", None, "leads to https://127.0.0.1:6443, it must lead to the VIP"),
+        ("ops-kubeconfig-mode", "640", "has mode 640, expected 600"),
+        ("ops-kubeconfig-server", None, "points to https://127.0.0.1:6443, expected the VIP"),
         ("ops-kubeconfig-expired", None, "~/secrets/rke2-admin-kubeconfig expired"),
         ("ops-kubeconfig-foreign", None, "does not prove that it is this cluster's API"),
         ("ops-kubeconfig-missing", None, "No such file or directory"),
     ],
 )
-def test_a_kubeconfig_that_is_not_as_the_runbook_has_it(met, fault, parameters, said):
-    BACKGROUND.call(met.lab.reset_world)
-    met.fault(fault, parameters)
-    client = RemoteClient(met.client.cluster, met.client.bastion)
+def test_a_kubeconfig_that_differs_from_the_runbook_is_rejected(
+    harness, fault, parameters, message
+):
+    BACKGROUND.call(harness.lab.reset_world)
+    harness.inject_fault(fault, parameters)
+    client = RemoteClient(harness.client.cluster, harness.client.bastion)
     request = KubeGet("/api/v1/nodes", 5)
-    answer = client.send([request])[request]
-    BACKGROUND.call(met.lab.reset_world)
-    assert not isinstance(answer, HttpResponse)
-    assert said in answer.reason
+    result = client.send([request])[request]
+    BACKGROUND.call(harness.lab.reset_world)
+    assert not isinstance(result, HttpResponse)
+    assert message in result.reason

@@ -1,4 +1,4 @@
-"""On the way to Ceph the lab's tools print what real ones printed in the same state."""
+"""Tests that the lab's network tools match captures of real ones on the path to Ceph."""
 
 import re
 
@@ -8,8 +8,8 @@ from selftests.components.captured import like
 from selftests.lab.world import ask, world_at
 
 NODE, GATEWAY = "rke-cp01", "wetopi-natgw01"
-# What differs between two honest runs.
-VARIABLE = (
+# These patterns match what varies between correct runs.
+NORMALIZATIONS = (
     (r"= \d[\d./]* ms", "= T"),
     (r"time=[\d.]+ ms", "time=T"),
     (r" +\d+\.\d{3} ?ms", " T"),
@@ -18,9 +18,9 @@ VARIABLE = (
 )
 
 
-def alike(text):
-    """The text without times and hardware addresses."""
-    for pattern, name in VARIABLE:
+def normalize(text):
+    """Return the text with placeholders for times and MAC addresses."""
+    for pattern, name in NORMALIZATIONS:
         text = re.sub(pattern, name, text)
     return text.rstrip()
 
@@ -46,27 +46,27 @@ def alike(text):
         (NODE, "ping", "nobody answers the gateway's ARP", "ceph-monitor-silent"),
     ],
 )
-def test_a_tool_prints_the_same(host, command, note, fault):
+def test_output_matches_the_capture(host, command, note, fault):
     (measured,) = like("ceph-way.out", rf"^{command}.*# {note}$")
-    typed = measured.command.partition("  #")[0]
-    root = "sudo -n " if host == GATEWAY else ""
-    said = ask(world_at("f", *([fault] if fault else [])), host, f"{root}{typed}")
-    assert said.rc == measured.rc
-    assert alike(said.out) == alike(measured.stdout)
-    assert alike(said.err) == alike(measured.stderr)
+    line = measured.command.partition("  #")[0]
+    sudo = "sudo -n " if host == GATEWAY else ""
+    result = ask(world_at("f", *([fault] if fault else [])), host, f"{sudo}{line}")
+    assert result.rc == measured.rc
+    assert normalize(result.out) == normalize(measured.stdout)
+    assert normalize(result.err) == normalize(measured.stderr)
 
 
-def test_a_missing_setting_is_told_beside_the_others():
+def test_sysctl_reports_a_missing_setting_and_prints_the_others():
     (measured,) = like("ceph-way.out", r"^sysctl")
-    said = ask(world_at("f"), GATEWAY, measured.command)
-    assert (said.rc, said.err) == (measured.rc, measured.stderr)
-    assert re.sub(" = .*", "", said.out) == re.sub(" = .*", "", measured.stdout)
+    result = ask(world_at("f"), GATEWAY, measured.command)
+    assert (result.rc, result.err) == (measured.rc, measured.stderr)
+    assert re.sub(" = .*", "", result.out) == re.sub(" = .*", "", measured.stdout)
 
 
-def test_git_tells_when_the_flip_was_committed():
+def test_git_reports_when_ceph_routing_was_enabled():
     world = world_at("f")
     host, path = next(iter(world.operations.repositories))
     line = f"git -C {path} log -1 --format=%ct -G'^natgw_ceph_routing_enabled:' HEAD"
     assert 0 < int(ask(world, host, line).out) < world.seed.created_at.timestamp()
-    said = ask(world_at("f", "ceph-not-flipped"), host, line)
-    assert (said.rc, said.out, said.known) == (0, "", True)
+    result = ask(world_at("f", "ceph-not-flipped"), host, line)
+    assert (result.rc, result.out, result.known) == (0, "", True)

@@ -1,4 +1,4 @@
-"""The lab's `cilium connectivity test`, run as the suite runs it and read as the suite reads it."""
+"""Tests of the lab's `cilium connectivity test` with the suite's own command and parser."""
 
 import time
 from dataclasses import replace
@@ -12,61 +12,61 @@ from rke2_acceptance.components.cilium.traffic.connectivity import (
 )
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from selftests.lab.running import lab_at, run
+from selftests.lab.running_lab import connect_to_lab, run
 from selftests.scenarios.replay import ROOT
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
-SPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
+TEST_NAMESPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
 
 
-async def followed(lab, limit=30.0):
-    """The report, and when its lines came."""
+async def run_connectivity_test(lab, limit=30.0):
+    """Run the connectivity test, and return its report and the arrival time of each line."""
     limits = replace(CLUSTER.limits, connectivity_test=limit, connectivity_end=1.0)
     line = build_connectivity_command(replace(CLUSTER, limits=limits)).command
-    reader, came = ConnectivityParser(), list[float]()
+    reader, arrival_times = ConnectivityParser(), list[float]()
     async with lab.bastion.create_process(line) as process:
         async for text in process.stdout:
             reader.feed_line(text.rstrip("\n"))
-            came.append(time.monotonic())
+            arrival_times.append(time.monotonic())
         for text in (await process.stderr.read()).splitlines():
             reader.feed_line(text)
         await process.wait()
         assert process.returncode is not None
-        return reader.build_report(process.returncode), came
+        return reader.build_report(process.returncode), arrival_times
 
 
-def decided(reports, fault, limit=30.0):
-    """Verdict, reason and exit status."""
-    found = []
+def get_verdict(reports, fault, limit=30.0):
+    """Run the test with the fault, and return the verdict, its reason and the exit status."""
+    parsed = []
 
     async def test():
-        async with lab_at(reports, "d2", fault) as lab:
-            found.append((await followed(lab, limit))[0])
+        async with connect_to_lab(reports, "d2", fault) as lab:
+            parsed.append((await run_connectivity_test(lab, limit))[0])
             log = next((reports / ".lab" / "runs").glob("*/commands.jsonl")).read_text()
             assert '"known": false' not in log
 
     run(test())
     try:
-        findings = check_connectivity_passed(found[0])
-    except InconclusiveError as undecided:
-        return "UNKNOWN", str(undecided), found[0].rc
-    return ("FAIL" if findings else "PASS"), "; ".join(findings), found[0].rc
+        findings = check_connectivity_passed(parsed[0])
+    except InconclusiveError as error:
+        return "UNKNOWN", str(error), parsed[0].rc
+    return ("FAIL" if findings else "PASS"), "; ".join(findings), parsed[0].rc
 
 
-def test_it_passes_line_by_line_and_leaves_its_namespaces(tmp_path):
+def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
     async def test():
-        async with lab_at(tmp_path, "d2") as lab:
-            report, came = await followed(lab)
+        async with connect_to_lab(tmp_path, "d2") as lab:
+            report, arrival_times = await run_connectivity_test(lab)
             assert check_connectivity_passed(report) == ()
             assert report.totals[0].tests == len(report.tests) == 23
             assert len(report.skipped) == report.totals[0].skipped == 7
-            assert came[-1] - came[0] > 0.15
+            assert arrival_times[-1] - arrival_times[0] > 0.15
             names = {
                 item["metadata"]["name"] for item in lab.lab.world.objects.iterate("Namespace")
             }
-            assert names >= SPACES
-            again, _ = await followed(lab)
-            assert check_connectivity_passed(again) == ()
+            assert names >= TEST_NAMESPACES
+            second_report, _ = await run_connectivity_test(lab)
+            assert check_connectivity_passed(second_report) == ()
 
     run(test(), limit=30)
 
@@ -90,17 +90,17 @@ def test_it_passes_line_by_line_and_leaves_its_namespaces(tmp_path):
         (("vip-held-by", []), "UNKNOWN", "connect: no route to host"),
     ],
 )
-def test_what_goes_wrong(tmp_path, fault, verdict, text):
-    found, why, _ = decided(tmp_path, fault)
-    assert (found, text in why) == (verdict, True), why
+def test_faults_give_the_expected_verdict(tmp_path, fault, verdict, text):
+    observed, reason, _ = get_verdict(tmp_path, fault)
+    assert (observed, text in reason) == (verdict, True), reason
 
 
-def test_one_that_hangs_is_stopped_by_its_own_limit(tmp_path):
-    found, why, rc = decided(tmp_path, ("connectivity-hangs", "echo-ingress"), limit=1.5)
-    assert (found, rc, "the last one `echo-ingress`" in why) == ("UNKNOWN", 124, True)
+def test_a_hanging_run_is_stopped_by_its_own_timeout(tmp_path):
+    observed, reason, rc = get_verdict(tmp_path, ("connectivity-hangs", "echo-ingress"), limit=1.5)
+    assert (observed, rc, "the last one `echo-ingress`" in reason) == ("UNKNOWN", 124, True)
 
 
-def test_pods_that_never_run_are_no_answer(tmp_path):
-    found, why, rc = decided(tmp_path, ("image-pull-fails", "alpine-curl"))
-    assert (found, rc) == ("UNKNOWN", 1)
-    assert "waiting for deployment cilium-test-1/client to" in why
+def test_pods_that_never_run_are_inconclusive(tmp_path):
+    observed, reason, rc = get_verdict(tmp_path, ("image-pull-fails", "alpine-curl"))
+    assert (observed, rc) == ("UNKNOWN", 1)
+    assert "waiting for deployment cilium-test-1/client to" in reason

@@ -1,4 +1,4 @@
-"""Every fault can be applied at every phase, and says what is wrong with its parameters."""
+"""Tests that every fault can be applied at every phase and rejects invalid parameters."""
 
 import inspect
 
@@ -32,20 +32,24 @@ SAMPLES: dict[str, object] = {
 
 
 @pytest.mark.parametrize("name", sorted(FAULTS))
-def test_says_what_it_does_in_one_line_and_applies_at_every_phase(name):
+def test_a_fault_has_a_one_line_summary_and_applies_at_every_phase(name):
     fault = FAULTS[name]
     assert "\n" not in fault.summary
     assert not fault.summary.endswith(".")
     assert fault.parameter_usage
-    _, *wanted = inspect.signature(fault.function).parameters.values()
-    if all(each.name in SAMPLES for each in wanted):
-        given = {each.name: SAMPLES[each.name] for each in wanted if each.default is each.empty}
+    _, *parameters = inspect.signature(fault.function).parameters.values()
+    if all(parameter.name in SAMPLES for parameter in parameters):
+        arguments = {
+            parameter.name: SAMPLES[parameter.name]
+            for parameter in parameters
+            if parameter.default is parameter.empty
+        }
         for phase in "0bcg":
-            world_at(phase, (name, given or None))
+            world_at(phase, (name, arguments or None))
 
 
 @pytest.mark.parametrize(
-    ("name", "given", "said"),
+    ("name", "arguments", "message"),
     [
         ("vip-nowhere", {"node": "x"}, "`vip-nowhere` has no parameter `node`: no parameters"),
         ("vip-nowhere", "x", "`vip-nowhere` takes no parameters"),
@@ -59,7 +63,7 @@ def test_says_what_it_does_in_one_line_and_applies_at_every_phase(name):
         ("etcd-alarm", "FULL", "NOSPACE or CORRUPT"),
     ],
 )
-def test_mistakes(name, given, said):
+def test_invalid_parameters_are_reported(name, arguments, message):
     with pytest.raises(FaultError) as caught:
-        world_at("c", (name, given))
-    assert said in str(caught.value)
+        world_at("c", (name, arguments))
+    assert message in str(caught.value)

@@ -1,10 +1,10 @@
-"""What operators meet on the hosts: permissions, missing tools, the runbook's own lines."""
+"""Tests of the simulated hosts: permissions, missing tools and the runbook's own commands."""
 
 import pytest
 
 from selftests.lab.world import ETCDCTL, KUBECTL, TLS, ask, world_at
 
-C = world_at("c")
+WORLD = world_at("c")
 RUNBOOK_ETCDCTL = (
     "/var/lib/rancher/rke2/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml -n kube-system "
     "exec etcd-rke-cp01 -- env ETCDCTL_API=3 etcdctl --endpoints=https://127.0.0.1:2379 "
@@ -18,13 +18,13 @@ NO_CLIENT = f"Error: open {TLS}/etcd/client.crt: no such file or directory"
 
 
 @pytest.mark.parametrize(
-    ("line", "rc", "complaint"),
+    ("line", "rc", "message"),
     [
         # Handbook 3.2: no `env` in the container, and no client.crt either.
         (f"sudo {RUNBOOK_ETCDCTL}", 1, 'exec: "env": executable file not found in $PATH'),
         (f"sudo {RUNBOOK_ETCDCTL.replace('env ETCDCTL_API=3 ', '')}", 128, NO_CLIENT),
         (f"sudo ls {TLS}/etcd/client.crt", 0, ""),
-        # Handbook 3.1: what ubuntu may not without sudo.
+        # Handbook 3.1: the user ubuntu cannot do these without sudo.
         ("kubectl get nodes", 127, "command not found"),
         (f"KUBECONFIG=/etc/rancher/rke2/rke2.yaml {BUNDLED}", 1, "permission denied"),
         (BUNDLED, 1, "localhost:8080 was refused"),
@@ -35,25 +35,25 @@ NO_CLIENT = f"Error: open {TLS}/etcd/client.crt: no such file or directory"
         ("systemctl stop keepalived", 1, "authentication required"),
     ],
 )
-def test_what_is_refused(line, rc, complaint):
-    said = ask(C, "rke-cp01", line)
-    assert (said.rc, complaint in said.err) == (rc, True)
+def test_commands_fail_as_on_a_real_host(line, rc, message):
+    result = ask(WORLD, "rke-cp01", line)
+    assert (result.rc, message in result.err) == (rc, True)
 
 
 def test_sudo_denied():
     world = world_at("c", ("sudo-denied", "rke-cp02"))
-    said = ask(world, "rke-cp02", "sudo -n true")
-    assert (said.rc, said.err) == (1, "sudo: a password is required\n")
+    result = ask(world, "rke-cp02", "sudo -n true")
+    assert (result.rc, result.err) == (1, "sudo: a password is required\n")
     assert ask(world, "rke-cp01", "sudo -n true").rc == 0
 
 
 def test_the_check_script_runs_for_real():
     line = "sudo -n /etc/keepalived/check_rke2_api.sh"
-    assert ask(C, "rke-cp02", line).rc == 0
+    assert ask(WORLD, "rke-cp02", line).rc == 0
     for fault in ("api-refused", "api-not-ready", "supervisor-down"):
         assert ask(world_at("c", (fault, "rke-cp02")), "rke-cp02", line).rc == 1
     unprivileged = line.replace("-n", "-n -u nobody")
-    assert ask(C, "rke-cp02", unprivileged).rc == 1
+    assert ask(WORLD, "rke-cp02", unprivileged).rc == 1
 
 
 def test_the_token_never_leaves_the_host():
@@ -62,20 +62,22 @@ def test_the_token_never_leaves_the_host():
         "'/^[[:space:]]*[\"'\"'\"']?(agent-)?token[\"'\"'\"']?[[:space:]]*:/d' "
         "/etc/rancher/rke2/config.yaml"
     )
-    said = ask(C, "rke-cp02", line)
-    assert said.rc == 0
-    assert "token" not in said.out
-    assert "server: https://10.72.0.20:9345" in said.out
+    result = ask(WORLD, "rke-cp02", line)
+    assert result.rc == 0
+    assert "token" not in result.out
+    assert "server: https://10.72.0.20:9345" in result.out
 
 
 def test_before_anything_is_applied():
     world = world_at("b")
-    said = ask(world, "rke-cp02", "sudo -n find /etc/rancher/rke2 -maxdepth 1 -name config.yaml")
-    assert said.rc == 1
-    assert said.err.rstrip().endswith("No such file or directory")
-    shown = ask(world, "rke-cp02", "systemctl show -p Id,LoadState,ActiveState keepalived.service")
-    assert shown.out == "Id=keepalived.service\nLoadState=not-found\nActiveState=inactive\n"
-    assert shown.rc == 0
+    result = ask(world, "rke-cp02", "sudo -n find /etc/rancher/rke2 -maxdepth 1 -name config.yaml")
+    assert result.rc == 1
+    assert result.err.rstrip().endswith("No such file or directory")
+    properties = ask(
+        world, "rke-cp02", "systemctl show -p Id,LoadState,ActiveState keepalived.service"
+    )
+    assert properties.out == "Id=keepalived.service\nLoadState=not-found\nActiveState=inactive\n"
+    assert properties.rc == 0
 
 
 @pytest.mark.parametrize(
@@ -94,9 +96,9 @@ def test_before_anything_is_applied():
         ("systemctl is-enabled rke2-server", "enabled\n", 0),
     ],
 )
-def test_what_is_answered(line, out, rc):
-    said = ask(C, "rke-cp01", line)
-    assert (said.out, said.rc) == (out, rc)
+def test_commands_print_the_expected_output(line, out, rc):
+    result = ask(WORLD, "rke-cp01", line)
+    assert (result.out, result.rc) == (out, rc)
 
 
 @pytest.mark.parametrize(
@@ -115,14 +117,14 @@ def test_what_is_answered(line, out, rc):
         f"{KUBECTL} get --raw /apis/frob",
     ],
 )
-def test_what_the_lab_does_not_know_is_logged(line):
-    said = ask(C, "rke-cp01", line)
-    assert not said.known
-    assert said.err or "?" in said.out
+def test_unsupported_commands_are_logged(line):
+    result = ask(WORLD, "rke-cp01", line)
+    assert not result.known
+    assert result.err or "?" in result.out
 
 
-def test_a_missing_tool_is_a_fact_not_a_gap():
+def test_a_tool_removed_by_a_fault_is_not_logged_as_unsupported():
     world = world_at("c", ("tool-missing", {"host": "wetopi-ops01", "tool": "ping"}))
-    said = ask(world, "wetopi-ops01", "ping -c 1 10.72.0.20")
-    assert (said.rc, said.known) == (127, True)
-    assert said.err == "bash: line 1: ping: command not found\n"
+    result = ask(world, "wetopi-ops01", "ping -c 1 10.72.0.20")
+    assert (result.rc, result.known) == (127, True)
+    assert result.err == "bash: line 1: ping: command not found\n"

@@ -1,4 +1,4 @@
-"""The lab's Hubble, asked by the suite's own command lines, through a forward of their own."""
+"""Tests of the lab's Hubble with the suite's own commands, each with its own port forward."""
 
 import json
 
@@ -18,26 +18,29 @@ OPS01 = CLUSTER.bastion.name
 NODES = [node.name for node in CLUSTER.nodes]
 
 
-def through(world, question):
-    said = ask(world, OPS01, build_hubble_command(CLUSTER, question).command)
-    assert said.known
-    assert not world.flows.forwarded_ports, "the forward outlived its question"
+def run_hubble(world, subcommand):
+    """Run a hubble subcommand through a port forward, and assert that it cleans up."""
+    result = ask(world, OPS01, build_hubble_command(CLUSTER, subcommand).command)
+    assert result.known
+    assert not world.flows.forwarded_ports, "the port forward outlived its query"
     assert ask(world, OPS01, "ls /tmp").out == ""
-    return said
+    return result
 
 
-def test_the_relay_is_connected_to_every_node_and_sees_more_and_more():
+def test_the_relay_is_connected_to_every_node_and_its_flow_count_grows():
     world = world_at("d2")
-    first, second = (parse_hubble_status(through(world, "status -o json").out) for _ in range(2))
+    first, second = (parse_hubble_status(run_hubble(world, "status -o json").out) for _ in range(2))
     assert (first.healthy, first.connected, first.unavailable) == (True, 6, 0)
     assert second.seen_flows > first.seen_flows
 
 
 def test_flows_have_identities_and_verdicts():
-    seen = parse_flows(through(world_at("d2"), "observe --since 300s --last 20 -o jsonpb").out)
-    assert len(seen.flows) == 6 * 20
-    assert all(flow.has_identities and flow.verdict == "FORWARDED" for flow in seen.flows)
-    assert {flow.node for flow in seen.flows} == {f"default/{name}" for name in NODES}
+    observed = parse_flows(
+        run_hubble(world_at("d2"), "observe --since 300s --last 20 -o jsonpb").out
+    )
+    assert len(observed.flows) == 6 * 20
+    assert all(flow.has_identities and flow.verdict == "FORWARDED" for flow in observed.flows)
+    assert {flow.node for flow in observed.flows} == {f"default/{name}" for name in NODES}
 
 
 def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
@@ -47,7 +50,7 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
     dns["metadata"]["namespace"] = "elsewhere"
     world.flows.record(dns, relay, "DROPPED", "POLICY_DENIED")
     (flow,) = parse_flows(
-        through(world, "observe --since 60s --namespace elsewhere -o jsonpb").out
+        run_hubble(world, "observe --since 60s --namespace elsewhere -o jsonpb").out
     ).flows
     assert flow.is_dropped
     assert flow.drop_reason == "POLICY_DENIED"
@@ -57,29 +60,29 @@ def test_a_recorded_drop_is_seen_by_the_agent_of_the_destination():
 
 def test_nodes_that_are_missing_are_named_and_have_no_flows():
     world = world_at("d2", ("hubble-unavailable-node", {"nodes": ["rke-platform02"]}))
-    status = parse_hubble_status(through(world, "status -o json").out)
+    status = parse_hubble_status(run_hubble(world, "status -o json").out)
     assert (status.connected, status.unavailable) == (5, 1)
     assert status.unavailable_names == ("default/rke-platform02",)
-    said = through(world, "observe --since 300s --last 20 -o jsonpb")
-    seen = parse_flows(said.out, said.err)
-    assert seen.missing_nodes == ("default/rke-platform02",)
-    assert "default/rke-platform02" not in {flow.node for flow in seen.flows}
-    plain = through(world, "status").out.splitlines()
-    assert plain[0].startswith("Healthcheck (via 127.0.0.1:")
-    assert plain[3:] == [
+    result = run_hubble(world, "observe --since 300s --last 20 -o jsonpb")
+    observed = parse_flows(result.out, result.err)
+    assert observed.missing_nodes == ("default/rke-platform02",)
+    assert "default/rke-platform02" not in {flow.node for flow in observed.flows}
+    text_lines = run_hubble(world, "status").out.splitlines()
+    assert text_lines[0].startswith("Healthcheck (via 127.0.0.1:")
+    assert text_lines[3:] == [
         "Connected Nodes: 5/6",
         "Unavailable Nodes: 1",
         "  - default/rke-platform02",
     ]
     world.flows.unavailable_nodes.update(NODES)
-    assert "Connected Nodes: 0/6" in through(world, "status").out
+    assert "Connected Nodes: 0/6" in run_hubble(world, "status").out
 
 
-def test_frozen_and_empty():
+def test_flows_can_be_frozen_and_empty():
     world = world_at("d2", "flows-frozen", "flows-empty")
-    first, second = (through(world, "status -o json").out for _ in range(2))
+    first, second = (run_hubble(world, "status -o json").out for _ in range(2))
     assert first == second
-    assert through(world, "observe --since 300s -o jsonpb").out == ""
+    assert run_hubble(world, "observe --since 300s -o jsonpb").out == ""
 
 
 @pytest.mark.parametrize(
@@ -91,20 +94,20 @@ def test_frozen_and_empty():
         ("admin-certificate-expired", PORT_FORWARD_FAILED_STATUS, "Unauthorized"),
     ],
 )
-def test_what_stands_in_the_way(fault, rc, text):
-    said = through(world_at("d2", fault), "status -o json")
-    assert (said.rc, text in said.err) == (rc, True)
+def test_faults_prevent_the_connection_to_the_relay(fault, rc, text):
+    result = run_hubble(world_at("d2", fault), "status -o json")
+    assert (result.rc, text in result.err) == (rc, True)
 
 
-def test_without_a_forward_nothing_answers():
-    said = ask(world_at("d2"), OPS01, "~/bin/hubble status -o json")
-    assert said.rc == 1
-    assert "failed to connect to 'localhost:4245'" in said.err
-    assert "dial tcp 127.0.0.1:4245: connect: connection refused" in said.err
+def test_the_relay_is_unreachable_without_a_port_forward():
+    result = ask(world_at("d2"), OPS01, "~/bin/hubble status -o json")
+    assert result.rc == 1
+    assert "failed to connect to 'localhost:4245'" in result.err
+    assert "dial tcp 127.0.0.1:4245: connect: connection refused" in result.err
 
 
 def test_the_status_is_protojson():
-    answer = json.loads(through(world_at("d2"), "status -o json").out)
-    assert {type(answer[key]) for key in ("num_flows", "max_flows", "seen_flows")} == {str}
-    assert answer["num_unavailable_nodes"] == 0
-    assert "unavailable_nodes" not in answer
+    status = json.loads(run_hubble(world_at("d2"), "status -o json").out)
+    assert {type(status[key]) for key in ("num_flows", "max_flows", "seen_flows")} == {str}
+    assert status["num_unavailable_nodes"] == 0
+    assert "unavailable_nodes" not in status

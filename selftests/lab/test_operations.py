@@ -1,4 +1,4 @@
-"""What ops01 and the agents answer of Cilium's installation, asked by the suite's own commands."""
+"""Tests of what ops01 and the agents report about Cilium, using the suite's own commands."""
 
 import pytest
 
@@ -19,17 +19,17 @@ CPS = ("rke-cp01", "rke-cp02", "rke-cp03")
 ADDRESSES = [installed.address(name) for name in CPS if name != FIRST]
 
 
-def known(world, line, host=OPS):
-    said = ask(world, host, line)
-    assert said.known, line
-    return said
+def run_supported(world, line, host=OPS):
+    result = ask(world, host, line)
+    assert result.known, line
+    return result
 
 
-def health(world, node):
+def run_cilium_health(world, node):
     agent = find_agent_pod(world.objects, world.hosts[node])
     name = agent["metadata"]["name"]
     line = f"{KUBECTL} -n kube-system exec {name} -c cilium-agent -- cilium-health status -o json"
-    return known(world, line, FIRST)
+    return run_supported(world, line, FIRST)
 
 
 @pytest.mark.parametrize(
@@ -42,17 +42,17 @@ def health(world, node):
         (installed.HUBBLE, "hubble-cli", "v0.13.6"),
     ],
 )
-def test_every_program_tells_its_version(line, name, version):
-    said = known(world_at("e"), line)
-    assert (said.rc, said.err) == (0, "")
-    assert parse_tool_version(said.out, name) == version
+def test_every_program_reports_its_version(line, name, version):
+    result = run_supported(world_at("e"), line)
+    assert (result.rc, result.err) == (0, "")
+    assert parse_tool_version(result.out, name) == version
 
 
 def test_nothing_is_provisioned_before_phase_e():
     world = world_at("f6")
-    assert known(world, installed.HELM).rc == 127
-    assert known(world, installed.HEAD).rc == 128
-    assert known(world, installed.READ_KUBECONFIG).rc == 1
+    assert run_supported(world, installed.HELM).rc == 127
+    assert run_supported(world, installed.HEAD).rc == 128
+    assert run_supported(world, installed.READ_KUBECONFIG).rc == 1
 
 
 @pytest.mark.parametrize(
@@ -67,56 +67,56 @@ def test_nothing_is_provisioned_before_phase_e():
         ("shallow", (0, 128, 0)),
     ],
 )
-def test_git_answers_of_the_checkout(how, codes):
+def test_git_reports_the_state_of_the_checkout(how, codes):
     world = world_at("e", *([("ops-checkout", how)] if how else []))
     contains = installed.CONTAINS.replace("d553643", build_infrastructure_history().required_commit)
     lines = (installed.HEAD, contains, installed.REVIEWED)
-    assert tuple(known(world, line).rc for line in lines) == codes
+    assert tuple(run_supported(world, line).rc for line in lines) == codes
     if how == "absent":
         return
-    assert parse_commit_id(known(world, installed.HEAD).out)
-    assert parse_git_boolean(known(world, installed.SHALLOW).out) is (how == "shallow")
-    assert bool(parse_git_status(known(world, installed.CHANGES).out)) is (how == "changed")
+    assert parse_commit_id(run_supported(world, installed.HEAD).out)
+    assert parse_git_boolean(run_supported(world, installed.SHALLOW).out) is (how == "shallow")
+    assert bool(parse_git_status(run_supported(world, installed.CHANGES).out)) is (how == "changed")
 
 
 def test_helm_lists_every_release_in_every_state():
     world = world_at("e", ("cilium-release", {"status": "pending-upgrade"}))
-    rows = parse_helm_releases(known(world, installed.LIST).out)
-    assert [each.status for each in rows if each.name == "cilium"] == ["pending-upgrade"]
-    shown = known(world, installed.LIST.replace(" -a ", " ")).out
-    assert "cilium" not in {each.name for each in parse_helm_releases(shown)}
+    rows = parse_helm_releases(run_supported(world, installed.LIST).out)
+    assert [release.status for release in rows if release.name == "cilium"] == ["pending-upgrade"]
+    output = run_supported(world, installed.LIST.replace(" -a ", " ")).out
+    assert "cilium" not in {release.name for release in parse_helm_releases(output)}
 
 
-def test_an_api_that_does_not_answer_is_no_empty_list():
-    said = known(world_at("e", "vip-nowhere"), installed.LIST)
-    assert (said.rc, said.out) == (1, "")
-    assert "unreachable" in said.err
+def test_helm_fails_if_the_api_is_unreachable():
+    result = run_supported(world_at("e", "vip-nowhere"), installed.LIST)
+    assert (result.rc, result.out) == (1, "")
+    assert "unreachable" in result.err
 
 
 @pytest.mark.parametrize(("phase", "nodes"), [("e", 3), ("d", 6)])
-def test_the_counts_are_of_the_nodes_that_are_there(phase, nodes):
-    status = parse_cilium_status(known(world_at(phase), installed.STATUS).out)
-    (counts,) = (each for name, each in status.pod_counts if name == "cilium")
+def test_pod_counts_match_the_number_of_nodes(phase, nodes):
+    status = parse_cilium_status(run_supported(world_at(phase), installed.STATUS).out)
+    (counts,) = (pod_counts for name, pod_counts in status.pod_counts if name == "cilium")
     assert (counts.desired, counts.ready, counts.available) == (nodes, nodes, nodes)
 
 
 @pytest.mark.parametrize(("phase", "nodes"), [("e", 3), ("d", 6)])
-def test_each_agent_tells_of_every_node(phase, nodes):
+def test_each_agent_reports_on_every_node(phase, nodes):
     world = world_at(phase)
     for node in CPS:
-        said = parse_agent_health(health(world, node).out)
-        assert said.local_node == node
-        assert len(said.nodes) == nodes
+        result = parse_agent_health(run_cilium_health(world, node).out)
+        assert result.local_node == node
+        assert len(result.nodes) == nodes
 
 
-def test_without_its_socket_cilium_health_ends_otherwise():
-    said = health(world_at("e", ("health-checking-off", "rke-cp02")), "rke-cp02")
-    assert said.rc != 0
-    assert said.out == ""
+def test_cilium_health_fails_without_its_socket():
+    result = run_cilium_health(world_at("e", ("health-checking-off", "rke-cp02")), "rke-cp02")
+    assert result.rc != 0
+    assert result.out == ""
 
 
 @pytest.mark.parametrize(
-    ("fault", "ways"),
+    ("fault", "expected"),
     [
         (None, (TcpResult.OPEN, TcpResult.OPEN)),
         (("hubble-port-dropped", "rke-cp02"), (TcpResult.TIMED_OUT, TcpResult.OPEN)),
@@ -125,16 +125,16 @@ def test_without_its_socket_cilium_health_ends_otherwise():
         (("cilium-not-installed", None), (TcpResult.REFUSED, TcpResult.REFUSED)),
     ],
 )
-def test_a_port_nobody_answers_at_is_named(fault, ways):
+def test_port_probes_report_each_kind_of_failure(fault, expected):
     world = world_at("e", *([fault] if fault else []))
     line = knocking(FIRST, CPS).replace("timeout 10", "timeout 0.2")
-    found = parse_port_probes(known(world, line, FIRST).out, ADDRESSES)
-    assert tuple(found[address] for address in ADDRESSES) == ways
+    probes = parse_port_probes(run_supported(world, line, FIRST).out, ADDRESSES)
+    assert tuple(probes[address] for address in ADDRESSES) == expected
 
 
-def test_find_prints_what_was_left_and_only_that():
+def test_find_prints_only_the_leftover_files():
     world = world_at("e", ("left-in-tmp", {"name": "pre-addons-fase6-x"}))
     world.hosts[FIRST].files.add_file("/tmp/notes", b"")
-    said = known(world, installed.FIND, FIRST)
-    assert (said.rc, said.out) == (0, "/tmp/pre-addons-fase6-x\n")
-    assert known(world, installed.FIND).out == ""
+    result = run_supported(world, installed.FIND, FIRST)
+    assert (result.rc, result.out) == (0, "/tmp/pre-addons-fase6-x\n")
+    assert run_supported(world, installed.FIND).out == ""

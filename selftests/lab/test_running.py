@@ -1,4 +1,4 @@
-"""`python -m lab` as a process: orders, mistakes, how it ends, several side by side."""
+"""Tests of `python -m lab` as a process: control commands, errors, shutdown and concurrency."""
 
 import json
 import os
@@ -21,8 +21,8 @@ from rke2_acceptance.lab.server import parse_rtt_seconds
 ROOT = Path(__file__).resolve().parents[2]
 _RUNNER = """
 import sys, time
-from rke2_acceptance.lab.child_process import Child
-child = Child.start(sys.argv[1:])
+from rke2_acceptance.lab.child_process import LabProcess
+child = LabProcess.start(sys.argv[1:])
 print(child.process.pid, flush=True)
 time.sleep(60)
 """
@@ -34,13 +34,13 @@ def start(*arguments, program=("-m", "lab")):
     return subprocess.Popen(argv, cwd=ROOT, text=True, start_new_session=True, **pipes)
 
 
-def hear(process):
+def read_reply(process):
     return json.loads(process.stdout.readline())
 
 
-def order(process, **message):
+def send_command(process, **message):
     print(json.dumps(message), file=process.stdin, flush=True)
-    return hear(process)
+    return read_reply(process)
 
 
 @pytest.fixture
@@ -50,39 +50,39 @@ def served(tmp_path):
         process.kill()
 
 
-def test_keeps_everything_private_and_obeys_until_stdin_ends(served, tmp_path):
-    hello = hear(served)
-    folder = Path(hello["inventory"]).parent
-    assert folder.is_relative_to(tmp_path)
-    assert {stat.S_IMODE(each.stat().st_mode) for each in (folder, tmp_path / ".lab")} == {0o700}
+def test_files_are_private_and_commands_are_served_until_stdin_closes(served, tmp_path):
+    hello = read_reply(served)
+    directory = Path(hello["inventory"]).parent
+    assert directory.is_relative_to(tmp_path)
+    assert {stat.S_IMODE(path.stat().st_mode) for path in (directory, tmp_path / ".lab")} == {0o700}
     for name in ("id_ed25519", "inventory.yaml", "known_hosts", "commands.jsonl"):
-        assert stat.S_IMODE((folder / name).stat().st_mode) == 0o600
+        assert stat.S_IMODE((directory / name).stat().st_mode) == 0o600
     assert hello["port"] > 0
-    assert order(served, apply="b") == {"ok": True}
-    assert order(served, apply="z")["ok"] is False
-    assert order(served, nonsense="b")["ok"] is False
+    assert send_command(served, apply="b") == {"ok": True}
+    assert send_command(served, apply="z")["ok"] is False
+    assert send_command(served, nonsense="b")["ok"] is False
     served.stdin.close()
     assert served.wait(10) == 0
 
 
-def test_ctrl_c_is_the_runners(served):
-    hear(served)
+def test_sigint_is_ignored_and_sigterm_stops_the_lab(served):
+    read_reply(served)
     os.killpg(served.pid, signal.SIGINT)
-    assert order(served, apply="c") == {"ok": True}
+    assert send_command(served, apply="c") == {"ok": True}
     os.killpg(served.pid, signal.SIGTERM)
     assert served.wait(10) == 0
 
 
 def test_a_killed_runner_leaves_no_lab(tmp_path):
     runner = start(f"--reports={tmp_path}", program=("-c", _RUNNER))
-    watch = os.pidfd_open(hear(runner))
+    watch = os.pidfd_open(read_reply(runner))
     runner.kill()
     runner.communicate()
     assert select.select([watch], [], [], 10)[0], "the lab outlived its runner"
     os.close(watch)
 
 
-def test_several_side_by_side(tmp_path):
+def test_several_labs_run_concurrently(tmp_path):
     labs = [LabProcess.start([f"--reports={tmp_path}"]) for _ in range(3)]
     try:
         inventories = {lab.inventory for lab in labs}
@@ -90,7 +90,7 @@ def test_several_side_by_side(tmp_path):
         for lab in labs:
             lab.apply_phase("c")
         keys = {(path.parent / "id_ed25519.pub").read_text() for path in inventories}
-        assert len(keys) == 1, "labs of one reports folder are one cluster"
+        assert len(keys) == 1, "labs that share a reports directory are one cluster"
         ports = {path.read_text().partition("port: ")[2].split(",")[0] for path in inventories}
         assert len(ports) == 3
     finally:
@@ -102,7 +102,7 @@ def test_several_side_by_side(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["serve", "--nodes=2"], "the lab has 3 to 300 nodes, not 2"),
         (["serve", "--phase=z"], "no phase `z`"),
@@ -113,15 +113,15 @@ def test_several_side_by_side(tmp_path):
         (["frobnicate"], "invalid choice"),
     ],
 )
-def test_mistakes_end_with_one_line(arguments, said, tmp_path):
+def test_usage_errors_print_one_line(arguments, message, tmp_path):
     process = start(f"--reports={tmp_path}", *arguments)
-    _, complaint = process.communicate(timeout=20)
+    _, stderr = process.communicate(timeout=20)
     assert process.returncode == 4
-    assert said in complaint
-    assert len(complaint.splitlines()) == 1
+    assert message in stderr
+    assert len(stderr.splitlines()) == 1
 
 
-def test_a_child_that_cannot_start_says_why(tmp_path):
+def test_a_lab_process_that_cannot_start_reports_why(tmp_path):
     with pytest.raises(LabProcessError, match="the scenario cannot be read"):
         LabProcess.start([f"--reports={tmp_path}", "--scenario=/nowhere.yaml"])
     (tmp_path / "file").write_text("")
@@ -129,23 +129,23 @@ def test_a_child_that_cannot_start_says_why(tmp_path):
         LabProcess.start([f"--reports={tmp_path / 'file'}"])
 
 
-def greeting(process):
+def read_banner(process):
     return "".join(takewhile(lambda line: not line.startswith("Ctrl-C"), process.stdout))
 
 
 @pytest.mark.external
 def test_openssh_gets_in_with_the_printed_lines(tmp_path):
     with start(f"--reports={tmp_path}", "--phase=c") as lab:
-        ways_in = dict(re.findall(r"(.+):\n  ssh (.+)", greeting(lab)))
+        ssh_arguments = dict(re.findall(r"(.+):\n  ssh (.+)", read_banner(lab)))
 
         def ssh(host, *command, options=()):
-            argv = ["ssh", *options, *shlex.split(ways_in[host]), *command]
-            done = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
-            return done.returncode, done.stdout + done.stderr
+            argv = ["ssh", *options, *shlex.split(ssh_arguments[host]), *command]
+            result = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
+            return result.returncode, result.stdout + result.stderr
 
         try:
-            assert len(ways_in) == 7
-            for name in ways_in:
+            assert len(ssh_arguments) == 7
+            for name in ssh_arguments:
                 assert ssh(name, "hostname; exit 3") == (3, f"{name}\n")
             assert ssh("rke-cp01", "sudo -n head -c 1 /etc/rancher/rke2/rke2.yaml") == (0, "a")
             rc, text = ssh("wetopi-ops01", options=("-W", "10.72.0.99:22"))
@@ -156,17 +156,17 @@ def test_openssh_gets_in_with_the_printed_lines(tmp_path):
     assert lab.returncode == 0
 
 
-def test_the_foreground_says_how_to_get_in(tmp_path):
+def test_the_foreground_lab_prints_how_to_connect(tmp_path):
     process = start("--nodes=4", f"--reports={tmp_path}", "--phase=b")
-    text = greeting(process)
+    text = read_banner(process)
     process.send_signal(signal.SIGINT)
-    rest, complaint = process.communicate(timeout=10)
+    rest, stderr = process.communicate(timeout=10)
     assert "4 nodes, applied up to phase b" in text
     assert text.count("\n  ssh -F none -i ") == 5
     assert text.count("ssh -W %h:%p ") == 4
     assert "ubuntu@10.72.0.21" in text
     assert f"inventory: {tmp_path}" in text
-    assert (process.returncode, complaint) == (0, "")
+    assert (process.returncode, stderr) == (0, "")
     assert "ended" in rest
 
 
@@ -177,18 +177,18 @@ def test_the_faults_are_listed(tmp_path):
     assert "vip-held-by: {nodes}" in text
 
 
-def test_a_rehearsal_goes_on_where_it_was(tmp_path):
+def test_a_rehearsal_resumes_at_the_applied_phase(tmp_path):
     """Each run has a lab of its own, but the cluster does not shrink between runs."""
-    for orders, expected in ((["c"], "c"), (["b"], "c"), ([], "c")):
+    for phases, expected in ((["c"], "c"), (["b"], "c"), ([], "c")):
         process = start("serve", "--control", f"--reports={tmp_path}")
-        hear(process)
-        for phase in orders:
-            assert order(process, apply=phase) == {"ok": True}
+        read_reply(process)
+        for phase in phases:
+            assert send_command(process, apply=phase) == {"ok": True}
         process.communicate(timeout=10)
         assert (tmp_path / ".lab" / "applied").read_text().strip() == expected
 
 
-def test_the_seed_is_drawn_once(tmp_path):
+def test_the_seed_is_created_once(tmp_path):
     assert Seed.load_or_create(tmp_path) == Seed.load_or_create(tmp_path)
     (tmp_path / "seed.json").write_text("{}")
     with pytest.raises(ValueError, match="is not a seed of the lab"):

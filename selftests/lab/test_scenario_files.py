@@ -1,4 +1,4 @@
-"""Scenario files: what they may say, and one clear error with file and line for each mistake."""
+"""Tests of the scenario file format, and that each error names its file and line."""
 
 import math
 import os
@@ -37,14 +37,14 @@ files:
 """
 
 
-def scenario(tmp_path, text):
+def write_scenario(tmp_path, text):
     path = tmp_path / "scenario.yaml"
     path.write_text(text, encoding="utf-8")
     return path
 
 
-def test_everything_the_format_has(tmp_path):
-    loaded = load_scenario(scenario(tmp_path, EVERYTHING))
+def test_every_key_of_the_format_is_loaded(tmp_path):
+    loaded = load_scenario(write_scenario(tmp_path, EVERYTHING))
     assert loaded.name == "two nodes hold the VIP"
     assert loaded.expect == {"B.3": "FAIL", "C.3[rke-cp02]": "FAIL"}
     assert loaded.phase is Phase.C
@@ -56,13 +56,13 @@ def test_everything_the_format_has(tmp_path):
     world = world_at("c")
     loaded.apply(world)
     node = world.objects.get("Node", "", "rke-cp02")
-    ready = {each["type"]: each["status"] for each in node["status"]["conditions"]}
+    ready = {condition["type"]: condition["status"] for condition in node["status"]["conditions"]}
     assert (ready["Ready"], ready["EtcdIsVoter"]) == ("Unknown", "True")
     assert world.objects.get("Pod", "kube-system", "etcd-rke-cp03") is None
     assert world.objects.get("Pod", "kube-system", "etcd-rke-cp02") is not None
 
 
-def test_replies_come_before_the_model(tmp_path):
+def test_canned_replies_override_the_model(tmp_path):
     text = """\
 name: x
 replies:
@@ -71,10 +71,10 @@ replies:
   - {pod: 'kube-system/etcd-rke-cp01', command: 'member list', stdout: "[]\\n", rc: 2}
 """
     world = world_at("c")
-    load_scenario(scenario(tmp_path, text)).apply(world)
+    load_scenario(write_scenario(tmp_path, text)).apply(world)
     assert ask(world, "rke-cp01", "hostname").out == "first\n"
-    said = ask(world, "rke-cp01", "hostname")
-    assert (said.rc, said.out, said.err, said.known) == (9, "", "second\n", True)
+    result = ask(world, "rke-cp01", "hostname")
+    assert (result.rc, result.out, result.err, result.known) == (9, "", "second\n", True)
     assert ask(world, "rke-cp02", "hostname").out == "rke-cp02\n"
     in_pod = etcdctl(world, "rke-cp01", "member list")
     assert (in_pod.rc, in_pod.out) == (2, "[]\n")
@@ -82,7 +82,7 @@ replies:
     assert etcdctl(world, "rke-cp02", "member list").rc == 0
 
 
-def test_an_object_comes_to_be_by_its_merge(tmp_path):
+def test_a_merge_creates_a_missing_object(tmp_path):
     text = """\
 name: x
 objects:
@@ -90,14 +90,14 @@ objects:
      metadata: {creationTimestamp: "2026-11-30T12:00:00Z"}}}
 """
     world = world_at("c")
-    load_scenario(scenario(tmp_path, text)).apply(world)
+    load_scenario(write_scenario(tmp_path, text)).apply(world)
     assert ask(world, "rke-cp01", f"{KUBECTL} get namespace extra -o name").out == (
         "namespace/extra\n"
     )
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "said"),
+    ("text", "line", "message"),
     [
         ("", 1, "the scenario is empty"),
         ("phase: c\n", 1, "`name` is missing"),
@@ -122,16 +122,16 @@ objects:
         ("name: x\nfiles:\n  - {path: a, mode: 0999}\n", 3, "is not an octal mode"),
     ],
 )
-def test_mistakes(tmp_path, text, line, said):
-    path = scenario(tmp_path, text)
+def test_errors_name_the_file_and_line(tmp_path, text, line, message):
+    path = write_scenario(tmp_path, text)
     with pytest.raises(ScenarioError) as caught:
         load_scenario(path).apply(world_at("0"))
     assert str(caught.value).startswith(f"{path}:{line}: ")
-    assert said in str(caught.value)
+    assert message in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("path", "said"),
+    ("path", "message"),
     [
         ("/dev/zero", "it is no regular file"),
         ("{}/none.yaml", "cannot be read: No such file"),
@@ -142,12 +142,12 @@ def test_mistakes(tmp_path, text, line, said):
         ("{}/latin-1.yaml", "it is not UTF-8"),
     ],
 )
-def test_what_is_no_scenario_is_refused_at_once(tmp_path, path, said):
-    """A device never ends, a pipe waits for whoever writes into it."""
+def test_unusable_files_are_rejected_without_blocking(tmp_path, path, message):
+    """Reading a device would never finish, and reading a pipe would wait for a writer."""
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "large.yaml").write_bytes(b"#" * ((1 << 20) + 1))
     (tmp_path / "deep.yaml").write_text("[" * 500_000)
     (tmp_path / "latin-1.yaml").write_bytes(b"name: gr\xfc\xdf\n")
-    with pytest.raises(ScenarioError, match=said) as caught:
+    with pytest.raises(ScenarioError, match=message) as caught:
         load_scenario(Path(path.format(tmp_path)))
     assert str(caught.value).startswith(path.format(tmp_path))

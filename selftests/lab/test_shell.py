@@ -1,4 +1,4 @@
-"""The lab's shell: what one-liners of the runbook need, with bash's own results."""
+"""Tests that the lab's shell runs the runbook's one-liners as bash does."""
 
 from contextlib import suppress
 
@@ -12,7 +12,7 @@ from selftests.lab.world import ask, world_at
 WORLD = world_at("c")
 
 # The right-hand sides are what bash 5.2 prints for these lines.
-SAID_BY_BASH = {
+BASH_OUTPUTS = {
     "echo a  b": "a b\n",
     "echo 'a  b' \"c  d\" e\\ f": "a  b c  d e f\n",
     "x='1 2'; echo $x \"$x\"; echo '$x'": "1 2 1 2\n$x\n",
@@ -82,11 +82,11 @@ SAID_BY_BASH = {
 }
 
 
-@pytest.mark.parametrize("line", SAID_BY_BASH)
-def test_as_bash(line):
-    said = ask(WORLD, "rke-cp01", line)
-    assert said.out == SAID_BY_BASH[line]
-    assert said.known
+@pytest.mark.parametrize("line", BASH_OUTPUTS)
+def test_output_matches_bash(line):
+    result = ask(WORLD, "rke-cp01", line)
+    assert result.out == BASH_OUTPUTS[line]
+    assert result.known
 
 
 @pytest.mark.parametrize(
@@ -102,9 +102,9 @@ def test_as_bash(line):
         ("exit 255", 255, ""),
     ],
 )
-def test_complaints(line, rc, err):
-    said = ask(WORLD, "rke-cp01", line)
-    assert (said.rc, said.err) == (rc, err)
+def test_errors_match_bash(line, rc, err):
+    result = ask(WORLD, "rke-cp01", line)
+    assert (result.rc, result.err) == (rc, err)
 
 
 @pytest.mark.parametrize(
@@ -118,11 +118,11 @@ def test_complaints(line, rc, err):
         "echo ${a:-$b}",
     ],
 )
-def test_what_the_shell_does_not_know_is_said(line):
-    said = ask(WORLD, "rke-cp01", line)
-    assert said.rc == 2
-    assert "syntax error" in said.err
-    assert not said.known
+def test_unsupported_syntax_is_reported(line):
+    result = ask(WORLD, "rke-cp01", line)
+    assert result.rc == 2
+    assert "syntax error" in result.err
+    assert not result.known
 
 
 @given(st.text(alphabet=" \t\na|&;<>()$`\\\"'#*?[]{}~=!0/-", max_size=40))
@@ -134,5 +134,5 @@ def test_any_line_parses_or_is_refused(line):
 @given(st.lists(st.text(alphabet=st.characters(codec="ascii", exclude_characters="\0'\r")),
                 min_size=1, max_size=5))  # fmt: skip
 def test_quoted_words_arrive_unchanged(words):
-    said = ask(WORLD, "rke-cp01", "printf '%s\\0' " + " ".join(f"'{word}'" for word in words))
-    assert said.out.split("\0")[:-1] == words
+    result = ask(WORLD, "rke-cp01", "printf '%s\\0' " + " ".join(f"'{word}'" for word in words))
+    assert result.out.split("\0")[:-1] == words

@@ -1,4 +1,4 @@
-"""Bastion and nodes over SSH: channels, refusals, floods, cuts, latency."""
+"""Tests of SSH to the bastion and the nodes: channels, errors, large output and latency."""
 
 import asyncio
 from contextlib import suppress
@@ -7,24 +7,24 @@ from functools import wraps
 import asyncssh
 import pytest
 
-from selftests.lab.running import lab_at, run, unconnected
+from selftests.lab.running_lab import connect_to_lab, run, start_lab
 
 
-def awaited(test):
+def async_test(test):
     return wraps(test)(lambda **arguments: run(test(**arguments), limit=60))
 
 
-@awaited
+@async_test
 async def test_commands_keep_streams_and_status_apart(tmp_path):
-    async with lab_at(tmp_path, "c") as running, await running.node("rke-cp01") as node:
-        done = await node.run("echo out; ls /nowhere; exit 7")
-        assert (done.stdout, done.exit_status) == ("out\n", 7)
-        assert "cannot access" in done.stderr
+    async with connect_to_lab(tmp_path, "c") as running, await running.node("rke-cp01") as node:
+        result = await node.run("echo out; ls /nowhere; exit 7")
+        assert (result.stdout, result.exit_status) == ("out\n", 7)
+        assert "cannot access" in result.stderr
         assert (await running.bastion.run("hostname")).stdout == "wetopi-ops01\n"
 
 
 @pytest.mark.parametrize(
-    ("address", "port", "faults", "said"),
+    ("address", "port", "faults", "reason"),
     [
         ("10.72.0.20", 6443, [("vip-nowhere", None)], "No route to host"),
         ("10.72.0.21", 3300, [], "Connection refused"),
@@ -34,18 +34,18 @@ async def test_commands_keep_streams_and_status_apart(tmp_path):
         ("10.72.0.22", 22, [("host-down", "rke-cp02")], "No route to host"),
     ],
 )
-@awaited
-async def test_channels_are_refused_as_openssh_does(tmp_path, address, port, faults, said):
-    async with lab_at(tmp_path, "c", *faults) as running:
+@async_test
+async def test_channels_are_refused_as_openssh_does(tmp_path, address, port, faults, reason):
+    async with connect_to_lab(tmp_path, "c", *faults) as running:
         with pytest.raises(asyncssh.ChannelOpenError) as caught:
             await running.bastion.open_connection(address, port)
-        assert (caught.value.code, caught.value.reason) == (2, said)
+        assert (caught.value.code, caught.value.reason) == (2, reason)
 
 
 @pytest.mark.parametrize("fault", ["ssh-silent", "host-unreachable"])
-@awaited
-async def test_silence(tmp_path, fault):
-    async with lab_at(tmp_path, "c", (fault, "rke-cp02")) as running:
+@async_test
+async def test_a_silent_host_times_out_without_affecting_others(tmp_path, fault):
+    async with connect_to_lab(tmp_path, "c", (fault, "rke-cp02")) as running:
         running.options["login_timeout"] = 0.3
         with pytest.raises((asyncssh.Error, TimeoutError)):
             async with asyncio.timeout(0.3):
@@ -63,19 +63,19 @@ async def test_silence(tmp_path, fault):
     ],
 )
 @pytest.mark.parametrize("host", ["rke-cp02", "wetopi-ops01"])
-@awaited
-async def test_keys(tmp_path, host, fault, error):
-    async with unconnected(tmp_path, "c", (fault, host)) as (lab, options):
-        known = (
+@async_test
+async def test_key_faults_fail_the_connection(tmp_path, host, fault, error):
+    async with start_lab(tmp_path, "c", (fault, host)) as (lab, options):
+        is_listed = (
             f"{lab.world.hosts[host].machine.address} "
             in (lab.run_directory / "known_hosts").read_text()
         )
-        assert known == (fault != "host-key-unknown")
+        assert is_listed == (fault != "host-key-unknown")
         with pytest.raises(error):
-            await _reach(lab, options, host)
+            await _connect(lab, options, host)
 
 
-async def _reach(lab, options, host):
+async def _connect(lab, options, host):
     async with asyncssh.connect("127.0.0.1", lab.port, **options) as bastion:
         if host != "wetopi-ops01":
             address = lab.world.hosts[host].machine.address
@@ -83,11 +83,11 @@ async def _reach(lab, options, host):
 
 
 @pytest.mark.parametrize("reset", [False, True])
-@awaited
+@async_test
 async def test_the_bastion_limits_new_connections(tmp_path, reset):
     limited = ("bastion-rate-limited", {"allow": 1, "reset": reset})
     async with (
-        unconnected(tmp_path, "c", limited) as (lab, options),
+        start_lab(tmp_path, "c", limited) as (lab, options),
         asyncssh.connect("127.0.0.1", lab.port, **options) as first,
     ):
         options["login_timeout"] = 0.3
@@ -96,79 +96,85 @@ async def test_the_bastion_limits_new_connections(tmp_path, reset):
         assert (await first.run("true")).exit_status == 0
 
 
-@awaited
-async def test_ten_sessions_a_connection(tmp_path):
-    async with lab_at(tmp_path, "c") as running:
-        open_ones = [await running.bastion.create_process("sleep 60") for _ in range(10)]
+@async_test
+async def test_a_connection_allows_ten_sessions(tmp_path):
+    async with connect_to_lab(tmp_path, "c") as running:
+        sessions = [await running.bastion.create_process("sleep 60") for _ in range(10)]
         with pytest.raises(asyncssh.ChannelOpenError):
             await running.bastion.create_process("true")
-        open_ones[0].close()
-        await open_ones[0].wait_closed()
+        sessions[0].close()
+        await sessions[0].wait_closed()
         while True:
             with suppress(asyncssh.ChannelOpenError):
                 await running.bastion.run("true")
                 break
 
 
-@awaited
-async def test_a_flood_comes_through_whole(tmp_path):
+@async_test
+async def test_large_output_arrives_completely(tmp_path):
     flood = ("flood", {"host": "rke-cp01", "command": "^cat", "bytes": 8_000_000})
-    async with lab_at(tmp_path, "c", flood) as running, await running.node("rke-cp01") as node:
-        done = await node.run("cat x", encoding=None)
-        assert len(done.stdout or b"") > 7_900_000
+    async with (
+        connect_to_lab(tmp_path, "c", flood) as running,
+        await running.node("rke-cp01") as node,
+    ):
+        result = await node.run("cat x", encoding=None)
+        assert len(result.stdout or b"") > 7_900_000
         assert (await node.run("hostname")).stdout == "rke-cp01\n"
 
 
 @pytest.mark.parametrize("where", ["bastion", "node"])
-@awaited
-async def test_a_cut_in_mid_command(tmp_path, where):
+@async_test
+async def test_the_link_can_be_cut_during_a_command(tmp_path, where):
     cut = ("link-cut", {"host": "rke-cp01", "command": "^hostname", "where": where})
-    async with lab_at(tmp_path, "c", cut) as running:
+    async with connect_to_lab(tmp_path, "c", cut) as running:
         node = await running.node("rke-cp01")
-        done = None
+        result = None
         with suppress(asyncssh.Error):
-            done = await node.run("hostname")
-        assert done is None or done.exit_status is None
+            result = await node.run("hostname")
+        assert result is None or result.exit_status is None
         await node.wait_closed()
         if where == "node":
-            again = await running.node("rke-cp01")
-            assert (await again.run("hostname")).stdout == "rke-cp01\n"
+            reconnected = await running.node("rke-cp01")
+            assert (await reconnected.run("hostname")).stdout == "rke-cp01\n"
 
 
-@awaited
+@async_test
 async def test_a_killed_command_has_a_signal(tmp_path):
     killed = ("command-killed", {"host": "rke-cp01", "command": "^hostname"})
-    async with lab_at(tmp_path, "c", killed) as running, await running.node("rke-cp01") as node:
-        done = await node.run("hostname")
-        assert done.exit_signal[0] == "KILL"
+    async with (
+        connect_to_lab(tmp_path, "c", killed) as running,
+        await running.node("rke-cp01") as node,
+    ):
+        result = await node.run("hostname")
+        assert result.exit_signal[0] == "KILL"
 
 
-@awaited
+@async_test
 async def test_the_round_trip_is_really_added(tmp_path):
-    async with lab_at(tmp_path, "c", rtt=0.05) as running:
+    async with connect_to_lab(tmp_path, "c", rtt=0.05) as running:
         loop = asyncio.get_running_loop()
         begin = loop.time()
         for _ in range(4):
             await running.bastion.run("true")
-        # A session and its exec: two round trips a command, whatever the machine's load.
+        # Each command needs two round trips, for the session and the exec, whatever the load.
         assert loop.time() - begin >= 4 * 2 * 0.05
 
 
-@awaited
-async def test_an_interactive_shell_says_that_there_is_none(tmp_path):
-    async with lab_at(tmp_path, "c") as running:
-        done = await running.bastion.run(None)
-        assert "runs commands" in str(done.stdout)
-        assert done.exit_status == 1
+@async_test
+async def test_an_interactive_shell_is_refused(tmp_path):
+    async with connect_to_lab(tmp_path, "c") as running:
+        result = await running.bastion.run(None)
+        assert "runs commands" in str(result.stdout)
+        assert result.exit_status == 1
 
 
-@awaited
-async def test_a_hundred_nodes_answer(tmp_path):
-    async with lab_at(tmp_path, "g", nodes=100) as running:
+@async_test
+async def test_a_hundred_nodes_respond(tmp_path):
+    async with connect_to_lab(tmp_path, "g", nodes=100) as running:
         names = [machine.name for machine in running.lab.layout.nodes]
 
-        async def ask(name):
+        async def get_hostname(name):
             async with await running.node(name) as node:
                 return str((await node.run("hostname")).stdout).strip()
 
-        assert await asyncio.gather(*map(ask, names)) == names
+        assert await asyncio.gather(*map(get_hostname, names)) == names

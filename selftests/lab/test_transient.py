@@ -1,16 +1,16 @@
-"""Transient units outlive whoever made them, and say what became of them."""
+"""Tests that transient units outlive their caller and report their result."""
 
 import asyncio
 
 import pytest
 
-from selftests.lab.living import live
+from selftests.lab.live_world import run_live
 
 CP = "rke-cp01"
 RUN = "sudo -n systemd-run --quiet --property=Type=oneshot"
 STEP = f"{RUN} --unit=rke2-drill-1 --property=RemainAfterExit=yes --"
 SHOW = "systemctl show --value -p Result,ExecMainStatus,LoadState,ActiveState,SubState"
-LEFT = "systemctl list-units --all --plain --no-legend 'rke2-undo-*' 'rke2-drill-*'"
+LIST_REMAINING = "systemctl list-units --all --plain --no-legend 'rke2-undo-*' 'rke2-drill-*'"
 
 
 UNDO = (
@@ -19,9 +19,9 @@ UNDO = (
 )
 CTL, SERVER = "sudo -n systemctl", "rke2-server.service"
 MASKED = f"systemctl show --value -p LoadState,UnitFileState {SERVER}"
-# A line, its status, and the words that it prints or a part of its complaint.
-DIALOGUES = {
-    "a step that ended well remains until it is stopped": [
+# Each step has a command line, its exit status, and its output or a part of its error message.
+SEQUENCES = {
+    "a step that succeeded remains until it is stopped": [
         (f"{STEP} systemctl stop keepalived.service", 0, ""),
         (f"{SHOW} rke2-drill-1", 0, "success 0 loaded active exited"),
         (f"{CTL} stop rke2-drill-1 && {SHOW} rke2-drill-1", 0, "success 0 not-found inactive dead"),
@@ -29,25 +29,27 @@ DIALOGUES = {
     "a step that failed remains failed until it is reset": [
         (f"{STEP} sh -c 'exit 7'", 1, "Job for rke2-drill-1.service failed"),
         (f"{CTL} stop rke2-drill-1 && {SHOW} rke2-drill-1", 0, "exit-code 7 loaded failed failed"),
-        (f"{CTL} reset-failed rke2-drill-1.service && {LEFT}", 0, ""),
+        (f"{CTL} reset-failed rke2-drill-1.service && {LIST_REMAINING}", 0, ""),
     ],
     "a name is used once": [
         (f"{STEP} true", 0, ""),
         (f"{STEP} true", 1, "Unit rke2-drill-1.service was already loaded"),
     ],
     "an armed undo waits and is gone when it is disarmed": [
-        (f"{UNDO.format(60)} && {LEFT} | wc -l", 0, "2"),
+        (f"{UNDO.format(60)} && {LIST_REMAINING} | wc -l", 0, "2"),
         (f"{SHOW} rke2-undo-1.timer", 0, "success 0 loaded active waiting"),
         (f"{SHOW} rke2-undo-1.service", 0, "success 0 loaded inactive dead"),
         (f"{SHOW} rke2-undo-1.timer rke2-undo-1.service | grep -n '^$'", 0, "6:"),
-        (f"{CTL} stop rke2-undo-1.timer && {LEFT}", 0, ""),
+        (f"{CTL} stop rke2-undo-1.timer && {LIST_REMAINING}", 0, ""),
     ],
-    "a masked unit is started by nobody": [
+    "a masked unit cannot be started": [
         (f"{CTL} mask --now {SERVER} && {MASKED}", 0, "masked masked"),
         (f"{CTL} start {SERVER}", 1, f"Failed to start {SERVER}: Unit {SERVER} is masked.\n"),
         (f"{CTL} unmask {SERVER} && {MASKED}", 0, "loaded enabled"),
     ],
-    "for root alone": [(f"{STEP.removeprefix('sudo -n ')} true", 1, "authentication required")],
+    "only root can create units": [
+        (f"{STEP.removeprefix('sudo -n ')} true", 1, "authentication required")
+    ],
     "what a step prints is in its journal": [
         (f"{STEP} sh -c 'echo one; echo two >&2; printf thr; echo ee; exit 1'", 1, "failed"),
         ("sudo -n journalctl -u rke2-drill-1.service -o cat --no-pager", 0, "one two three"),
@@ -55,52 +57,56 @@ DIALOGUES = {
 }
 
 
-@pytest.mark.parametrize("name", DIALOGUES)
+@pytest.mark.parametrize("name", SEQUENCES)
 def test_units(name):
     async def test(lab):
-        for line, rc, words in DIALOGUES[name]:
-            said = await lab.ask(CP, line)
-            assert said.rc == rc, line
-            assert words in said.err if rc else said.out.splitlines() == words.split(), line
+        for line, rc, expected in SEQUENCES[name]:
+            result = await lab.run(CP, line)
+            assert result.rc == rc, line
+            assert expected in result.err if rc else result.out.splitlines() == expected.split(), (
+                line
+            )
 
-    live(test)
+    run_live(test)
 
 
-def test_a_step_goes_on_without_who_asked_for_it():
+def test_a_step_continues_after_its_caller_is_cancelled():
     async def test(lab):
         line = f"{STEP} sh -c 'sleep 0.05; touch /var/lib/done'"
-        asked = asyncio.ensure_future(lab.ask(CP, line))
+        task = asyncio.ensure_future(lab.run(CP, line))
         await asyncio.sleep(0.01)
-        asked.cancel()
-        await lab.until(lambda: "done" in lab.world.hosts[CP].files.list_directory("/var/lib"))
+        task.cancel()
+        await lab.wait_until(lambda: "done" in lab.world.hosts[CP].files.list_directory("/var/lib"))
 
-    live(test)
+    run_live(test)
 
 
-def test_an_undo_that_nobody_disarms_fires_and_leaves_nothing():
+def test_an_armed_undo_fires_and_leaves_no_units():
     async def test(lab):
-        await lab.must(CP, UNDO.format(0.05))
-        await lab.must(CP, "sudo -n systemctl stop keepalived.service")
-        await lab.until(lambda: lab.holders() == ["rke-cp02"])
-        await lab.until(lambda: lab.holders() == [CP])
-        assert await lab.must(CP, LEFT) == ""
+        await lab.run_checked(CP, UNDO.format(0.05))
+        await lab.run_checked(CP, "sudo -n systemctl stop keepalived.service")
+        await lab.wait_until(lambda: lab.vip_holders() == ["rke-cp02"])
+        await lab.wait_until(lambda: lab.vip_holders() == [CP])
+        assert await lab.run_checked(CP, LIST_REMAINING) == ""
 
-    live(test)
+    run_live(test)
 
 
 def test_a_service_that_restarts_tries_until_it_succeeds_or_is_stopped():
-    again = "--property=Restart=on-failure --property=RestartSec=50ms"
+    restart_options = "--property=Restart=on-failure --property=RestartSec=50ms"
     attempt = "sh -c 'echo x >> /var/lib/tries; test -e /var/lib/go'"
 
     async def test(lab):
         files = lab.world.hosts[CP].files
-        await lab.must(CP, f"{RUN} --no-block --unit=rke2-undo-1 {again} -- {attempt}")
-        await lab.until(
+        await lab.run_checked(
+            CP, f"{RUN} --no-block --unit=rke2-undo-1 {restart_options} -- {attempt}"
+        )
+        await lab.wait_until(
             lambda: files.exists("/var/lib/tries") and files.read("/var/lib/tries") >= b"x\nx"
         )
-        assert "activating" in await lab.must(CP, f"{SHOW} rke2-undo-1")
-        await lab.must(CP, "sudo -n touch /var/lib/go")
-        await lab.until(lambda: "rke2-undo-1.service" not in lab.world.hosts[CP].units)
-        assert await lab.must(CP, LEFT) == ""
+        assert "activating" in await lab.run_checked(CP, f"{SHOW} rke2-undo-1")
+        await lab.run_checked(CP, "sudo -n touch /var/lib/go")
+        await lab.wait_until(lambda: "rke2-undo-1.service" not in lab.world.hosts[CP].units)
+        assert await lab.run_checked(CP, LIST_REMAINING) == ""
 
-    live(test)
+    run_live(test)

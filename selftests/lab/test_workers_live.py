@@ -1,4 +1,4 @@
-"""Nodes of the lab that join, fall silent, flap and reboot."""
+"""Tests of nodes that join, stop reporting, flap and reboot."""
 
 import asyncio
 from datetime import UTC, datetime, timedelta
@@ -9,110 +9,110 @@ import pytest
 from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.model.host import LinkState
-from selftests.lab.living import live, living
-from selftests.lab.running import lab_at, run
+from selftests.lab.live_world import live_test, run_live
+from selftests.lab.running_lab import connect_to_lab, run
 from selftests.lab.world import world_at
 
 NODE = "rke-platform02"
 REBOOT = "sudo -n systemctl reboot"
 
 
-def ready(lab, name=NODE):
-    return conditions.get_condition_status(lab.node(name), "Ready")
+def ready_status(lab, name=NODE):
+    return conditions.get_condition_status(lab.get_node(name), "Ready")
 
 
-def agents(lab):
+def agent_statuses(lab):
     pods = lab.store.select("Pod", "kube-system", {"k8s-app": "cilium"}, NODE)
     return [conditions.get_condition_status(pod, "Ready") for pod in pods]
 
 
-def renewed(world, name=NODE):
+def lease_age(world, name=NODE):
     lease = world.objects.get("Lease", "kube-node-lease", name)
     return datetime.now(UTC) - datetime.fromisoformat(lease["spec"]["renewTime"])
 
 
-def keys(lab):
-    return {taint["key"] for taint in taints.get_taints(lab.node(NODE))}
+def taint_keys(lab):
+    return {taint["key"] for taint in taints.get_taints(lab.get_node(NODE))}
 
 
-@living(phase="d")
+@live_test(phase="d")
 async def test_workers_join_not_ready_and_become_ready(lab):
-    assert ready(lab) == "False"
-    assert keys(lab) == {taints.NOT_READY, taints.AGENT_NOT_READY}
-    assert agents(lab) == ["False"]
-    await lab.node_is(NODE, "True")
-    await lab.until(lambda: keys(lab) == set())
-    assert agents(lab) == ["True"]
+    assert ready_status(lab) == "False"
+    assert taint_keys(lab) == {taints.NOT_READY, taints.AGENT_NOT_READY}
+    assert agent_statuses(lab) == ["False"]
+    await lab.wait_for_condition(NODE, "True")
+    await lab.wait_until(lambda: taint_keys(lab) == set())
+    assert agent_statuses(lab) == ["True"]
 
 
-@living(("node-not-ready", NODE), phase="d")
-async def test_a_node_that_is_unwell_does_not_join(lab):
-    await lab.node_is("rke-platform03", "True")
+@live_test(("node-not-ready", NODE), phase="d")
+async def test_an_unhealthy_node_stays_not_ready(lab):
+    await lab.wait_for_condition("rke-platform03", "True")
     await lab.world.timeline.sleep(2 * lab.world.delays.cni_start)
-    assert ready(lab) == "False"
-    assert taints.NOT_READY in keys(lab)
+    assert ready_status(lab) == "False"
+    assert taints.NOT_READY in taint_keys(lab)
 
 
-@living(("nodes-ready-after", 0.2), phase="d2")
+@live_test(("nodes-ready-after", 0.2), phase="d2")
 async def test_slow_nodes_are_ready_in_the_end(lab):
-    assert ready(lab) == "False"
+    assert ready_status(lab) == "False"
     await lab.world.timeline.sleep(0.1)
-    assert ready(lab) == "False"
-    await lab.node_is(NODE, "True")
+    assert ready_status(lab) == "False"
+    await lab.wait_for_condition(NODE, "True")
 
 
 def test_leases_are_renewed_as_long_as_the_kubelet_runs():
     world = world_at("d2", ("lease-stale", "rke-cp03"))
-    assert renewed(world) < timedelta(seconds=2)
-    assert renewed(world, "rke-cp03") > timedelta(minutes=19)
+    assert lease_age(world) < timedelta(seconds=2)
+    assert lease_age(world, "rke-cp03") > timedelta(minutes=19)
     lease = world.objects.get("Lease", "kube-node-lease", NODE)
     assert (lease["spec"]["holderIdentity"], lease["spec"]["leaseDurationSeconds"]) == (NODE, 40)
 
 
-@living(phase="d2")
+@live_test(phase="d2")
 async def test_a_silent_kubelet_renews_no_lease(lab):
-    await lab.must(NODE, "sudo -n systemctl stop rke2-agent")
-    await lab.node_is(NODE, "Unknown")
-    assert keys(lab) == {taints.UNREACHABLE}
+    await lab.run_checked(NODE, "sudo -n systemctl stop rke2-agent")
+    await lab.wait_for_condition(NODE, "Unknown")
+    assert taint_keys(lab) == {taints.UNREACHABLE}
     stopped = lab.store.get("Lease", "kube-node-lease", NODE)
     await lab.world.timeline.sleep(0.2)
     assert lab.store.get("Lease", "kube-node-lease", NODE) == stopped
-    await lab.must(NODE, "sudo -n systemctl start rke2-agent")
-    await lab.node_is(NODE, "True")
-    assert keys(lab) == set()
+    await lab.run_checked(NODE, "sudo -n systemctl start rke2-agent")
+    await lab.wait_for_condition(NODE, "True")
+    assert taint_keys(lab) == set()
 
 
-@living(("node-flaps", {"node": NODE, "up": 0.03, "down": 0.03}), phase="w")
+@live_test(("node-flaps", {"node": NODE, "up": 0.03, "down": 0.03}), phase="w")
 async def test_a_node_that_flaps(lab):
     for status in ("False", "True", "False", "True"):
-        await lab.node_is(NODE, status)
+        await lab.wait_for_condition(NODE, status)
 
 
-@living(phase="w")
-async def test_a_reboot_has_a_boot_id_of_its_own_and_ends_well(lab):
-    before, host = lab.node(NODE), lab.world.hosts[NODE]
+@live_test(phase="w")
+async def test_a_reboot_changes_the_boot_id_and_the_node_recovers(lab):
+    before, host = lab.get_node(NODE), lab.world.hosts[NODE]
     uids = {pod["metadata"]["uid"] for pod in lab.store.select("Pod", node_name=NODE)}
     unit = "sudo -n systemd-run --no-block --unit=u -- /usr/bin/sleep 60"
-    await lab.must(NODE, unit)
-    await lab.must(NODE, REBOOT)
-    await lab.until(lambda: host.link is LinkState.DOWN)
-    assert ready(lab) == "True"
-    await lab.node_is(NODE, "False")
-    assert keys(lab) == {taints.NOT_READY, taints.AGENT_NOT_READY}
-    after = lab.node(NODE)["status"]["nodeInfo"]["bootID"]
+    await lab.run_checked(NODE, unit)
+    await lab.run_checked(NODE, REBOOT)
+    await lab.wait_until(lambda: host.link is LinkState.DOWN)
+    assert ready_status(lab) == "True"
+    await lab.wait_for_condition(NODE, "False")
+    assert taint_keys(lab) == {taints.NOT_READY, taints.AGENT_NOT_READY}
+    after = lab.get_node(NODE)["status"]["nodeInfo"]["bootID"]
     assert after == host.boot_id != before["status"]["nodeInfo"]["bootID"]
-    boot = await lab.must(NODE, "cat /proc/sys/kernel/random/boot_id")
+    boot = await lab.run_checked(NODE, "cat /proc/sys/kernel/random/boot_id")
     assert boot.strip() == after
-    await lab.node_is(NODE, "True")
-    assert keys(lab) == set()
-    assert agents(lab) == ["True"]
-    assert (await lab.must(NODE, "systemctl is-active rke2-agent")) == "active\n"
-    assert (await lab.ask(NODE, "systemctl is-active u.service")).rc == 4
+    await lab.wait_for_condition(NODE, "True")
+    assert taint_keys(lab) == set()
+    assert agent_statuses(lab) == ["True"]
+    assert (await lab.run_checked(NODE, "systemctl is-active rke2-agent")) == "active\n"
+    assert (await lab.run(NODE, "systemctl is-active u.service")).rc == 4
     pods = lab.store.select("Pod", node_name=NODE)
     assert {pod["metadata"]["uid"] for pod in pods} == uids
     assert all(conditions.get_condition_status(pod, "Ready") == "True" for pod in pods)
     assert {pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods} == {1}
-    assert renewed(lab.world) < timedelta(seconds=2)
+    assert lease_age(lab.world) < timedelta(seconds=2)
 
 
 @pytest.mark.parametrize(
@@ -129,58 +129,58 @@ async def test_a_reboot_has_a_boot_id_of_its_own_and_ends_well(lab):
 def test_reboots_that_go_wrong(how, *, new_boot, status, label, agent, taint):
     async def test(lab):
         old = lab.world.hosts[NODE].boot_id
-        await lab.must(NODE, REBOOT)
-        pace = lab.world.delays
+        await lab.run_checked(NODE, REBOOT)
+        delays = lab.world.delays
         await asyncio.sleep(
-            pace.shutdown + pace.boot + pace.supervisor_start + pace.cni_start + 0.1
+            delays.shutdown + delays.boot + delays.supervisor_start + delays.cni_start + 0.1
         )
 
-        def seen():
-            now = lab.node(NODE)
+        def observe():
+            now = lab.get_node(NODE)
             return (
                 now["status"]["nodeInfo"]["bootID"] != old,
-                ready(lab),
+                ready_status(lab),
                 now["metadata"]["labels"].get("wetopi.io/role") == "platform",
-                agents(lab),
-                bool(keys(lab)),
+                agent_statuses(lab),
+                bool(taint_keys(lab)),
             )
 
         # On a busy machine it takes longer than that.
-        await lab.until(lambda: seen() == (new_boot, status, label, [agent], taint))
+        await lab.wait_until(lambda: observe() == (new_boot, status, label, [agent], taint))
 
-    live(test, ("reboot", {"how": how}), phase="w")
+    run_live(test, ("reboot", {"how": how}), phase="w")
 
 
-@living(("reboot", {"how": "gone"}), phase="w")
+@live_test(("reboot", {"how": "gone"}), phase="w")
 async def test_a_machine_that_never_comes_back(lab):
-    await lab.must(NODE, REBOOT)
-    await lab.node_is(NODE, "Unknown")
+    await lab.run_checked(NODE, REBOOT)
+    await lab.wait_for_condition(NODE, "Unknown")
     assert lab.world.hosts[NODE].link is LinkState.DOWN
 
 
-@living(("boot-takes", 0.3), phase="w")
-async def test_a_boot_that_takes_long_is_seen(lab):
-    await lab.must(NODE, "sudo -n reboot")
-    await lab.node_is(NODE, "Unknown")
-    await lab.node_is(NODE, "True")
+@live_test(("boot-takes", 0.3), phase="w")
+async def test_a_slow_boot_makes_the_node_unknown(lab):
+    await lab.run_checked(NODE, "sudo -n reboot")
+    await lab.wait_for_condition(NODE, "Unknown")
+    await lab.wait_for_condition(NODE, "True")
 
 
-@living(phase="w")
+@live_test(phase="w")
 async def test_only_root_reboots(lab):
-    said = await lab.ask(NODE, "systemctl reboot")
+    said = await lab.run(NODE, "systemctl reboot")
     assert (said.rc, said.out) == (1, "")
     assert "Interactive authentication required." in said.err
 
 
 def test_a_reboot_ends_the_connections_to_the_machine(tmp_path):
     async def test():
-        async with lab_at(tmp_path, "w", ("pace", 0.2)) as running:
-            await _lose(running)
+        async with connect_to_lab(tmp_path, "w", ("pace", 0.2)) as running:
+            await _reboot_and_reconnect(running)
 
     run(test())
 
 
-async def _lose(running):
+async def _reboot_and_reconnect(running):
     other = await running.node("rke-platform01")
     connection = await running.node(NODE)
     assert (await connection.run(REBOOT)).exit_status in (0, None)
@@ -191,22 +191,22 @@ async def _lose(running):
     async with asyncio.timeout(3):
         while running.lab.world.hosts[NODE].link is LinkState.DOWN:
             await asyncio.sleep(0.02)
-    again = await running.node(NODE)
-    assert (await again.run("true")).exit_status == 0
+    reconnected = await running.node(NODE)
+    assert (await reconnected.run("true")).exit_status == 0
 
 
-@living(phase="d", nodes=103)
+@live_test(phase="d", nodes=103)
 async def test_a_hundred_workers_join_quickly(lab):
     names = [machine.name for machine in lab.world.layout.workers]
-    await lab.until(lambda: {ready(lab, name) for name in names} == {"True"}, limit=8.0)
+    await lab.wait_until(lambda: {ready_status(lab, name) for name in names} == {"True"}, limit=8.0)
     assert len(lab.store.select("CiliumNode")) == 103
 
 
-@living(phase="w")
+@live_test(phase="w")
 async def test_a_control_plane_reboots_too(lab):
-    await lab.must("rke-cp02", REBOOT)
-    await lab.until(lambda: not lab.ready("rke-cp02"))
-    await lab.until(lambda: lab.ready("rke-cp02"))
+    await lab.run_checked("rke-cp02", REBOOT)
+    await lab.wait_until(lambda: not lab.is_api_ready("rke-cp02"))
+    await lab.wait_until(lambda: lab.is_api_ready("rke-cp02"))
     for kind in ("EtcdIsVoter", "Ready"):
-        await lab.node_is("rke-cp02", "True", kind)
-    assert lab.world.hosts["rke-cp02"].active("keepalived.service")
+        await lab.wait_for_condition("rke-cp02", "True", kind)
+    assert lab.world.hosts["rke-cp02"].is_unit_active("keepalived.service")

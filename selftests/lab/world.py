@@ -1,4 +1,4 @@
-"""Asks the lab's model directly: a world, a host, a command line; no SSH in between."""
+"""Helpers that run command lines directly against the lab's model, without SSH."""
 
 import asyncio
 from dataclasses import dataclass
@@ -22,8 +22,8 @@ ETCDCTL = (
 
 
 @dataclass(frozen=True)
-class Said:
-    """What a command answered; `known` is what the command log says of it."""
+class CommandResult:
+    """The result of a command. `known` is whether the lab supports the command."""
 
     rc: int
     out: str
@@ -32,7 +32,7 @@ class Said:
 
 
 def world_at(phase, *faults, nodes=6):
-    """A world at that phase with these faults, each a name or a name and its parameters."""
+    """Return a world at this phase. Each fault is a name, or a name and its parameters."""
     world = build.build_world(SEED, Layout.from_node_count(nodes), Phase.from_name(phase))
     for fault in faults:
         name, parameters = (fault, None) if isinstance(fault, str) else fault
@@ -42,17 +42,24 @@ def world_at(phase, *faults, nodes=6):
 
 def ask(world, host, line, limit=5.0):
     """Run a command line on a host of the world as ubuntu."""
-    return asyncio.run(asyncio.wait_for(_ask(world, host, line), limit))
+    return asyncio.run(asyncio.wait_for(_run_command(world, host, line), limit))
 
 
-def etcdctl(world, host, words):
-    """etcdctl in the etcd pod of that host."""
-    return ask(world, host, f"{KUBECTL} -n kube-system exec etcd-{host} -- {ETCDCTL} {words}")
+def etcdctl(world, host, arguments):
+    """Run etcdctl with these arguments in the etcd pod of the host."""
+    return ask(world, host, f"{KUBECTL} -n kube-system exec etcd-{host} -- {ETCDCTL} {arguments}")
 
 
-async def _ask(world, host, line):
-    unknown = []
-    log = SimpleNamespace(write=lambda host, line, rc, mysteries: unknown.extend(mysteries))
-    *chunks, ended = [piece async for piece in run_ssh_command(world, world.hosts[host], line, log)]
-    out, err = (b"".join(data for data, error in chunks if error is it) for it in (False, True))
-    return Said(ended.rc, out.decode(errors="replace"), err.decode(errors="replace"), not unknown)
+async def _run_command(world, host, line):
+    unsupported = []
+    log = SimpleNamespace(write=lambda host, line, rc, commands: unsupported.extend(commands))
+    *chunks, command_exit = [
+        event async for event in run_ssh_command(world, world.hosts[host], line, log)
+    ]
+    out, err = (
+        b"".join(data for data, error in chunks if error is is_stderr)
+        for is_stderr in (False, True)
+    )
+    return CommandResult(
+        command_exit.rc, out.decode(errors="replace"), err.decode(errors="replace"), not unsupported
+    )

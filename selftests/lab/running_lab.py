@@ -1,4 +1,4 @@
-"""A lab that runs in this process, and ways into it."""
+"""Helpers that start a lab in this process and connect to it over SSH."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -13,7 +13,7 @@ from rke2_acceptance.lab.server import Lab, LabSettings
 
 
 @dataclass
-class Running:
+class ConnectedLab:
     """A lab and its bastion connection."""
 
     lab: Lab
@@ -21,24 +21,24 @@ class Running:
     options: dict[str, Any]
 
     async def node(self, name):
-        """A connection to a node through the bastion."""
+        """Open an SSH connection to the node through the bastion."""
         address = self.lab.world.hosts[name].machine.address
         return await asyncssh.connect(address, tunnel=self.bastion, **self.options)
 
 
 @asynccontextmanager
-async def lab_at(reports, phase, *faults, **settings):
-    """A lab at that phase with these faults, connected to as an operator would."""
+async def connect_to_lab(reports, phase, *faults, **settings):
+    """Start a lab at this phase with these faults, and connect to its bastion."""
     async with (
-        unconnected(reports, phase, *faults, **settings) as (lab, options),
+        start_lab(reports, phase, *faults, **settings) as (lab, options),
         asyncssh.connect("127.0.0.1", lab.port, **options) as bastion,
     ):
-        yield Running(lab, bastion, options)
+        yield ConnectedLab(lab, bastion, options)
 
 
 @asynccontextmanager
-async def unconnected(reports, phase, *faults, **settings):
-    """The same without a connection, and the options to connect with."""
+async def start_lab(reports, phase, *faults, **settings):
+    """Start a lab, and yield it with the SSH options for connecting to it."""
     lab = Lab(LabSettings(reports, phase=Phase.from_name(phase), **settings))
     for name, parameters in faults:
         FAULTS[name].apply(lab.world, parameters)
@@ -58,5 +58,5 @@ async def unconnected(reports, phase, *faults, **settings):
 
 
 def run(test, limit=20.0):
-    """Run a test within a limit."""
+    """Run a test coroutine with a timeout."""
     asyncio.run(asyncio.wait_for(test, limit))

@@ -1,0 +1,21 @@
+"""A decorator for async tests that need a running world with one parametrized fault."""
+
+import inspect
+
+from selftests.lab.live_world import run_live
+
+
+def live_fault_test(fault=None):
+    """Return a decorator that runs an async test in a live world, passed as `lab`.
+
+    If `fault` is given, it is injected with the test's parameter `how`.
+    """
+
+    def decorate(test):
+        def run(**given):
+            run_live(lambda lab: test(lab, **given), *([(fault, given["how"])] if fault else []))
+
+        run.__signature__ = inspect.Signature([*inspect.signature(test).parameters.values()][1:])
+        return run
+
+    return decorate

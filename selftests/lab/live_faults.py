@@ -8,12 +8,15 @@ from selftests.lab.live_world import run_live
 def live_fault_test(fault=None):
     """Return a decorator that runs an async test in a live world, passed as `lab`.
 
-    If `fault` is given, it is injected with the test's parameter `how`.
+    If `fault` is parameters, it is injected with the test's parameter `how`.
     """
 
     def decorate(test):
-        def run(**given):
-            run_live(lambda lab: test(lab, **given), *([(fault, given["how"])] if fault else []))
+        def run(**parameters):
+            run_live(
+                lambda lab: test(lab, **parameters),
+                *([(fault, parameters["how"])] if fault else []),
+            )
 
         run.__signature__ = inspect.Signature([*inspect.signature(test).parameters.values()][1:])
         return run

@@ -7,7 +7,7 @@ import pytest
 from selftests.lab.captures import load_captures, normalize
 from selftests.lab.world import ETCDCTL, KUBECTL, TLS, ask, etcdctl, world_at
 
-ETCD, CAPTURES = load_captures("etcd"), load("kubernetes") | load_captures("network")
+ETCD, CAPTURES = load_captures("etcd"), load_captures("kubernetes") | load_captures("network")
 CP, OPS = "rke-cp01", "wetopi-ops01"
 CURL = f"sudo -n curl -s --cacert {TLS}/server-ca.crt"
 AUTHENTICATED_CURL = (

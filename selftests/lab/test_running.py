@@ -178,7 +178,7 @@ def test_the_faults_are_listed(tmp_path):
 
 
 def test_a_rehearsal_resumes_at_the_applied_phase(tmp_path):
-    """Each run has a lab of its own, but the cluster does not shrink between runs."""
+    """Each run starts a new lab, but the cluster does not shrink between runs."""
     for phases, expected in ((["c"], "c"), (["b"], "c"), ([], "c")):
         process = start("serve", "--control", f"--reports={tmp_path}")
         read_reply(process)

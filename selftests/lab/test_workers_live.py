@@ -167,9 +167,9 @@ async def test_a_slow_boot_makes_the_node_unknown(lab):
 
 @live_test(phase="w")
 async def test_only_root_reboots(lab):
-    said = await lab.run(NODE, "systemctl reboot")
-    assert (said.rc, said.out) == (1, "")
-    assert "Interactive authentication required." in said.err
+    result = await lab.run(NODE, "systemctl reboot")
+    assert (result.rc, said.out) == (1, "")
+    assert "Interactive authentication required." in result.err
 
 
 def test_a_reboot_ends_the_connections_to_the_machine(tmp_path):

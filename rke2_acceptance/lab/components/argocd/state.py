@@ -10,21 +10,28 @@ ARGOCD_VERSION: Final = "v3.4.8"
 
 @dataclass(slots=True)
 class ArgoCdState:
-    """What Argo CD does, and what goes wrong with it."""
+    """The state of the simulated Argo CD, including injected faults."""
 
-    # What Git says of the ConfigMap, if it manages it.
+    # The ConfigMap as Git defines it. It is empty if Git manages none.
     tracked_configmap: KubeObject = field(default_factory=dict)
-    client_version: str = ARGOCD_VERSION  # versions, without their build
+    # The versions have no build suffix.
+    client_version: str = ARGOCD_VERSION
     server_version: str = ARGOCD_VERSION
-    logged_in: bool = True  # the operator has a session that counts
-    # What the server says of the repository: state and message.
+    # Whether the operator has a valid session.
+    logged_in: bool = True
+    # The state and the message that the server reports for the repository.
     connection_state: tuple[str, str] = ("Successful", "")
-    connection_cached: bool = False  # it says so without having tried, as of long ago
-    omits_attempt_time: bool = False  # it does not say when it tried
-    reconciles: bool = True  # the controller compares cluster and Git
-    detects_drift: bool = True  # it sees what differs
-    self_heals: bool = True  # what drifts is brought back
-    records_sync: bool = True  # of what it brought back, by a sync of its own
-    has_new_commit: bool = (
-        False  # Git has moved on since the last sync, so a self-heal is a full sync
-    )
+    # Whether the server reports an old result without contacting the repository.
+    connection_cached: bool = False
+    # Whether the time of the last connection attempt is missing.
+    omits_attempt_time: bool = False
+    # Whether the controller compares the cluster with Git.
+    reconciles: bool = True
+    # Whether the comparison detects differences.
+    detects_drift: bool = True
+    # Whether the controller corrects drift.
+    self_heals: bool = True
+    # Whether the correction is recorded as a sync operation.
+    records_sync: bool = True
+    # Whether Git has changed since the last sync, which makes a self-heal a full sync.
+    has_new_commit: bool = False

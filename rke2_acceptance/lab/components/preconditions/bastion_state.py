@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from rke2_acceptance.lab.components.cilium.releases import HelmRelease
 
-# Handbook 2.1; the version of kubectl is that of RKE2's, as everywhere in the lab.
+# These versions are from handbook 2.1. In the lab, kubectl always has RKE2's version.
 TOOL_VERSIONS = {
     "ansible-core": "2.21.3",
     "cilium-cli": "v0.19.1",
@@ -15,28 +15,35 @@ TOOL_VERSIONS = {
 
 @dataclass(slots=True)
 class GitRepository:
-    """A Git checkout on a host, as far as questions about it go."""
+    """A Git checkout on a host, modelled as far as the queries need."""
 
-    parents: dict[str, str | None]  # the commits that are known here, each with the one before it
+    # The parent of each commit that the checkout has.
+    parents: dict[str, str | None]
     head: str
-    origin_main: str | None  # origin/main
-    changes: list[str] = field(default_factory=list)  # lines of `git status --porcelain`
-    assume_unchanged: list[str] = field(
-        default_factory=list
-    )  # of `git ls-files -v`: what Git overlooks
+    # The commit of origin/main, or None if it was never fetched.
+    origin_main: str | None
+    # The lines of `git status --porcelain`.
+    changes: list[str] = field(default_factory=list)
+    # The lines of `git ls-files -v` for files whose changes Git ignores.
+    assume_unchanged: list[str] = field(default_factory=list)
     shallow: bool = False
 
     def resolve_revision(self, name: str) -> str | None:
-        """The commit that a name means; None if there is none, or more than one."""
-        known = {"HEAD": self.head, "origin/main": self.origin_main, "main": self.head}
-        found = [commit for commit in self.parents if commit.startswith(name) and len(name) >= 4]
-        return known.get(name.removeprefix("refs/remotes/"), found[0] if len(found) == 1 else None)
+        """Return the commit that the name refers to, or None if it is unknown or ambiguous."""
+        refs = {"HEAD": self.head, "origin/main": self.origin_main, "main": self.head}
+        matches = [commit for commit in self.parents if commit.startswith(name) and len(name) >= 4]
+        return refs.get(
+            name.removeprefix("refs/remotes/"), matches[0] if len(matches) == 1 else None
+        )
 
 
 @dataclass(slots=True)
 class BastionState:
-    """What lies on ops01 and is more than files."""
+    """The state of ops01 that is not stored in files."""
 
-    repositories: dict[tuple[str, str], GitRepository] = field(default_factory=dict)  # host, folder
-    releases: list[HelmRelease] = field(default_factory=list)  # what Helm finds in the cluster
-    versions: dict[str, str] = field(default_factory=TOOL_VERSIONS.copy)  # what the programs say
+    # The key is the host name and the directory.
+    repositories: dict[tuple[str, str], GitRepository] = field(default_factory=dict)
+    # The releases that Helm finds in the cluster.
+    releases: list[HelmRelease] = field(default_factory=list)
+    # The version that each program reports.
+    versions: dict[str, str] = field(default_factory=TOOL_VERSIONS.copy)

@@ -105,7 +105,7 @@ class RestoreDrill:
         with self.context.recovering(self.cluster.limits.undo_outage, "the guard's removal"):
             self.seal.remove_guards(Recovery(self.context), self.guarded_nodes)
         freeze.unlatch()
-        summary = f"{len(self.guarded_nodes)} control planes serve the snapshot, safety net removed"
+        summary = f"{len(self.guarded_nodes)} control planes serve the snapshot, undo timer removed"
         self.context.log(RESTORED, state="done", whole=summary)
 
     def _run_preflight(self) -> None:
@@ -225,7 +225,7 @@ class RestoreDrill:
                 recovery.attempt(self._wait_until_healthy, remove_guards, freeze.unlatch)
             count = len(self.cluster.control_planes)
             summary = f"rke2-server runs on {count} of {count}"
-            recovery.finish(failure, f"{summary}, the databases untouched, safety net removed")
+            recovery.finish(failure, f"{summary}, the databases untouched, undo timer removed")
 
     def _wait_until_healthy(self) -> None:
         self._wait_for(self._check_health, "all three control planes are back", is_first_start=True)

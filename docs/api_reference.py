@@ -38,6 +38,7 @@ SECTIONS = {
         "AvailabilityMonitor make_placeholder_node"
     ),
 }
+_ATTRIBUTES = re.compile(r"\n\nAttributes:(?:\n .*)+")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -63,7 +64,8 @@ def _describe(name: str) -> str:
         module = value.__module__
     node, docstring = _find_definition(_parse(module), name)
     parts = [f"`{_format_signature(node)}`"] if not isinstance(node, ast.ClassDef) else []
-    parts.append(_to_markdown(docstring or inspect.getdoc(value) or ""))
+    docstring = docstring or inspect.getdoc(value) or ""
+    parts.append(_to_markdown(_ATTRIBUTES.sub("", docstring)))
     if isinstance(node, ast.ClassDef):
         members = dict(member for cls in value.__mro__[::-1] for member in _list_members(cls))
         parts.append("\n".join(members.values()))
@@ -74,11 +76,15 @@ def _list_members(cls: type) -> Iterator[tuple[str, str]]:
     """Yield the name and a list item for each public field and method that the class defines."""
     if not cls.__module__.startswith("rke2_acceptance."):
         return
-    body = _find_definition(_parse(cls.__module__), cls.__name__)[0].body
+    definition, class_docstring = _find_definition(_parse(cls.__module__), cls.__name__)
+    body, section = definition.body, _ATTRIBUTES.search(class_docstring)
+    attributes = dict(
+        re.findall(r"(?m)^ {4}(\w+): (.*(?:\n {8}.*)*)", section[0] if section else "")
+    )
     for name in dict.fromkeys(filter(None, map(_get_name, body))):
         if not name.startswith("_") or name in {"__new__", "__call__"}:
             node, docstring = _find_definition(body, name)
-            summary = " ".join(docstring.split("\n\n")[0].split())
+            summary = " ".join((docstring or attributes.get(name, "")).split("\n\n")[0].split())
             yield name, f"- `{_format_signature(node)}`{summary and ': '}{summary}"
 
 
@@ -118,7 +124,7 @@ def _format_signature(node: ast.stmt) -> str:
 
 
 def _to_markdown(docstring: str) -> str:
-    """Return a docstring with its `Args:`, `Attributes:` and `Raises:` sections as lists."""
+    """Return a docstring with its `Args:` and `Raises:` sections as lists."""
     blocks = []
     for block in docstring.split("\n\n"):
         heading, _, entries = block.partition("\n")

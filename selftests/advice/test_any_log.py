@@ -49,21 +49,23 @@ class Simulation:
         self.add(LineKind.RUN_START, nodes=NODES)
         self.add(LineKind.IDENTITY, identity=IDENTITY)
         run = Run(CLUSTER, self, [], "ada", identity=IDENTITY)
-        run.drills = SimpleNamespace(means=lambda gate: gate.needs_authorization)
+        run.drills = SimpleNamespace(is_in_scope=lambda gate: gate.needs_authorization)
         for gate in gates:
             for node in get_gate_nodes(gate, CLUSTER) or [None]:
-                why = (
+                reason = (
                     None
                     if verdict
                     else blocked.find_blocking_reason(run, gate, node, attest_only=False)
                 )
-                if gate.id == "F6-3" and not why:
+                if gate.id == "F6-3" and not reason:
                     self.add(
                         LineKind.STEP, gate=gate.id, step="reset", state="sending", stales=True
                     )
                 key = f"{gate.id}[{node.name}]" if node else gate.id
-                result = Verdict.BLOCKED if why else verdict(gate) if verdict else usual(gate)
-                record = record_of(key, result, found=serialize_findings(why) if why else None)
+                result = Verdict.BLOCKED if reason else verdict(gate) if verdict else usual(gate)
+                record = record_of(
+                    key, result, found=serialize_findings(reason) if reason else None
+                )
                 self.add(LineKind.GATE, identity=IDENTITY, **record.to_fields())
         self.add(LineKind.RUN_END)
 
@@ -79,12 +81,15 @@ def test_the_advice_leads_to_the_end_and_never_repeats_in_vain(data):
     for gate, verdict in data.draw(st.lists(st.tuples(candidates, verdicts), max_size=3)):
         simulation.decide([gate], lambda _, verdict=verdict: verdict)
 
-    log, seen = simulation.log, set()
+    log, visited = simulation.log, set()
     while (
         step := advice.get_next_step(list_gate_statuses(log), log)
     ) and advice.CALL_LEAD_ADVICE not in step:
-        state = step, frozenset(each.key for each in list_gate_statuses(log) if each.is_satisfied)
-        assert state not in seen, f"`{step}` is advised again, and nothing has passed since"
-        seen.add(state)
+        state = (
+            step,
+            frozenset(status.key for status in list_gate_statuses(log) if status.is_satisfied),
+        )
+        assert state not in visited, f"`{step}` is advised again, and nothing has passed since"
+        visited.add(state)
         (command,) = commands_in(step)
         simulation.decide(command.gates)

@@ -63,7 +63,7 @@ def test_the_check_of_headlines_rejects_a_claim(headline):
 
 def test_junit_titles_a_failure_with_what_was_observed():
     for gate in GATES:
-        attempt = SimpleNamespace(gate=gate, key=gate.id, answers=[])
+        attempt = SimpleNamespace(gate=gate, key=gate.id, results=[])
         lines = "\n".join(format_explanation(attempt, Verdict.FAIL, "it is broken")).splitlines()
         assert lines[0] == f"{gate.id} FAIL: it is broken"
         assert f"expected: {gate.title}" in lines
@@ -80,18 +80,20 @@ def status_of(story, **options):
 
 def test_status_dates_a_failure_and_says_that_it_predates_a_restore():
     story = health_failure(Story().bind())
-    assert "is not Ready\n  as of   2026-11-30 03:04Z\n" in status_of(story)
-    assert "  as of   2026-11-30 03:04Z, before the restore\n" in status_of(story.restore())
+    assert "is not Ready\n  as of     2026-11-30 03:04Z\n" in status_of(story)
+    assert "  as of     2026-11-30 03:04Z, before the restore\n" in status_of(story.restore())
 
 
 @pytest.mark.parametrize("identity", [IDENTITY, None])
 def test_status_does_not_count_the_failures_of_a_replaced_cluster(identity):
     story = health_failure(Story().bind(), identity).bind(OTHER)
     assert status_of(story).splitlines()[:2] == [
-        "not counted: 1 red check of 2026-11-30 03:04Z, from a cluster that has been replaced",
+        "not counted: 1 failing check of 2026-11-30 03:04Z, from a cluster that has been replaced",
         "  re-run  pytest -m health",
     ]
-    assert "H16: FAIL, 0 s ago, on a cluster that has been replaced" in status_of(story, every=True)
+    assert "H16: FAIL, 0 s ago, on a cluster that has been replaced" in status_of(
+        story, show_all=True
+    )
     assert status_of(health_failure(story, identity and OTHER)).startswith("FAIL  H16")
 
 
@@ -101,16 +103,18 @@ def test_a_pass_on_a_replaced_cluster_is_not_the_last_pass():
 
 
 def test_folded_rows_give_the_total_of_the_run():
-    shown = []
-    rows = RowBuffer(SimpleNamespace(tty=False, show=shown.extend), 132, has_restore=False)
+    printed = []
+    rows = RowBuffer(
+        SimpleNamespace(is_tty=False, print_results=printed.extend), 132, has_restore=False
+    )
     for number in range(132 - 20):
         name = f"checks/test_sites.py::test_the_site_answers_{number}"
         rows.add_gate_row(
             SimpleNamespace(gate=name, key=name, verdict=Verdict.FAIL, facts={}), [name]
         )
     rows.flush_rows(1, "112 FAIL, 20 BLOCKED")
-    assert len(shown) == 99 + 1
-    assert shown[-1] == "  13 rows not shown; in total 112 FAIL, 20 BLOCKED"
+    assert len(printed) == 99 + 1
+    assert printed[-1] == "  13 rows not shown; in total 112 FAIL, 20 BLOCKED"
 
 
 def test_a_card_counts_the_findings_that_the_log_does_not_keep():
@@ -118,12 +122,14 @@ def test_a_card_counts_the_findings_that_the_log_does_not_keep():
     record = record_of("D2.agents", "FAIL", found=serialize_findings(format_findings(findings)))
     (card,) = build_problem_cards([record], Story().log)
     lines = list(layout.format_card(card))
-    shown = sum("crash-looping" in line for line in lines)
-    assert f"and {132 - shown} more: see the report" in "\n".join(lines)
+    listed = sum("crash-looping" in line for line in lines)
+    assert f"and {132 - listed} more: see the report" in "\n".join(lines)
 
 
-@pytest.mark.parametrize(("template", "typed"), [("ask them; then: {}", False), ("or: `{}`", True)])
-def test_a_long_command_within_a_sentence_stays_on_one_line(template, typed):
+@pytest.mark.parametrize(
+    ("template", "keep_commands"), [("ask them; then: {}", False), ("or: `{}`", True)]
+)
+def test_a_long_command_within_a_sentence_stays_on_one_line(template, keep_commands):
     command = f'pytest --release-lock="NAME: reason" --inventory=/{"x" * 99} --reports=/{"y" * 99}'
-    lines = wrap_text("  next    ", template.format(command), keep_commands=typed)
+    lines = wrap_text("  next    ", template.format(command), keep_commands=keep_commands)
     assert any(command in line for line in lines), lines

@@ -1,4 +1,4 @@
-"""Time that a test moves by hand, and a sampler that lives in it."""
+"""Clocks that a test controls, and a sampler that is driven by one."""
 
 import threading
 import time
@@ -7,19 +7,19 @@ from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.availability.samples import SampleTarget
 
 ALL = tuple(SampleTarget)
-PATIENCE = 20.0
+TIMEOUT_SECONDS = 20.0
 
 
-def wait_until(true):
-    """For what tells nobody when it happens."""
-    end = time.monotonic() + PATIENCE
-    while not true():
+def wait_until(condition):
+    """Poll until the condition is true, and fail if that takes too long."""
+    end = time.monotonic() + TIMEOUT_SECONDS
+    while not condition():
         assert time.monotonic() < end
         time.sleep(0.002)
 
 
 class ManualClock:
-    """Stands still until it is told."""
+    """A clock that advances only when `go_to` is called."""
 
     def __init__(self):
         self._now = 0.0
@@ -37,12 +37,12 @@ class ManualClock:
         until = self._now + seconds - 1e-9
         with self._moved:
             while self._now < until and not stop.is_set():
-                # Nobody tells of the stop.
+                # Setting `stop` does not notify this condition, so poll.
                 self._moved.wait(0.01)
 
 
 class PatientClock:
-    """Runs only while the sampler waits: however busy the machine is, no start time is missed."""
+    """A clock that advances only while the sampler waits, so load cannot cause missed slots."""
 
     def __init__(self):
         self._now = 0.0
@@ -56,10 +56,11 @@ class PatientClock:
 
 
 class Stepped:
-    """A sampler whose start times come when the test says so.
+    """A sampler that the test advances one slot at a time.
 
     Attributes:
-        records: what its sink was told. changes: the changes of state.
+        records: The records that were passed to the sampler's sink.
+        changes: The state changes that the sampler reported.
     """
 
     def __init__(self, probes, pace):
@@ -69,7 +70,7 @@ class Stepped:
         self.pace = pace
         self.probes = probes
         self.slot = -1
-        self._told = threading.Condition()
+        self._recorded = threading.Condition()
         self.sampler = Sampler(
             probes,
             pace,
@@ -80,7 +81,7 @@ class Stepped:
         )
 
     def step(self, times=1, *, until=ALL):
-        """Let so many start times pass, each when the samples of `until` have ended."""
+        """Advance by `times` slots, each time waiting for the samples of the `until` targets."""
         for _ in range(times):
             self.slot += 1
             self.clock.go_to(self.slot * self.pace.interval)
@@ -89,26 +90,29 @@ class Stepped:
             self.wait_for(*((target, self.slot) for target in until))
 
     def wait_for(self, *wanted):
-        """Wait until these samples have ended."""
+        """Wait until the samples with these (target, slot) pairs have finished."""
 
-        def there():
-            seen = {
-                (each["target"], round(each["t"] / self.pace.interval)) for each in self.records
+        def all_recorded():
+            finished = {
+                (record["target"], round(record["t"] / self.pace.interval))
+                for record in self.records
             }
-            return seen.issuperset((target.value, slot) for target, slot in wanted)
+            return finished.issuperset((target.value, slot) for target, slot in wanted)
 
-        with self._told:
-            assert self._told.wait_for(there, PATIENCE), f"{wanted} did not end"
+        with self._recorded:
+            assert self._recorded.wait_for(all_recorded, TIMEOUT_SECONDS), (
+                f"{wanted} did not finish"
+            )
 
     def kinds(self, target):
-        """How the target's samples ended, in order of start times."""
-        mine = [each for each in self.records if each["target"] == target]
-        return [each["kind"] for each in sorted(mine, key=lambda each: each["t"])]
+        """Return the result kinds of the target's samples, ordered by start time."""
+        records = [record for record in self.records if record["target"] == target]
+        return [record["kind"] for record in sorted(records, key=lambda record: record["t"])]
 
     def stop(self):
         return self.sampler.stop()
 
     def _record(self, record):
-        with self._told:
+        with self._recorded:
             self.records.append(record)
-            self._told.notify_all()
+            self._recorded.notify_all()

@@ -1,4 +1,4 @@
-"""An API behind a bastion, both on loopback, and a sampler that asks it."""
+"""Fixtures for an API behind a bastion, both on loopback, and for samplers that query it."""
 
 import contextlib
 from dataclasses import dataclass, field
@@ -33,20 +33,20 @@ class Stage:
     records: list[dict[str, Any]] = field(default_factory=list)
 
     def link(self, **limits):
-        """A connection to the bastion, established."""
+        """Return an established connection to the bastion."""
         link = self.site.link(connect=10, **limits)
         link.round_trip(10)
         return link
 
     def stepped(self, bastion=None, *, interval=0.25, limit=5.0):
-        """A sampler of the API through the bastion."""
+        """Return a manually advanced sampler that queries the API through the bastion."""
         targets = build_probes(bastion or self.link(), VIP, PORT, self.certificates.client)
         stepper = Stepped(targets, SamplingSchedule(interval, limit))
         self.steppers.append(stepper)
         return stepper
 
     def running(self):
-        """A sampler that goes on by itself."""
+        """Return a sampler that advances by itself."""
         clock = PatientClock()
         return Sampler(
             build_probes(self.link(), VIP, PORT, self.certificates.client),
@@ -58,11 +58,11 @@ class Stage:
         )
 
     def forward(self, target):
-        """Where new connections to the VIP end."""
+        """Set the port, or the error, that new connections to the VIP reach."""
         self.site.bastion.forwards[(VIP, PORT)] = target
 
     def down(self, how=REFUSED):
-        """Nothing serves the VIP any more."""
+        """Make the VIP unreachable and drop the existing connections."""
         self.forward(how)
         self.api.drop()
 

@@ -236,11 +236,13 @@ class Outliving:
 
     def type(self, host, line):
         """Run a shell command as root on the lab host and return its exit status."""
-        typed = Shell.login(self.world, self.world.hosts[host], "root").run_line(line, Streams())
-        return asyncio.run_coroutine_threadsafe(typed, self._loop).result(20)
+        coroutine = Shell.login(self.world, self.world.hosts[host], "root").run_line(
+            line, Streams()
+        )
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(20)
 
     def latched(self):
-        """Whether the bastion and the first control plane have a latch."""
+        """Return whether the bastion has a latch and whether rke-cp01 has a reset marker."""
         first = self.world.first_control_plane
         return self.world.bastion.files.exists(LATCH), any(
             name.startswith(("reset-", "restored-"))

@@ -1,4 +1,4 @@
-"""An API server that answers `/readyz` over TLS as a test says, and the certificates for it."""
+"""A configurable TLS server for `/readyz`, and its certificates."""
 
 import asyncio
 import ssl
@@ -16,7 +16,7 @@ PORT = 6443
 
 @dataclass(frozen=True)
 class Certificates:
-    """Contexts of both sides; the server insists on the client's certificate."""
+    """The TLS contexts of both sides. The server requires a client certificate."""
 
     server: ssl.SSLContext
     client: ssl.SSLContext
@@ -26,7 +26,7 @@ class Certificates:
     def issue(cls, folder):
         pki = Pki(Seed(b"drills", datetime.now(UTC) - timedelta(hours=1)))
 
-        def held(name, issued):
+        def write_pem(name, issued):
             path = folder / name
             path.write_bytes(issued.certificate + issued.key)
             return path
@@ -34,7 +34,7 @@ class Certificates:
         def serving(name, *, foreign=False):
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(
-                held(name, pki.issue_serving_certificate(name, (VIP,), use_foreign_ca=foreign))
+                write_pem(name, pki.issue_serving_certificate(name, (VIP,), use_foreign_ca=foreign))
             )
             context.load_verify_locations(cadata=pki.client_ca.certificate.decode())
             context.verify_mode = ssl.CERT_REQUIRED
@@ -42,19 +42,19 @@ class Certificates:
 
         client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         client.load_verify_locations(cadata=pki.server_ca.certificate.decode())
-        client.load_cert_chain(held("admin", pki.issue_admin_certificate()))
+        client.load_cert_chain(write_pem("admin", pki.issue_admin_certificate()))
         return cls(serving("server"), client, serving("foreign", foreign=True))
 
 
 @dataclass
 class ReadyzServer:
-    """Answers each request with `answer`, over connections that it keeps.
+    """A server that responds to each request with `answer`, over persistent connections.
 
     Attributes:
-        held: while it is clear, requests wait for their answer.
-        ending: what happens instead of waiting for the next request: "keep", "close" after the
-            answer, or "drop" without an answer.
-        requests: how many were received.
+        held: Responses are delayed while this event is clear.
+        ending: What happens to the connection: "keep" it, "close" it after the response, or "drop"
+            it without a response.
+        requests: The number of requests received.
     """
 
     context: ssl.SSLContext
@@ -92,7 +92,7 @@ class ReadyzServer:
         BACKGROUND.call(self.held.set)
 
     def forget(self):
-        """Answer new requests, and those that wait now only at the end."""
+        """Respond to new requests, but leave the waiting ones until the server stops."""
 
         def replace():
             self._forgotten.append(self.held)

@@ -84,7 +84,7 @@ class Runners:
         )
 
     def end(self):
-        """Wait for the one that was begun, and check the advice that it and `status` give."""
+        """Wait for the started run, check the advice that it gives, and return the result."""
         self.ended = self._end()
         if self.ended.status not in {0, 3, 4} or mentions_open_undo(self.ended.screen):
             checking.check_run(self.reports, self.ended)

@@ -1,4 +1,4 @@
-"""The units of a drill, as systemd tells them."""
+"""Tests of how the state of a drill's systemd units is queried and parsed."""
 
 import pytest
 
@@ -31,6 +31,7 @@ LEFTOVERS = "systemctl list-units --all --plain --no-legend 'rke2-undo-*' 'rke2-
 
 
 def shown(name, load, active, sub, **more):
+    """Return the output of `systemctl show` for a unit in the given state."""
     values = {"Id": name, "LoadState": load, "ActiveState": active, "SubState": sub} | more
     return "".join(f"{key}={value}\n" for key, value in values.items())
 
@@ -43,7 +44,7 @@ def test_services():
     assert (services.keepalived.active, services.server.active) == ("active", "failed")
 
 
-def test_a_masked_server_is_told_apart_from_a_missing_one():
+def test_a_masked_server_is_distinguished_from_a_missing_one():
     masked = {"LoadState": "masked", "ActiveState": "inactive", "UnitFileState": "masked"}
     services = parse_server_services(
         unit("keepalived.service") + "\n" + unit("rke2-server.service", **masked)
@@ -66,7 +67,7 @@ def test_other_units_are_refused(text):
 
 
 @pytest.mark.parametrize(
-    ("states", "result", "status", "course"),
+    ("states", "result", "status", "progress"),
     [
         ("loaded active exited", "success", "0", UnitProgress.DONE),
         ("loaded activating start", "success", "0", UnitProgress.RUNNING),
@@ -80,12 +81,12 @@ def test_other_units_are_refused(text):
         ("not-found inactive dead", "success", "0", UnitProgress.ABSENT),
     ],
 )
-def test_the_course_of_a_step(states, result, status, course):
+def test_step_progress_follows_the_unit_state(states, result, status, progress):
     world = drilled()
     text = shown(f"{NAME}.service", *states.split(), Result=result, ExecMainStatus=status)
     world.say(HOST, SHOW_STEP, Reply(text))
     step = DrillUnits(world.cluster, world).step_unit(node(), NAME)
-    assert (step.progress, step.status) == (course, int(status))
+    assert (step.progress, step.status) == (progress, int(status))
 
 
 TIMER, SERVICE = f"{UNDO}.timer", f"{UNDO}.service"
@@ -102,7 +103,7 @@ TIMER, SERVICE = f"{UNDO}.timer", f"{UNDO}.service"
         ("loaded inactive dead", "not-found inactive dead", False, False),
     ],
 )
-def test_an_undo(timer, service, armed, gone):
+def test_undo_state_follows_its_timer_and_service(timer, service, armed, gone):
     world = drilled()
     text = shown(TIMER, *timer.split()) + "\n" + shown(SERVICE, *service.split())
     world.say(HOST, SHOW_UNDO, Reply(text))
@@ -120,15 +121,15 @@ def test_an_undo(timer, service, armed, gone):
         "Failed to connect to bus\n",
     ],
 )
-def test_what_is_no_such_unit_is_refused(text):
+def test_malformed_unit_output_is_rejected(text):
     with pytest.raises(ParseError):
         parse_transient_units(text, f"{NAME}.service")
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a;reboot", "-x", "a.service", "a\n"])
-def test_a_name_that_is_none_is_never_sent(name):
+def test_an_invalid_unit_name_is_never_sent(name):
     world = drilled()
-    with pytest.raises(ValueError, match="not a unit's name"):
+    with pytest.raises(ValueError, match="invalid unit name"):
         DrillUnits(world.cluster, world).step_unit(node(), name)
     assert not world.sent
 
@@ -140,24 +141,24 @@ def test_leftovers():
         f"{NAME}.service loaded failed failed [systemd-run] systemctl stop x\n"
     )
     world.say(HOST, LEFTOVERS, Reply(listed))
-    left = DrillUnits(world.cluster, world).leftovers(node())
-    assert [str(each) for each in left] == [
+    leftovers = DrillUnits(world.cluster, world).leftovers(node())
+    assert [str(leftover) for leftover in leftovers] == [
         f"{UNDO}.timer (loaded, active, waiting)",
         f"{NAME}.service (loaded, failed, failed)",
     ]
 
 
-def test_no_leftovers_is_an_answer():
+def test_empty_output_means_no_leftovers():
     assert parse_leftover_units("") == ()
 
 
 @pytest.mark.parametrize("line", ["0 loaded units listed.", "ssh.service loaded active running x"])
-def test_what_is_no_leftover_is_refused(line):
+def test_unexpected_lines_in_the_leftover_list_are_rejected(line):
     with pytest.raises(ParseError):
         parse_leftover_units(line)
 
 
-def test_a_silent_node_is_undecided():
+def test_an_unreachable_node_is_inconclusive():
     world = drilled()
     world.say(HOST, SHOW_STEP, Reply(silent="rke-cp02: no answer"))
     with pytest.raises(InconclusiveError, match="rke-cp02: no answer"):

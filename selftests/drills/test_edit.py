@@ -1,4 +1,4 @@
-"""The drift drill's edit: made once, and taken back only where it is still there."""
+"""The drift drill's edit is sent once, and reverted only if it is still in place."""
 
 import json
 from dataclasses import dataclass, field
@@ -29,19 +29,19 @@ EDIT = ConfigMapEdit.from_config_map(ITEM)
 
 @dataclass
 class Cluster:
-    """One ConfigMap; `answers` is what a change is answered with, None is nothing."""
+    """A fake cluster with one ConfigMap. A change gets `patch_status`, or no response if None."""
 
     data: dict[str, str] = field(default_factory=lambda: dict(ITEM.data))
     uid: str = "uid-1"
-    there: bool = True
-    answers: int | None = 200
+    exists: bool = True
+    patch_status: int | None = 200
     log_breaks: bool = False
     sent: list[dict[str, Any]] = field(default_factory=list)
     log: list[str] = field(default_factory=list)
     fields: list[dict[str, Any]] = field(default_factory=list)
 
     def send(self, requests):
-        return {each: self._answer(each) for each in requests}
+        return {request: self._answer(request) for request in requests}
 
     refresh = send
 
@@ -50,24 +50,24 @@ class Cluster:
             return CommandResult(request, 0, b"", b"", AT, 0.01)
         if isinstance(request, KubeChange):
             self.sent.append(json.loads(request.body or ""))
-            if self.answers is None:
+            if self.patch_status is None:
                 return NoResponse(request, "the link was lost", AT, 1.0)
-            return HttpResponse(request, self.answers, b'{"message":"modified"}', AT, 0.01)
+            return HttpResponse(request, self.patch_status, b'{"message":"modified"}', AT, 0.01)
         assert isinstance(request, KubeGet)
-        if not self.there:
+        if not self.exists:
             status = {"reason": "NotFound", "details": {"name": "settings"}}
             return HttpResponse(request, 404, json.dumps(status).encode(), AT, 0.01)
-        about = {
+        metadata = {
             "name": "settings",
             "namespace": "platform",
             "uid": self.uid,
             "resourceVersion": "9",
         }
-        item = {"kind": "ConfigMap", "metadata": about, "data": self.data}
+        item = {"kind": "ConfigMap", "metadata": metadata, "data": self.data}
         return HttpResponse(request, 200, json.dumps(item).encode(), AT, 0.01)
 
-    def step(self, what, /, **fields):
-        self.log.append(f"{what}: {fields.get('state')}")
+    def step(self, title, /, **fields):
+        self.log.append(f"{title}: {fields.get('state')}")
         self.fields.append(fields)
         return not self.log_breaks
 
@@ -76,7 +76,7 @@ class Cluster:
         return context_in(self, "G.9", self.step)
 
 
-def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value():
+def test_the_edit_requires_the_observed_version_and_logs_no_value():
     cluster = Cluster()
     EDIT.apply(cluster.context, ITEM)
     assert cluster.sent == [{"metadata": {"resourceVersion": "7"}, "data": {"region": "gra\n"}}]
@@ -85,19 +85,19 @@ def test_it_is_made_of_exactly_the_state_that_was_seen_and_the_log_has_no_value(
 
 
 @pytest.mark.parametrize(
-    ("answers", "state"), [(409, "failed"), (403, "failed"), (None, "unknown")]
+    ("patch_status", "state"), [(409, "failed"), (403, "failed"), (None, "unknown")]
 )
-def test_what_is_not_made_is_told_and_not_sent_again(answers, state):
-    cluster = Cluster(answers=answers)
+def test_a_failed_edit_is_logged_and_not_retried(patch_status, state):
+    cluster = Cluster(patch_status=patch_status)
     with pytest.raises(InconclusiveError):
         EDIT.apply(cluster.context, ITEM)
     assert len(cluster.sent) == 1
     assert cluster.log[-1] == f"edit what Git manages: {state}"
 
 
-def test_what_cannot_be_recorded_is_not_made_but_is_taken_back():
+def test_an_unwritable_log_prevents_the_edit_but_not_the_revert():
     cluster = Cluster(log_breaks=True)
-    with pytest.raises(InconclusiveError, match="the apply log is broken"):
+    with pytest.raises(InconclusiveError, match="the apply log cannot be written"):
         EDIT.apply(cluster.context, ITEM)
     assert cluster.sent == []
     cluster.data["region"] = "gra\n"
@@ -106,31 +106,31 @@ def test_what_cannot_be_recorded_is_not_made_but_is_taken_back():
 
 
 @pytest.mark.parametrize(
-    ("changes", "found", "sent"),
+    ("changes", "message", "sent"),
     [
-        ({"data": {"region": "gra\n", "tier": "y"}}, "is as it was again", True),
-        ({"data": {"region": "gra"}}, "is as it was", False),
-        ({"data": {"region": "sbg"}}, "was changed by somebody since", False),
-        ({"data": {"region": "gra\n\n"}}, "was changed by somebody since", False),
-        ({"data": {}}, "was changed by somebody since", False),
-        ({"there": False}, "is gone", False),
-        ({"data": {"region": "gra\n"}, "uid": "uid-2"}, "is another one now", False),
+        ({"data": {"region": "gra\n", "tier": "y"}}, "was restored", True),
+        ({"data": {"region": "gra"}}, "is in its original state", False),
+        ({"data": {"region": "sbg"}}, "was changed by someone else", False),
+        ({"data": {"region": "gra\n\n"}}, "was changed by someone else", False),
+        ({"data": {}}, "was changed by someone else", False),
+        ({"exists": False}, "is gone", False),
+        ({"data": {"region": "gra\n"}, "uid": "uid-2"}, "is a different object now", False),
     ],
 )
-def test_only_the_edit_itself_is_taken_back(changes, found, sent):
+def test_only_the_edit_itself_is_reverted(changes, message, sent):
     cluster = Cluster(**changes)
-    assert EDIT.revert(cluster.context).endswith(found)
+    assert EDIT.revert(cluster.context).endswith(message)
     wanted = [{"metadata": {"resourceVersion": "9"}, "data": {"region": "gra"}}]
     assert cluster.sent == (wanted if sent else [])
 
 
-def test_what_is_not_taken_back_is_undecided():
+def test_a_failed_revert_is_inconclusive():
     with pytest.raises(InconclusiveError, match="409"):
-        EDIT.revert(Cluster(data={"region": "gra\n"}, answers=409).context)
+        EDIT.revert(Cluster(data={"region": "gra\n"}, patch_status=409).context)
 
 
 @given(st.text(max_size=30), st.text(min_size=1, max_size=10))
-def test_the_next_run_knows_it_by_what_the_log_keeps(value, entry):
+def test_the_edit_can_be_reconstructed_from_the_log(value, entry):
     edit = ConfigMapEdit.from_config_map(config_map({entry: value}))
     assert ConfigMapEdit.from_log_fields({"edit": asdict(edit)}) == edit
     for name in asdict(edit):
@@ -141,5 +141,5 @@ def test_the_next_run_knows_it_by_what_the_log_keeps(value, entry):
 
 
 @pytest.mark.parametrize("fields", [{}, {"edit": None}, {"edit": "x"}, {"edit": {}}])
-def test_a_line_without_an_edit_tells_of_none(fields):
+def test_a_line_without_an_edit_gives_none(fields):
     assert ConfigMapEdit.from_log_fields(fields) is None

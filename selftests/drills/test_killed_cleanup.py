@@ -1,6 +1,6 @@
-"""Runners that delete an exposed credential, ended at any step.
+"""Runs that delete an exposed credential, interrupted at each step.
 
-The stop stands, nothing is sent twice, and only the exposed Secret ever goes.
+The CLEANUP STOP stays active, no request is sent twice, and only the exposed Secret is deleted.
 """
 
 import re
@@ -18,19 +18,19 @@ from selftests.drills.runners import Kill
 pytestmark = pytest.mark.thorough
 
 GATE = "G.4"
-LOOK = "--gate=G.4"
-NAMED = (LOOK, "--authorize=ada", "--scope=G.4")
+READ_ONLY = "--gate=G.4"
+AUTHORIZED = (READ_ONLY, "--authorize=ada", "--scope=G.4")
 REVOKED = "--attest=G.4=token revoked on GitHub by ada"
 STOP_FILE = "/home/ubuntu/.rke2-acceptance/lab/cleanup-stop-G.4"
 SENT = "delete an exposed Secret: sending"
 
 
-def exposing(folder):
+def phase_g_lab(folder):
     return lab_and_runners(folder, phase=Phase.G, nodes=6)
 
 
 def expose(lab, runners):
-    """The operator has made the credential anew, and etcd keeps it in plaintext; nobody knows."""
+    """Start a new log, and recreate the credential so that etcd stores it as plaintext."""
     runners.begin_log()
 
     def put():
@@ -49,7 +49,7 @@ def expose(lab, runners):
         lab.release()
 
 
-def there(lab):
+def secret_exists(lab):
     return lab.inside(
         lambda: (
             lab.world.objects.peek("Secret", gitops.NAMESPACE, gitops.REPOSITORY_SECRET) is not None
@@ -57,29 +57,29 @@ def there(lab):
     )
 
 
-def others(lab):
-    """Every other Secret."""
+def other_secrets(lab):
+    """Return the names of all Secrets except the exposed one."""
 
-    def look():
-        names = {each["metadata"]["name"] for each in lab.world.objects.iterate("Secret")}
+    def list_names():
+        names = {secret["metadata"]["name"] for secret in lab.world.objects.iterate("Secret")}
         return names - {gitops.REPOSITORY_SECRET}
 
-    return lab.inside(look)
+    return lab.inside(list_names)
 
 
-def states(runners):
-    return [each["state"] for each in runners.lines if each.get("step") == "CLEANUP STOP"]
+def cleanup_stop_states(runners):
+    return [line["state"] for line in runners.lines if line.get("step") == "CLEANUP STOP"]
 
 
-def sent(runners):
-    titles = [f"{each.get('step')}: {each.get('state')}" for each in runners.lines]
+def count_deletions(runners):
+    titles = [f"{line.get('step')}: {line.get('state')}" for line in runners.lines]
     return titles.count(SENT)
 
 
-def kinds(lab, runners):
-    """The lines of an undisturbed run, each with its number."""
+def number_steps(lab, runners):
+    """Run the gate undisturbed, and map each `step: state` to its line number."""
     expose(lab, runners)
-    ended = runners.run(*NAMED)
+    ended = runners.run(*AUTHORIZED)
     assert ended.status == 1
     assert "it is deleted, as ada authorized" in ended.text
     # The line that sets the stop comes before all steps.
@@ -87,102 +87,108 @@ def kinds(lab, runners):
     return {title: number for number, title in enumerate(titles, start=1)}
 
 
-def test_after_sigkill_the_stop_stands_and_a_run_that_looks_sends_nothing(tmp_path):
-    with exposing(tmp_path) as (lab, runners):
+def test_after_sigkill_the_stop_stays_active_and_a_read_only_run_deletes_nothing(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
         for at in count(1):
             expose(lab, runners)
-            kept = others(lab)
-            ended = runners.run(*NAMED, kill=Kill(GATE, at))
+            secrets_before = other_secrets(lab)
+            ended = runners.run(*AUTHORIZED, kill=Kill(GATE, at))
             if runners.struck is None:
                 break
             assert ended.status == -9, ended.text
-            before, was_sent = there(lab), sent(runners)
-            assert states(runners) == ["set"], runners.struck
+            before, was_sent = secret_exists(lab), count_deletions(runners)
+            assert cleanup_stop_states(runners) == ["set"], runners.struck
             if at == 1:
-                # What the killed gate said before does not count for others.
+                # The earlier verdict of the killed gate no longer satisfies other gates.
                 assert "waits for G.4 (not run yet)" in runners.run("--gate=G.5").text
-            looked = runners.run(LOOK)
-            assert looked.status == 1
-            assert "CLEANUP STOP stands since" in looked.text
-            assert ("is there (UID" in looked.text) is before
-            assert "needs your word" in looked.text
-            assert (there(lab), sent(runners)) == (before, was_sent)
-            assert others(lab) == kept
+            next_run = runners.run(READ_ONLY)
+            assert next_run.status == 1
+            assert "CLEANUP STOP is active since" in next_run.text
+            assert ("exists (UID" in next_run.text) is before
+            assert "manual sign-off required" in next_run.text
+            assert (secret_exists(lab), count_deletions(runners)) == (before, was_sent)
+            assert other_secrets(lab) == secrets_before
             if before and was_sent:
-                assert re.search(r"`pytest --gate=G.4 .*` says what there is now", looked.text)
-            assert "unmasked" not in looked.text
+                assert re.search(r"`pytest --gate=G.4 .*` shows the current state", next_run.text)
+            assert "unmask" not in next_run.text
             runners.verify()
         assert "it is deleted, as ada authorized" in ended.text
         assert at > 6
 
 
-def test_a_killed_deletion_is_ended_by_the_next_authorized_one(tmp_path):
-    with exposing(tmp_path) as (lab, runners):
-        at = kinds(lab, runners)[SENT]
+def test_the_next_authorized_run_completes_a_killed_deletion(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
+        at = number_steps(lab, runners)[SENT]
         expose(lab, runners)
-        runners.run(*NAMED, kill=Kill(GATE, at))
-        # It was announced, and never left.
-        assert there(lab)
+        runners.run(*AUTHORIZED, kill=Kill(GATE, at))
+        # The request was announced, but never sent.
+        assert secret_exists(lab)
         lab.release()
-        ended = runners.run(*NAMED, REVOKED)
-        assert "CLEANUP STOP is released seen ada@desk at " in " ".join(ended.text.split())
-        assert not there(lab)
-        assert states(runners) == ["set", "revocation stated", "released"]
+        ended = runners.run(*AUTHORIZED, REVOKED)
+        assert "CLEANUP STOP is released observed ada@desk at " in " ".join(ended.text.split())
+        assert not secret_exists(lab)
+        assert cleanup_stop_states(runners) == ["set", "revocation stated", "released"]
         assert ended.status == 1
 
 
-def test_after_a_signal_nothing_more_is_begun_and_what_was_sent_is_told(tmp_path):
-    with exposing(tmp_path) as (lab, runners):
-        for number, (kind, at) in enumerate(kinds(lab, runners).items()):
-            means = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
+def test_after_a_signal_no_step_is_started_and_a_sent_deletion_is_reported(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
+        for number, (step, at) in enumerate(number_steps(lab, runners).items()):
+            action = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
             expose(lab, runners)
-            ended = runners.run(*NAMED, kill=Kill(GATE, at, means))
-            assert ended.status == 2, (kind, ended.text)
+            ended = runners.run(*AUTHORIZED, kill=Kill(GATE, at, action))
+            assert ended.status == 2, (step, ended.text)
             assert "Traceback" not in ended.text
-            assert states(runners) == ["set"], kind
-            assert not lab.inside(lab.locked), kind
-            gone = kind in {SENT, "delete an exposed Secret: done"} or "known" in kind
-            assert there(lab) is not gone, kind
+            assert cleanup_stop_states(runners) == ["set"], step
+            assert not lab.inside(lab.locked), step
+            gone = step in {SENT, "delete an exposed Secret: done"} or "known" in step
+            assert secret_exists(lab) is not gone, step
             verdict = next(runners.last_lines("gate", gate=GATE))
-            if kind == "CLEANUP STOP: set":
+            if step == "CLEANUP STOP: set":
                 assert verdict["verdict"] in {"UNKNOWN", "FAIL"}
             else:
-                assert verdict["verdict"] == "FAIL", (kind, verdict["summary"])
+                assert verdict["verdict"] == "FAIL", (step, verdict["summary"])
             runners.verify()
 
 
-def test_a_link_that_is_cut_as_it_is_sent_sends_nothing_again(tmp_path):
-    with exposing(tmp_path) as (lab, runners):
-        at = kinds(lab, runners)[SENT]
-        for means in ("cut 0.3", "cut"):
+def test_the_deletion_is_not_retried_when_the_connection_is_cut(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
+        at = number_steps(lab, runners)[SENT]
+        for action in ("cut 0.3", "cut"):
             expose(lab, runners)
-            ended = runners.run(*NAMED, kill=Kill(GATE, at, means))
+            ended = runners.run(*AUTHORIZED, kill=Kill(GATE, at, action))
             assert ended.status == 1, ended.text
             assert "CLEANUP STOP" in ended.text
-            assert states(runners) == ["set"]
-            assert sent(runners) == 1
-            # The announced request never left.
-            assert there(lab)
+            assert cleanup_stop_states(runners) == ["set"]
+            assert count_deletions(runners) == 1
+            # The announced request was never sent.
+            assert secret_exists(lab)
             lab.inside(lab.relay.mend)
 
 
-def test_a_colleague_s_stop_and_a_full_disk_keep_the_secret(tmp_path):
-    with exposing(tmp_path) as (lab, runners):
-        at = kinds(lab, runners)["take the lock: done"]
-        for means, says in (("stop", "a colleague stopped"), ("full", "the apply log is broken")):
+def test_a_stop_file_or_a_full_disk_prevents_the_deletion(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
+        at = number_steps(lab, runners)["take the lock: done"]
+        for action, expected in (
+            ("stop", "a colleague stopped"),
+            ("full", "the apply log cannot be written"),
+        ):
             expose(lab, runners)
-            ended = runners.run(*NAMED, kill=Kill(GATE, at, means))
-            assert says in ended.text, ended.text
-            assert there(lab)
-            assert sent(runners) == 0
+            ended = runners.run(*AUTHORIZED, kill=Kill(GATE, at, action))
+            assert expected in ended.text, ended.text
+            assert secret_exists(lab)
+            assert count_deletions(runners) == 0
             lab.repair()
 
 
-def test_to_clear_the_latch_ends_no_cleanup_stop_and_says_so(tmp_path):
-    with exposing(tmp_path) as (lab, runners):
+def test_clearing_the_latch_reports_that_the_cleanup_stop_stays_active(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
         expose(lab, runners)
-        assert runners.run(LOOK).status == 1
+        assert runners.run(READ_ONLY).status == 1
         cleared = runners.run("--clear-latch=grace: nothing is frozen")
         assert cleared.status == 0
-        assert "the CLEANUP STOP of G.4 stands: only `pytest --gate=G.4` ends it" in cleared.text
-        assert "CLEANUP STOP stands since" in runners.run(LOOK).text
+        assert (
+            "the CLEANUP STOP of G.4 is still active: only `pytest --gate=G.4` ends it"
+            in cleared.text
+        )
+        assert "CLEANUP STOP is active since" in runners.run(READ_ONLY).text

@@ -1,4 +1,4 @@
-"""Runners of the drift drill, ended at any step: the object is as it was, or soon will be."""
+"""The drift drill's edit is reverted, wherever the run is interrupted."""
 
 from itertools import count
 
@@ -12,16 +12,16 @@ from selftests.drills.runners import Kill
 
 pytestmark = pytest.mark.thorough
 
-GATE, LOOK = "G.9", "--gate=B.4"
+GATE, READ_ONLY = "G.9", "--gate=B.4"
 DATA = {"region": "gra", "tier": "platform"}
 
 
-def drifting(folder, **limits):
+def phase_g_lab(folder, **limits):
     return lab_and_runners(folder, phase=Phase.G, nodes=6, **limits)
 
 
-def manage(lab, *, heals):
-    """Git manages one ConfigMap, as it was at first; what becomes of drift."""
+def reset_config_map(lab, *, heals):
+    """Reset the ConfigMap that Git manages, and set whether Argo CD self-heals."""
 
     def put():
         world = lab.world
@@ -43,8 +43,8 @@ def data(lab):
     return item["data"]
 
 
-def write(lab, value):
-    """Somebody changes the value that the drill has edited."""
+def set_region(lab, value):
+    """Change the value that the drill has edited, as another operator might."""
     patch = {"data": {"region": value}}
     lab.inside(
         lambda: lab.world.objects.merge("ConfigMap", gitops.TARGET_NAMESPACE, "settings", patch)
@@ -56,74 +56,74 @@ def edited(lab):
 
 
 def steps(lab, runners):
-    manage(lab, heals=True)
+    reset_config_map(lab, heals=True)
     yield from kinds(runners, GATE).items()
 
 
-def test_after_sigkill_the_next_run_takes_the_edit_back_where_nobody_heals_it(tmp_path):
-    with drifting(tmp_path) as (lab, runners):
-        left = 0
+def test_after_sigkill_the_next_run_reverts_the_edit_without_self_heal(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
+        leftover_edits = 0
         for at in count(1):
-            manage(lab, heals=False)
+            reset_config_map(lab, heals=False)
             ended = drill(runners, Kill(GATE, at))
             if runners.struck is None:
                 break
-            struck, dead = runners.struck, runners.last_run
+            killed_at, dead_run = runners.struck, runners.last_run
             assert ended.status == -9, ended.text
-            was = edited(lab)
-            left += was
-            looked = runners.run(LOOK)
-            assert looked.status == 0, looked.text
-            assert data(lab) == DATA, struck
+            was_edited = edited(lab)
+            leftover_edits += was_edited
+            next_run = runners.run(READ_ONLY)
+            assert next_run.status == 0, next_run.text
+            assert data(lab) == DATA, killed_at
             assert (
-                f"G.9 of run {dead}: ConfigMap platform/settings is as it was again"
-                in " ".join(looked.text.split())
-            ) is was
+                f"G.9 of run {dead_run}: ConfigMap platform/settings was restored"
+                in " ".join(next_run.text.split())
+            ) is was_edited
             runners.verify()
             lab.release()
-        # Nobody heals it: the drill does, and has failed.
+        # Argo CD does not self-heal, so the drill reverts the edit itself and fails.
         assert ended.status == 1, ended.text
         assert data(lab) == DATA
-        assert left >= 2
+        assert leftover_edits >= 2
         assert at > 5
 
 
-def test_what_somebody_made_of_it_since_is_left_alone(tmp_path):
-    with drifting(tmp_path) as (lab, runners):
+def test_a_later_change_by_someone_else_is_not_reverted(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
         at = dict(steps(lab, runners))["edit what Git manages: done"]
-        manage(lab, heals=False)
+        reset_config_map(lab, heals=False)
         drill(runners, Kill(GATE, at))
         assert edited(lab)
-        write(lab, "sbg")
-        looked = runners.run(LOOK)
-        assert "was changed by somebody since" in " ".join(looked.text.split())
+        set_region(lab, "sbg")
+        next_run = runners.run(READ_ONLY)
+        assert "was changed by someone else" in " ".join(next_run.text.split())
         assert data(lab)["region"] == "sbg"
 
 
-def test_after_a_signal_the_edit_is_taken_back_at_once(tmp_path):
-    with drifting(tmp_path) as (lab, runners):
-        for number, (kind, at) in enumerate(steps(lab, runners)):
-            means = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
-            manage(lab, heals=False)
-            ended = drill(runners, Kill(GATE, at, means))
-            assert ended.status in {1, 2}, (kind, ended.text)
+def test_after_a_signal_the_edit_is_reverted_immediately(tmp_path):
+    with phase_g_lab(tmp_path) as (lab, runners):
+        for number, (step, at) in enumerate(steps(lab, runners)):
+            action = ("SIGTERM", "SIGINT", "SIGHUP")[number % 3]
+            reset_config_map(lab, heals=False)
+            ended = drill(runners, Kill(GATE, at, action))
+            assert ended.status in {1, 2}, (step, ended.text)
             assert "Traceback" not in ended.text
-            assert data(lab) == DATA, kind
-            assert not lab.inside(lab.locked), kind
+            assert data(lab) == DATA, step
+            assert not lab.inside(lab.locked), step
             runners.verify()
 
 
 def test_an_undo_that_cannot_be_sent_forbids_further_drills_and_is_done_by_the_next_run(tmp_path):
-    with drifting(tmp_path, argocd_sync=1.0, argocd_self_heal=1.0) as (lab, runners):
+    with phase_g_lab(tmp_path, argocd_sync=1.0, argocd_self_heal=1.0) as (lab, runners):
         at = dict(steps(lab, runners))["edit what Git manages: done"]
-        manage(lab, heals=False)
+        reset_config_map(lab, heals=False)
         ended = drill(runners, Kill(GATE, at, "cut"))
         assert ended.status == 1, ended.text
         undo = next(runners.last_lines("gate", gate="G.9.undo"))
         assert undo["verdict"] == "UNKNOWN"
-        assert "take the newline from the end of data.region" in undo["summary"]
+        assert "remove the trailing newline from data.region" in undo["summary"]
         assert edited(lab)
         lab.inside(lab.relay.mend)
-        looked = runners.run(LOOK)
-        assert data(lab) == DATA, looked.text
+        next_run = runners.run(READ_ONLY)
+        assert data(lab) == DATA, next_run.text
         assert not lab.inside(lambda: lab.world.bastion.files.exists(LATCH))

@@ -1,4 +1,4 @@
-"""F6-3, struck at each step: before its reset all comes back, after it nothing moves."""
+"""F6-3, interrupted at each step: it recovers before the reset and freezes after it."""
 
 import time
 
@@ -14,7 +14,7 @@ from selftests.passed import CONTROL_PLANES
 pytestmark = pytest.mark.thorough
 
 CP01, CP02, CP03 = CONTROL_PLANES
-BEFORE = [
+BEFORE_RESET = [
     *(
         (step, n)
         for n in CONTROL_PLANES
@@ -24,9 +24,9 @@ BEFORE = [
     *(("seal the old database", n) for n in (CP02, CP03)),
     ("latch", "wetopi-ops01"),
 ]
-AFTER = [("reset", CP01), *(("start rke2-server", n) for n in CONTROL_PLANES)]
+FROM_RESET = [("reset", CP01), *(("start rke2-server", n) for n in CONTROL_PLANES)]
 SEALED, LAST = f"seal the old database: done: {CP03}", f"reset: sending: {CP01}"
-LOOK = "--gate=0.7"
+READ_ONLY = "--gate=0.7"
 
 
 def lines(steps, state):
@@ -34,169 +34,183 @@ def lines(steps, state):
 
 
 @pytest.fixture
-def both(tmp_path):
+def lab_runners(tmp_path):
     with lab_and_runners(tmp_path, undo_outage=60) as (lab, runners):
         yield lab, runners
         runners.verify()
-        serving = [each for each in lab.world.etcd if lab.world.refresh_live_members(each).quorum]
+        serving = [
+            cluster
+            for cluster in lab.world.etcd
+            if lab.world.refresh_live_members(cluster).has_quorum
+        ]
         assert len(serving) <= 1, "a second cluster"
 
 
-def timers_heal(lab):
+def assert_timers_restart_servers(lab):
+    """Assert that the undo timers start all servers, and that no reset happened."""
+
     def stopped():
         lab.world.timeline.fast_forward()
-        return lab.as_stopped()
+        return lab.stopped()
 
     assert lab.eventually(stopped) == []
     assert len(lab.world.etcd) == 1, "there was a reset"
 
 
-def as_before(lab):
+def assert_recovered(lab):
+    """Assert that the cluster is healthy and that no marker or start guard remains."""
     assert lab.eventually(lab.unhealthy) == []
     for host in lab.world.control_planes:
         assert set(host.files.list_directory(SEAL_DIR)) <= {"seal.sh"}
         assert not host.files.list_directory("/etc/systemd/system/rke2-server.service.d")
 
 
-def held(lab, runners, at):
+def pause_at(lab, runners, at):
+    """Start F6-3 and wait until it has paused at the given step."""
     runners.begin(SELECTED["F6-3"], "--authorize=ada", kill=Kill("F6-3", at, "hold"))
     assert lab.holding.wait(60)
 
 
-def test_these_are_its_steps_and_timers_that_fire_after_the_reset_harm_nothing(both):
-    lab, runners = both
-    held(lab, runners, f"start rke2-server: sending: {CP02}")
+def test_steps_are_in_order_and_timers_that_fire_after_the_reset_are_harmless(lab_runners):
+    lab, runners = lab_runners
+    pause_at(lab, runners, f"start rke2-server: sending: {CP02}")
     lab.hurry()
     time.sleep(0.3)
-    assert lab.inside(lab.as_stopped) == [CP02, CP03]
+    assert lab.inside(lab.stopped) == [CP02, CP03]
     lab.go.set()
     assert runners.end().status == 0
-    marks = " ".join(each.split()[0] for each in runners.timeline("F6-3"))
+    marks = " ".join(line.split()[0] for line in runners.timeline("F6-3"))
     assert marks == "ok ok STOP ok RESET START START START"
-    sent = [(e["step"], e["host"]) for e in runners.steps("F6-3") if e["state"] == "sending"]
-    assert sent[1:] == [*BEFORE, *AFTER, *(("remove the guard", n) for n in (CP03, CP02, CP01))]
-    as_before(lab)
+    sent = [
+        (step["step"], step["host"]) for step in runners.steps("F6-3") if step["state"] == "sending"
+    ]
+    assert sent[1:] == [
+        *BEFORE_RESET,
+        *FROM_RESET,
+        *(("remove the guard", n) for n in (CP03, CP02, CP01)),
+    ]
+    assert_recovered(lab)
 
 
-@pytest.mark.parametrize("at", [*lines(BEFORE, "done"), LAST])
-def test_after_sigkill_the_servers_come_back_by_themselves(both, at):
-    lab, runners = both
+@pytest.mark.parametrize("at", [*lines(BEFORE_RESET, "done"), LAST])
+def test_after_sigkill_the_servers_come_back_by_themselves(lab_runners, at):
+    lab, runners = lab_runners
     assert drill(runners, Kill("F6-3", at)).status == -9
     assert runners.undos == ["F6-3.undo UNKNOWN"]
-    timers_heal(lab)
+    assert_timers_restart_servers(lab)
     runners.follows_advice = FOLLOW_ALL or at in {SEALED, LAST}
 
 
-@pytest.mark.parametrize("at", lines(BEFORE, "sending"))
-def test_without_the_bastion_they_come_back_by_themselves(both, at):
-    lab, runners = both
-    held(lab, runners, at)
+@pytest.mark.parametrize("at", lines(BEFORE_RESET, "sending"))
+def test_without_the_bastion_the_servers_come_back_by_themselves(lab_runners, at):
+    lab, runners = lab_runners
+    pause_at(lab, runners, at)
     lab.inside(lambda: lab.relay.cut(float("inf")))
     lab.go.set()
-    # Until the drill has noticed it.
+    # Wait until the drill has noticed the cut.
     lab.eventually(lambda: [] if "as it was" in str(runners.titles("F6-3")) else [at], 3)
-    timers_heal(lab)
+    assert_timers_restart_servers(lab)
     lab.inside(lab.relay.mend)
     assert runners.end().status == 1
-    as_before(lab)
+    assert_recovered(lab)
 
 
 @pytest.mark.parametrize("at", [f"open the run: done: {CP02}", SEALED, LAST])
-def test_the_next_run_starts_them_at_once_and_what_comes_late_is_refused(both, at):
-    lab, runners = both
+def test_the_next_run_starts_the_servers_and_late_commands_are_refused(lab_runners, at):
+    lab, runners = lab_runners
     drill(runners, Kill("F6-3", at))
-    dead = runners.last_run
+    dead_run = runners.last_run
     if at == SEALED:
-        # The timers are gone, the seals are not.
+        # A reboot removes the timers, but not the seals.
         for peer in (CP02, CP03):
             lab.type(peer, "systemctl reboot")
         time.sleep(1.5)
         assert lab.type(CP02, "systemctl start rke2-server") == 1
-        assert lab.inside(lab.as_stopped) == [CP01, CP02, CP03]
-    assert "no reset began: every server is started again" in runners.run(LOOK).text
+        assert lab.inside(lab.stopped) == [CP01, CP02, CP03]
+    assert "the reset had not started, so every server was restarted" in runners.run(READ_ONLY).text
     assert "FROZEN" not in runners.status()[0]
-    assert lab.type(CP01, build_seal_command("commit", dead)) == 75
-    assert lab.type(CP02, build_seal_command("seal", dead)) == 75
-    assert lab.type(CP02, build_seal_command("do", dead, 9, "systemctl stop rke2-server")) == 75
-    as_before(lab)
-    assert runners.run("--clear-latch=grace: whole").status == 0
+    assert lab.type(CP01, build_seal_command("commit", dead_run)) == 75
+    assert lab.type(CP02, build_seal_command("seal", dead_run)) == 75
+    assert lab.type(CP02, build_seal_command("do", dead_run, 9, "systemctl stop rke2-server")) == 75
+    assert_recovered(lab)
+    assert runners.run("--clear-latch=grace: recovered").status == 0
     assert runners.undos == []
 
 
-def test_without_the_first_control_plane_no_peer_is_touched(both):
-    lab, runners = both
+def test_without_the_first_control_plane_no_peer_is_touched(lab_runners):
+    lab, runners = lab_runners
     drill(runners, Kill("F6-3", SEALED))
     lab.world.hosts[CP01].link = LinkState.DOWN
-    assert "whether its reset began is unknown" in runners.run(LOOK).text
+    assert "it is unknown whether its reset started" in runners.run(READ_ONLY).text
     cleared = runners.run("--clear-latch=grace: it will be fine")
     assert (cleared.status, runners.undos) == (1, ["F6-3.undo UNKNOWN"])
     assert f"{CP02}: rke2-server.service is inactive" in cleared.text
-    assert lab.inside(lab.as_stopped) == [CP01, CP02, CP03]
+    assert lab.inside(lab.stopped) == [CP01, CP02, CP03]
 
 
 @pytest.mark.parametrize(
     ("at", "host"), [(LAST, CP01), (LAST, None), (f"seal the old database: sending: {CP03}", CP03)]
 )
-def test_a_start_by_hand_or_by_a_timer_just_then_means_no_reset(both, at, host):
-    lab, runners = both
-    held(lab, runners, at)
+def test_a_server_that_is_started_at_the_last_moment_prevents_the_reset(lab_runners, at, host):
+    lab, runners = lab_runners
+    pause_at(lab, runners, at)
     lab.type(host, "systemctl --no-block start rke2-server") if host else lab.hurry()
     lab.go.set()
     ended = runners.end()
     assert "rke2-server runs on 3 of 3" in runners.undone, ended.text
     assert (ended.status, runners.undos, len(lab.world.etcd)) == (1, [], 1)
-    as_before(lab)
+    assert_recovered(lab)
 
 
 def test_a_peer_that_is_lost_while_it_is_sealed(tmp_path):
     with lab_and_runners(tmp_path, undo_outage=12) as (lab, runners):
-        held(lab, runners, f"seal the old database: sending: {CP02}")
+        pause_at(lab, runners, f"seal the old database: sending: {CP02}")
         lab.type(CP02, build_seal_command("seal", runners.last_run))
         lab.world.hosts[CP02].link = LinkState.DOWN
         lab.inside(lab.world.timeline.notify_watchers)
         lab.go.set()
         ended = runners.end()
-        assert not {CP01, CP03} & set(lab.inside(lab.as_stopped))
+        assert not {CP01, CP03} & set(lab.inside(lab.stopped))
         assert f"sudo {build_seal_command('free', runners.last_run)}" in " ".join(
             runners.status()
         ), ended.text
         lab.world.hosts[CP02].link = LinkState.UP
-        timers_heal(lab)
+        assert_timers_restart_servers(lab)
 
 
 @pytest.mark.parametrize(
-    ("at", "means"),
-    list(zip(lines(BEFORE, "sending")[2::5], ["SIGINT", "SIGTERM"] * 2, strict=True)),
+    ("at", "action"),
+    list(zip(lines(BEFORE_RESET, "sending")[2::5], ["SIGINT", "SIGTERM"] * 2, strict=True)),
 )
-def test_a_signal_undoes_it(both, at, means):
-    lab, runners = both
-    ended = drill(runners, Kill("F6-3", at, means))
+def test_a_signal_before_the_reset_undoes_the_drill(lab_runners, at, action):
+    lab, runners = lab_runners
+    ended = drill(runners, Kill("F6-3", at, action))
     assert ended.status == 2, ended.text
     assert "rke2-server runs on 3 of 3" in runners.undone
-    as_before(lab)
+    assert_recovered(lab)
     assert (lab.inside(lab.latched), lab.inside(lab.locked)) == ((False, False), False)
 
 
 @pytest.mark.parametrize(
-    ("done", "means"),
+    ("done", "action"),
     [*((n, "SIGKILL") for n in range(4)), (0, "SIGTERM"), (1, "SIGINT"), (0, "cut")],
 )
-def test_after_its_reset_it_is_frozen(both, done, means):
-    lab, runners = both
-    ended = drill(runners, Kill("F6-3", lines(AFTER, "done")[done], means))
-    if means.startswith("SIG") and means != "SIGKILL":
+def test_an_interruption_after_the_reset_freezes_the_drill(lab_runners, done, action):
+    lab, runners = lab_runners
+    ended = drill(runners, Kill("F6-3", lines(FROM_RESET, "done")[done], action))
+    if action.startswith("SIG") and action != "SIGKILL":
         (gate,) = runners.last_lines("gate", gate="F6-3")
         assert "FROZEN, touch nothing, do NOT retry: interrupted by" in gate["summary"], ended.text
-        (seen,) = runners.last_lines("step", step="the observed state")
-        assert seen["output"][1].startswith("db/etcd-old-*: present")
+        (observed,) = runners.last_lines("step", step="the observed state")
+        assert observed["output"][1].startswith("db/etcd-old-*: present")
     lab.inside(lab.relay.mend)
     lab.hurry()
-    assert "FROZEN: its reset began on rke-cp01; touch nothing" in runners.run(LOOK).text
-    assert lab.inside(lab.as_stopped) == list(CONTROL_PLANES[done:])
+    assert "FROZEN: its reset started on rke-cp01; touch nothing" in runners.run(READ_ONLY).text
+    assert lab.inside(lab.stopped) == list(CONTROL_PLANES[done:])
     assert lab.inside(lab.latched) == (True, True)
     worst, *_, step = runners.status()
     assert "FROZEN" in worst
     assert step.startswith("next: touch nothing, and do NOT retry")
     if done == 3:
-        assert runners.run("--clear-latch=grace: it was whole already").status == 0
-        as_before(lab)
+        assert runners.run("--clear-latch=grace: it had already recovered").status == 0
+        assert_recovered(lab)

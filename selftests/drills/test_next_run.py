@@ -1,4 +1,4 @@
-"""What a drill leaves, and what the next run makes of it; what else can end or forbid a drill."""
+"""How the next run treats a drill's leftovers, and what else can end or block a drill."""
 
 import xml.etree.ElementTree as ET
 
@@ -18,19 +18,23 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         drill(runners, Kill("C.5", STOPPED))
         assert runners.struck == "stop keepalived: done"
-        dead = runners.last_run
+        dead_run = runners.last_run
         assert runners.undos == ["C.5.undo UNKNOWN"]
 
         refused = runners.run(*C5)
         assert refused.status == 1
-        assert "BLOCKED  C.5: ada holds the lock for drills since " in refused.text
-        assert f"\n          run {dead}\n" in refused.text
-        assert "NOT UNDONE  C.5" in refused.text
+        assert "BLOCKED  C.5: ada holds the drill lock (taken at " in refused.text
+        assert f"\n  observed  run {dead_run}\n" in refused.screen
+        assert "UNDO NOT CONFIRMED  C.5" in refused.text
         assert "--release-lock" not in refused.text, "the node has not recovered yet"
-        told = runners.told_of(dead)
-        assert told["state"] == "failed"
-        for seen in ("keepalived.service is inactive", f"rke2-undo-{dead}-C-5.timer", "the lock"):
-            assert seen in str(told["now"])
+        inspection = runners.told_of(dead_run)
+        assert inspection["state"] == "failed"
+        for expected in (
+            "keepalived.service is inactive",
+            f"rke2-undo-{dead_run}-C-5.timer",
+            "the drill lock",
+        ):
+            assert expected in str(inspection["now"])
         page = (
             runners.reports / "lab" / next(runners.last_lines("run-start"))["report"]
         ).read_text()
@@ -40,17 +44,17 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
         assert released.status == 0, released.text
         assert "grace: that run is dead" in released.text
         assert not lab.inside(lab.locked)
-        assert runners.undos == ["C.5.undo UNKNOWN"], "the lock is not what it changed"
+        assert runners.undos == ["C.5.undo UNKNOWN"], "releasing the lock undoes nothing"
 
         too_early = runners.run(*C5)
         assert "BLOCKED  C.5" in too_early.text
-        assert f"rke2-undo-{dead}-C-5.timer (loaded, active, waiting)" in too_early.text
+        assert f"rke2-undo-{dead_run}-C-5.timer (loaded, active, waiting)" in too_early.text
 
         lab.hurry()
         assert lab.eventually(lab.unhealthy) == []
         passed = runners.run(*C5)
         assert passed.status == 0, passed.text
-        assert runners.told_of(dead)["state"] == "done"
+        assert runners.told_of(dead_run)["state"] == "done"
         assert runners.undos == []
         assert "was not finished" not in runners.run("--gate=B.4").text
         runners.verify()
@@ -85,19 +89,19 @@ def test_of_two_runs_at_once_the_second_is_refused(tmp_path):
         first = runners.end()
         assert second.status == 1
         assert "BLOCKED  C.6" in second.text
-        assert "ada holds the lock for drills since " in second.text
+        assert "ada holds the drill lock (taken at " in second.text
         assert f"run {runners.last_run}" in next(others.last_lines("gate"))["summary"]
         assert first.status == 0, first.text
         assert not lab.inside(lab.locked)
         assert others.titles("C.6") == ["take the lock: sending"]
 
 
-def test_a_defect_of_ours_is_undone(tmp_path):
+def test_a_bug_in_the_suite_still_triggers_the_undo(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         ended = drill(runners, Kill("C.5", STOPPED, "raise"))
         assert ended.status == 1
         assert "KeyError: 'boom'" in ended.text
-        assert runners.undone == "keepalived runs on 3 of 3, VIP on rke-cp01, safety net removed"
+        assert runners.undone == "keepalived runs on 3 of 3, VIP on rke-cp01, undo timer removed"
         assert "VIP moved" not in str(runners.timeline("C.5"))
         assert lab.inside(lab.unhealthy) == []
         assert runners.titles("C.5")[-1] == "recovery: done"
@@ -105,7 +109,7 @@ def test_a_defect_of_ours_is_undone(tmp_path):
         at = kinds(runners, "C.5")["disarm the undo: sending"]
         ended = drill(runners, Kill("C.5", at, "raise"))
         assert ended.status == 1
-        assert "NOT UNDONE  C.5" in ended.text
+        assert "UNDO NOT CONFIRMED  C.5" in ended.text
         assert lab.inside(lab.latched) == (True, False)
         lab.hurry()
         assert lab.eventually(lab.unhealthy) == []
@@ -120,7 +124,7 @@ def test_a_full_disk_does_not_stop_an_undo(tmp_path):
         runners.verify()
 
 
-def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
+def test_a_failed_undo_gets_a_separate_row_and_sets_the_latch(tmp_path):
     junit = tmp_path / "junit.xml"
     with lab_and_runners(tmp_path, peer_rejoin=1.0) as (lab, runners):
         lab.inside(lambda: lab.world.faults.start_failure_nodes.add("rke-cp02"))
@@ -135,9 +139,13 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
         assert lab.inside(lab.latched) == (True, False)
         cases = ET.parse(junit).getroot().iter("testcase")
         rows = {
-            each["gate"]: each["verdict"]
+            properties["gate"]: properties["verdict"]
             for case in cases
-            if (each := {prop.get("name"): prop.get("value") for prop in case.iter("property")})
+            if (
+                properties := {
+                    prop.get("name"): prop.get("value") for prop in case.iter("property")
+                }
+            )
         }
         assert rows["C.6.undo"] == "FAIL"
         page = next((runners.reports / "lab").glob("2*-C.6-C.5.html")).read_text()
@@ -145,7 +153,7 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
 
         latched = runners.run(*C5)
         assert "BLOCKED  C.5" in latched.text
-        assert "with the latch\n          C.6: the undo failed" in latched.text
+        assert "which blocks all drills\n  observed  C.6: the undo failed" in latched.text
         assert "cat ~/.rke2-acceptance/lab/latch" in latched.text
         cleared = runners.run("--clear-latch=grace: cp02 is back")
         assert (cleared.status, runners.undos) == (1, ["C.6.undo FAIL"])
@@ -154,11 +162,11 @@ def test_a_failed_undo_is_a_red_row_of_its_own_and_latches(tmp_path):
         assert lab.inside(lab.latched) == (False, False)
 
 
-def test_what_was_proved_too_long_ago_is_proved_again_before_a_stop(tmp_path):
+def test_stale_preconditions_are_verified_again_before_a_server_is_stopped(tmp_path):
     p1, p3 = "quorum and API (P1)", "both copies of the snapshot (P3)"
     with lab_and_runners(tmp_path, p1_max_age=0.001, p3_max_age=0.001) as (_, runners):
-        # The restore proves both copies in any case.
-        for gate, old in (("F6-2", [p3, p1]), ("F6-3", [p1])):
-            first = list(kinds(runners, gate))[: len(old) + 1]
-            again = [f"prove {what} again: done" for what in old]
+        # The restore verifies both copies in any case.
+        for gate, stale in (("F6-2", [p3, p1]), ("F6-3", [p1])):
+            first = list(kinds(runners, gate))[: len(stale) + 1]
+            again = [f"prove {precondition} again: done" for precondition in stale]
             assert first == [*again, "take the lock: sending"]

@@ -1,4 +1,4 @@
-"""Gaps and blind time of series that are known beforehand."""
+"""Tests of outages and blind time, computed from known series of samples."""
 
 import json
 
@@ -36,7 +36,7 @@ series = st.text(alphabet="..xtl", min_size=1, max_size=60)
 
 
 def lane(target, letters, took=0.01):
-    """One letter a start time; a blank is no sample; time-outs take a second."""
+    """Return one sample per letter. A space is a missing sample, and a timeout takes 1 s."""
     return [
         Sample(
             target,
@@ -78,17 +78,17 @@ def after(longest=10.0, at=0.1, within=15.0):
         (".x...", "...x.", ".....", [(0.25, 0.5, 0.25, 0), (0.75, 1.0, 0.25, 0)]),
         ("..xx", "....", "....", [(0.5, None, 0.5, 0)]),
         ("xx..", "....", "....", [(0.0, 0.5, 0.5, 0)]),
-        # Blind within, before or after failures: the gap at its longest, with the doubt beside it.
+        # Blind time next to failures counts towards the gap, and is also reported separately.
         (".xlx.", ".....", ".....", [(0.25, 1.0, 0.75, 0.25)]),
         (".lx..", ".....", ".....", [(0.25, 0.75, 0.5, 0.25)]),
         (".xm..", ".....", ".....", [(0.25, 0.75, 0.5, 0.25)]),
         (".ll..", ".....", ".....", []),
-        # One connection's failure is not made doubtful by the other's blindness.
+        # A failure on one connection is certain even if the other connection is blind.
         (".x..", ".l..", "....", [(0.25, 0.5, 0.25, 0)]),
         # Failures while the control target was lost prove nothing.
         (".xx.", ".xx.", ".tt.", []),
         (".xx.", ".xx.", "..t.", [(0.25, 0.75, 0.5, 0.25)]),
-        # A time-out that was still waiting when the control target was lost, neither.
+        # Nor does a timeout that was still pending when the control target was lost.
         (".t.....", ".......", "....l..", []),
         (".t......", "........", "......l.", [(0.25, 0.5, 0.25, 0)]),
         # A start time without a sample is no success.
@@ -99,7 +99,7 @@ def test_gaps(new, reused, control, expected):
     assert gaps(measured(new, reused, control)) == expected
 
 
-def test_each_connection_has_its_own_account():
+def test_each_connection_is_measured_separately():
     both = measured(".xx..t..", ".x....5.")
     assert (both.new.longest_gap, both.new.total_gap_seconds, len(both.new.gaps)) == (0.5, 0.75, 2)
     assert (both.reused.longest_gap, both.reused.total_gap_seconds, len(both.reused.gaps)) == (
@@ -127,14 +127,14 @@ def test_each_connection_has_its_own_account():
     ],
 )
 def test_blind_time(new, control, longest, total):
-    seen = measured(new, control=control)
-    assert (seen.longest_blind, seen.total_blind) == (longest, total)
+    availability = measured(new, control=control)
+    assert (availability.longest_blind, availability.total_blind) == (longest, total)
 
 
 def test_a_lane_that_was_never_sampled_is_blind_throughout():
-    seen = measured("....", reused="")
-    assert seen.total_blind == 1.0
-    assert seen.reused.intervals[0].state is SampleState.BLIND
+    availability = measured("....", reused="")
+    assert availability.total_blind == 1.0
+    assert availability.reused.intervals[0].state is SampleState.BLIND
 
 
 def test_no_samples_measure_nothing():
@@ -158,27 +158,33 @@ def test_the_order_of_the_samples_does_not_matter(new, reused, control, random):
 
 
 @given(series, series, series)
-def test_the_account_adds_up(new, reused, control):
+def test_the_totals_are_consistent(new, reused, control):
     size = min(len(new), len(reused), len(control))
-    seen = measured(new[:size], reused[:size], control[:size])
-    assert seen.seconds == size * STEP
-    for each in (seen.new, seen.reused, seen.combined, seen.control):
-        ends = [run.end for run in each.intervals]
-        assert [run.start for run in each.intervals] == [0.0, *ends[:-1]]
-        assert ends[-1] == seen.seconds
+    availability = measured(new[:size], reused[:size], control[:size])
+    assert availability.seconds == size * STEP
+    for timeline in (
+        availability.new,
+        availability.reused,
+        availability.combined,
+        availability.control,
+    ):
+        ends = [run.end for run in timeline.intervals]
+        assert [run.start for run in timeline.intervals] == [0.0, *ends[:-1]]
+        assert ends[-1] == availability.seconds
         assert all(
-            a.state is not b.state for a, b in zip(each.intervals, each.intervals[1:], strict=False)
+            a.state is not b.state
+            for a, b in zip(timeline.intervals, timeline.intervals[1:], strict=False)
         )
-        assert each.longest <= each.total_gap_seconds <= seen.seconds
-        for gap in each.gaps:
+        assert timeline.longest_gap <= timeline.total_gap_seconds <= availability.seconds
+        for gap in timeline.gaps:
             assert 0 <= gap.blind < gap.seconds
             assert gap.end is None or gap.seconds == gap.end - gap.start
-    assert seen.combined.total_gap_seconds >= max(
-        seen.new.total_gap_seconds, seen.reused.total_gap_seconds
+    assert availability.combined.total_gap_seconds >= max(
+        availability.new.total_gap_seconds, availability.reused.total_gap_seconds
     )
-    assert seen.longest_blind <= seen.total_blind <= seen.seconds
-    assert seen.control.gaps == ()
-    json.dumps(seen.to_log_fields(), allow_nan=False)
+    assert availability.longest_blind <= availability.total_blind <= availability.seconds
+    assert availability.control.gaps == ()
+    json.dumps(availability.to_log_fields(), allow_nan=False)
 
 
 @given(
@@ -215,90 +221,95 @@ def test_one_outage_is_measured_right_within_one_interval(begin, length, interva
             ".xx......xx....",
             [AllowedGap("the stop", 0.1, 1, 0.5), AllowedGap("the return", 2.2, 1, 0.5)],
         ),
-        # The return is set off while the stop's window is open.
+        # The return is triggered while the stop's window is open.
         (
             ".xx...x......",
             [AllowedGap("the stop", 0.1, 3, 0.5), AllowedGap("the return", 1.4, 3, 0.5)],
         ),
         # An election, as a real API server shows it: /readyz repeats a cached `ok` at first.
         ("...t...t...tt" + "5" * 17 + "....", after()),
-        # Nothing was felt of the stop; the return's gap is measured from the return.
+        # The stop caused no outage; the return's gap is measured from the return.
         (
             ".........xx....",
             [AllowedGap("the stop", 0.1, 2.5, 1), AllowedGap("the return", 2.0, 2.5, 1)],
         ),
-        # The second gap's sample was under way when the return was set off.
+        # The second gap's sample was in flight when the return was triggered.
         (
             ".x...x......",
             [AllowedGap("the stop", 0.1, 3, 0.5), AllowedGap("the return", 1.255, 3, 0.5)],
         ),
     ],
 )
-def test_what_a_drill_allows(new, allowances):
+def test_allowed_outages_pass(new, allowances):
     assert (
         check_api_availability(measured(new), allowances, LIMITS, fault_time=allowances[0].at) == ()
     )
 
 
 @pytest.mark.parametrize(
-    ("new", "control", "allowances", "said"),
+    ("new", "control", "allowances", "message"),
     [
         ("." + "x" * 41 + "..", None, after(), "10.25 s after the stop of rke-cp02, allowed 10 s"),
         (".x.x..", None, after(), "2 times after the stop of rke-cp02, allowed once"),
         (".t.....t..", None, after(), "2 times after the stop of rke-cp02, allowed once"),
         (".t...55.55..", None, after(), "2 times after the stop of rke-cp02, allowed once"),
         ("." + "t..." * 11 + ".", None, after(), "10.25 s after the stop of rke-cp02, allowed 10"),
-        ("." + "x" * 5, None, after(), "did not come back after the stop"),
-        ("." * 50 + "x" * 20 + ".", None, after(), "came back 17.40 s after the stop"),
-        ("." * 70 + "x.", None, after(), "0.25 s at a time no drill allows"),
-        (".x.", None, [], "at a time no drill allows"),
-        (".xx......xx.xx", None, after(within=1), "at a time no drill allows"),
+        ("." + "x" * 5, None, after(), "did not recover after the stop"),
+        (
+            "." * 50 + "x" * 20 + ".",
+            None,
+            after(),
+            "recovered 17.40 s after the stop",
+        ),
+        ("." * 70 + "x.", None, after(), "0.25 s at a time when no outage is allowed"),
+        (".x.", None, [], "at a time when no outage is allowed"),
+        (".xx......xx.xx", None, after(within=1), "at a time when no outage is allowed"),
         (
             ".x..x..x....",
             None,
             [AllowedGap("the stop", 0.1, 3, 0.5), AllowedGap("the return", 1.5, 3, 0.5)],
             "2 times after the stop",
         ),
-        # What cannot be seen does not excuse what can.
+        # Blind time does not excuse an outage that was observed.
         ("." + "x" * 41 + "." * 20, "." * 50 + "l" * 12, after(), "allowed 10 s"),
         ("." + "x" * 41 + "l" * 9, None, after(), "allowed 10 s"),
     ],
 )
-def test_what_a_drill_does_not_allow(new, control, allowances, said):
+def test_outages_beyond_the_allowance_fail(new, control, allowances, message):
     begin = allowances[0].at if allowances else 0.0
     findings = check_api_availability(
         measured(new, control=control), allowances, LIMITS, fault_time=begin
     )
-    assert any(said in finding for finding in findings), findings
+    assert any(message in finding for finding in findings), findings
 
 
 @pytest.mark.parametrize(
-    ("new", "control", "said"),
+    ("new", "control", "message"),
     [
-        ("." * 20, "." * 5 + "l" * 9 + "." * 6, "blind for 2.25 s at a stretch (limit 2 s)"),
-        (".l" * 21, None, "blind for 5.25 s in all (limit 5 s)"),
-        (".x....", None, "not steady before the drill's fault"),
-        # It may have been shorter than the limit, or over before we lost sight.
-        ("." * 5 + "x" * 8 + "lllll" + "...", None, "API away 3.25 s"),
-        ("." * 5 + "x" * 4 + "lllll", None, "did not come back after the stop"),
+        ("." * 20, "." * 5 + "l" * 9 + "." * 6, "not be sampled for 2.25 s in a row (limit 2 s)"),
+        (".l" * 21, None, "not be sampled for 5.25 s in total (limit 5 s)"),
+        (".x....", None, "unstable before the fault was injected"),
+        # It may have been shorter than the limit, or over before the blind time began.
+        ("." * 5 + "x" * 8 + "lllll" + "...", None, "API unavailable for 3.25 s"),
+        ("." * 5 + "x" * 4 + "lllll", None, "did not recover after the stop"),
     ],
 )
-def test_what_cannot_be_decided(new, control, said):
-    with pytest.raises(InconclusiveError) as undecided:
+def test_uncertain_measurements_are_inconclusive(new, control, message):
+    with pytest.raises(InconclusiveError) as error:
         check_api_availability(
             measured(new, control=control), after(longest=2.5, at=0.9), LIMITS, fault_time=0.9
         )
-    assert said in str(undecided.value)
+    assert message in str(error.value)
 
 
 def test_before_a_fault_that_allows_no_gap_the_api_must_have_been_steady():
-    with pytest.raises(InconclusiveError, match="not steady before the drill's fault"):
+    with pytest.raises(InconclusiveError, match="unstable before the fault was injected"):
         check_api_availability(measured(".x......"), [], LIMITS, fault_time=1.2)
     (finding,) = check_api_availability(measured("......x."), [], LIMITS, fault_time=1.2)
-    assert "at a time no drill allows" in finding
+    assert "at a time when no outage is allowed" in finding
 
 
-def test_trouble_with_the_record_cannot_be_decided():
+def test_a_recording_error_is_inconclusive():
     troubled = compute_availability(
         lane(SampleTarget.NEW, "."), STEP, sampling_error="the samples could not be recorded"
     )

@@ -1,4 +1,4 @@
-"""How a plan is made: the asker that only writes down, the context that goes on, what stands in."""
+"""Tests of the planning client, the dry-run context and placeholders."""
 
 import pytest
 from hypothesis import given
@@ -47,17 +47,17 @@ def entries(client):
 
 
 def sent(client):
-    requests = (each for entry in entries(client) for each in entry.requests)
-    return [each.command for each in requests if isinstance(each, HostCommand)]
+    requests = (request for entry in entries(client) for request in entry.requests)
+    return [request.command for request in requests if isinstance(request, HostCommand)]
 
 
-def paper():
+def make_dry_run():
     client = PlanningClient(CLUSTER)
     return DryRunContext(CLUSTER, client, "C.6"), client
 
 
 def changes(drill, gate):
-    """Title and host of each change that a drill on a worker certainly makes, in order."""
+    """Return the title and host of each unconditional change of a worker drill, in order."""
     client = PlanningClient(CLUSTER)
     run_drill(
         drill(
@@ -65,11 +65,11 @@ def changes(drill, gate):
         ),
         DryRunMonitor(CLUSTER, client),
     )
-    asked = [each for each in entries(client) if not each.only_if]
-    return [(each.change, each.requests[0].host) for each in asked if each.change]
+    unconditional = [entry for entry in entries(client) if not entry.only_if]
+    return [(entry.change, entry.requests[0].host) for entry in unconditional if entry.change]
 
 
-def test_the_drills_on_workers_are_planned_whole():
+def test_worker_drills_are_planned_completely():
     assert changes(WorkerDrain, "W-1")[1:] == [
         ("arm the undo", "rke-cp01"),
         ("start the drain", "rke-cp01"),
@@ -79,7 +79,7 @@ def test_the_drills_on_workers_are_planned_whole():
     assert changes(WorkerReboot, "W-2")[1:] == [("reboot", "rke-platform02")]
 
 
-def test_what_is_known_is_not_asked_again_until_it_is_forgotten():
+def test_a_cached_request_is_not_planned_again_until_the_cache_is_cleared():
     client = PlanningClient(CLUSTER)
     client.send([ONE])
     client.send([ONE, TWO])
@@ -96,39 +96,39 @@ def test_the_administrator_s_certificate_is_read_once():
     assert sent(client) == ["sudo -n cat /etc/rancher/rke2/rke2.yaml"]
 
 
-def test_observations_are_blank_and_looks_go_on():
-    context, client = paper()
+def test_queries_return_placeholders_and_checks_continue():
+    context, client = make_dry_run()
     machines = Machines(CLUSTER, client)
 
-    def look():
+    def check():
         first, second = machines.identity(CP02), machines.etcd_remnants(CP02)
         assert isinstance(first, NotQueried)
         return (str(len(second.processes) / 0),)
 
-    assert context.evaluate(look) == ()
-    context.require(look)
+    assert context.evaluate(check) == ()
+    context.require(check)
     assert sent(client)[-1] == "pgrep -a etcd"
 
 
-def test_what_may_be_asked_next_is_conditional():
-    _, client = paper()
+def test_follow_up_requests_are_conditional():
+    _, client = make_dry_run()
     Rke2(CLUSTER, client).configuration()
-    sure, maybe, _ = entries(client)
-    assert sure.only_if is None
-    assert maybe.only_if == "earlier answers call for it"
+    unconditional, conditional, _ = entries(client)
+    assert unconditional.only_if is None
+    assert conditional.only_if == "earlier results require it"
 
 
-def test_a_value_stands_for_what_would_be_learnt():
-    context, _ = paper()
+def test_a_placeholder_replaces_an_inconclusive_query():
+    context, _ = make_dry_run()
 
-    def ask():
-        raise InconclusiveError("nothing answers")
+    def query():
+        raise InconclusiveError("no response")
 
-    assert context.or_placeholder(ask, "stand-in") == "stand-in"
+    assert context.or_placeholder(query, "stand-in") == "stand-in"
 
 
 def test_an_undo_is_planned_beside_what_it_undoes():
-    context, client = paper()
+    context, client = make_dry_run()
 
     def undo(_failure):
         context.change(build_server_start_step(CP02, CLUSTER), recovering=True)
@@ -136,40 +136,40 @@ def test_an_undo_is_planned_beside_what_it_undoes():
     with context.undo_on_error(undo, "it fails"):
         context.change_all(build_server_stop_steps(CP02, CLUSTER))
     context.change(build_server_start_step(CP02, CLUSTER))
-    changes = [each for each in entries(client) if each.change]
-    told = [(each.change, each.only_if) for each in changes]
-    assert told == [
+    changes = [entry for entry in entries(client) if entry.change]
+    conditions = [(entry.change, entry.only_if) for entry in changes]
+    assert conditions == [
         ("stop rke2-server", None),
         ("end its containers", None),
         ("start rke2-server", "it fails"),
         ("start rke2-server", None),
     ]
-    units = [str(each.requests[0]).partition("C-6-")[2][0] for each in changes]
+    units = [str(entry.requests[0]).partition("C-6-")[2][0] for entry in changes]
     assert units == ["1", "2", "3", "3"]
 
 
-def test_a_wait_is_one_look_that_is_repeated():
-    context, client = paper()
+def test_a_wait_is_planned_as_one_repeated_check():
+    context, client = make_dry_run()
 
-    def look():
+    def check():
         client.send([ONE])
         return ("never",)
 
-    context.wait_until_passes(look, "it holds", within=10.0)
+    context.wait_until_passes(check, "it passes", within=10.0)
     (entry,) = client.pop_entries()
-    assert (entry.repeat.until, entry.repeat.within) == ("it holds", 10.0)
+    assert (entry.repeat.until, entry.repeat.within) == ("it passes", 10.0)
 
 
 def test_a_named_target_is_itself_and_another_a_placeholder():
-    context, _ = paper()
+    context, _ = make_dry_run()
     assert ControlPlaneOutage(context, "rke-cp02").prepare() == CP02
     assert ControlPlaneOutage(context).prepare().name == make_placeholder("target")
 
 
 def test_placeholders_are_shown_for_names_and_addresses():
     node = make_placeholder_node("vip-owner")
-    said = f"{node.name} {node.address}:2379 {make_placeholder('run')}-1 @999999999999"
-    assert render_placeholders(said) == "<vip-owner> <vip-owner>:2379 <run>-1 @<epoch>"
+    text = f"{node.name} {node.address}:2379 {make_placeholder('run')}-1 @999999999999"
+    assert render_placeholders(text) == "<vip-owner> <vip-owner>:2379 <run>-1 @<epoch>"
 
 
 @given(st.text())
@@ -178,21 +178,21 @@ def test_other_text_is_shown_as_it_is(text):
         assert render_placeholders(text) == text
 
 
-def test_a_node_nobody_knows_has_no_stand_in():
+def test_an_unknown_role_has_no_placeholder_node():
     with pytest.raises(KeyError):
         make_placeholder_node("anybody")
 
 
-def test_what_the_api_may_feel_is_remarked():
-    context, client = paper()
+def test_an_expected_outage_becomes_a_note():
+    context, client = make_dry_run()
     context.log("begin", state="ready", expected=["one gap"])
     assert client.pop_entries() == [PlanNote("one gap", outage=True)]
 
 
-READING = bastion_kubeconfig.build_kubeconfig_request(CLUSTER)
+READ_KUBECONFIG = bastion_kubeconfig.build_kubeconfig_request(CLUSTER)
 NODES = KubeGet("/api/v1/nodes", 5)
-MADE = KubeChange("POST", "/api/v1/namespaces", 5, "{}")
-GONE = KubeChange("DELETE", "/api/v1/namespaces/x", 5)
+CREATE = KubeChange("POST", "/api/v1/namespaces", 5, "{}")
+DELETE = KubeChange("DELETE", "/api/v1/namespaces/x", 5)
 RUN = KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("etcdctl",), 5)
 
 
@@ -203,35 +203,35 @@ def test_the_kubeconfig_is_read_once_and_before_what_needs_it():
     client.refresh([NODES])
     client.send([ApiGet("10.72.0.20", "/readyz", 1)])
     first, second, third, fourth = entries(client)
-    assert READING not in first.requests
-    assert second.requests == (READING, NODES, RUN)
+    assert READ_KUBECONFIG not in first.requests
+    assert second.requests == (READ_KUBECONFIG, NODES, RUN)
     assert third.requests == (NODES,)
-    assert READING not in fourth.requests
+    assert READ_KUBECONFIG not in fourth.requests
 
 
-def test_who_asks_for_the_kubeconfig_has_it_for_what_follows():
-    assert READING is not None
+def test_an_explicit_kubeconfig_request_is_not_repeated():
+    assert READ_KUBECONFIG is not None
     client = PlanningClient(CLUSTER)
-    client.send([NODES, READING])
+    client.send([NODES, READ_KUBECONFIG])
     client.send([RUN])
     first, second = entries(client)
-    assert set(first.requests) == {NODES, READING}
+    assert set(first.requests) == {NODES, READ_KUBECONFIG}
     assert len(first.requests) == 2
     assert second.requests == (RUN,)
 
 
 def test_changes_are_marked_and_answered_as_if_they_had_succeeded():
     client = PlanningClient(CLUSTER)
-    answers = client.send([NODES, MADE, GONE, RUN])
-    assert isinstance(answers[NODES], NoResponse)
-    statuses = [answers[each] for each in (MADE, GONE)]
-    assert [each.status for each in statuses if isinstance(each, HttpResponse)] == [201, 200]
-    assert isinstance(answers[RUN], ExecResult)
-    assert entries(client)[0].change == "change objects of the API"
+    results = client.send([NODES, CREATE, DELETE, RUN])
+    assert isinstance(results[NODES], NoResponse)
+    statuses = [results[item] for item in (CREATE, DELETE)]
+    assert [item.status for item in statuses if isinstance(item, HttpResponse)] == [201, 200]
+    assert isinstance(results[RUN], ExecResult)
+    assert entries(client)[0].change == "change Kubernetes objects"
 
 
-def test_what_was_announced_is_the_changes_title():
+def test_an_announced_change_keeps_its_title():
     client = PlanningClient(CLUSTER)
     client.announce_change("make a namespace", "POST /api/v1/namespaces")
-    client.send([MADE])
+    client.send([CREATE])
     assert entries(client)[0].change == "make a namespace"

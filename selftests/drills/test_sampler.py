@@ -1,4 +1,4 @@
-"""The sampler's own machinery, with probes that do as they are told."""
+"""Tests of the sampler itself, with fake probes."""
 
 from __future__ import annotations
 
@@ -18,37 +18,37 @@ from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.drills.clock import PatientClock, Stepped, wait_until
 
-PACE = SamplingSchedule(0.25, 1.0)
+SCHEDULE = SamplingSchedule(0.25, 1.0)
 OK = ProbeResult(ResultKind.OK)
 CONTROL = (SampleTarget.CONTROL,)
 
 
 @dataclass
-class Puppet:
-    """A probe that sees what it is told, and waits while it is held."""
+class FakeProbe:
+    """A fake probe that returns or raises `result`, and blocks while `held` is clear."""
 
-    seen: ProbeResult | Exception = OK
+    result: ProbeResult | Exception = OK
     held: threading.Event = field(default_factory=threading.Event)
     closed: bool = False
-    looks: int = 0
+    calls: int = 0
     connections: int = 1
 
     def __post_init__(self):
         self.held.set()
 
     def sample(self, timeout):
-        self.looks += 1
+        self.calls += 1
         assert self.held.wait(20)
-        if isinstance(self.seen, Exception):
-            raise self.seen
-        return self.seen
+        if isinstance(self.result, Exception):
+            raise self.result
+        return self.result
 
     def close(self):
         self.closed = True
 
 
-def puppets():
-    return {target: Puppet() for target in SampleTarget}
+def fake_probes():
+    return {target: FakeProbe() for target in SampleTarget}
 
 
 def running(probes, sink=lambda _record: None):
@@ -63,13 +63,13 @@ def running(probes, sink=lambda _record: None):
     )
 
 
-def test_a_record_is_what_the_log_holds():
-    probes = puppets()
-    probes[SampleTarget.NEW].seen = ProbeResult(ResultKind.REFUSED, "Connection refused")
-    stepper = Stepped(probes, PACE)
+def test_a_sample_record_has_the_expected_fields():
+    probes = fake_probes()
+    probes[SampleTarget.NEW].result = ProbeResult(ResultKind.REFUSED, "Connection refused")
+    stepper = Stepped(probes, SCHEDULE)
     stepper.step(2)
     stepper.stop()
-    record = next(each for each in stepper.records if each["target"] == "new" and each["t"])
+    record = next(entry for entry in stepper.records if entry["target"] == "new" and entry["t"])
     assert record.pop("at").endswith("Z")
     assert record == {
         "t": 0.25,
@@ -82,10 +82,10 @@ def test_a_record_is_what_the_log_holds():
 
 
 def test_a_change_can_be_a_line_of_the_apply_log(tmp_path):
-    probes = puppets()
-    stepper = Stepped(probes, PACE)
+    probes = fake_probes()
+    stepper = Stepped(probes, SCHEDULE)
     stepper.step()
-    probes[SampleTarget.NEW].seen = ProbeResult(ResultKind.STATUS, "500: [-]etcd failed")
+    probes[SampleTarget.NEW].result = ProbeResult(ResultKind.STATUS, "500: [-]etcd failed")
     stepper.step()
     stepper.stop()
     ledger = Ledger.open(tmp_path, "lab")
@@ -98,32 +98,32 @@ def test_a_change_can_be_a_line_of_the_apply_log(tmp_path):
 
 
 def test_changes_come_in_order_of_start_times_not_of_answers():
-    probes = puppets()
+    probes = fake_probes()
     new = probes[SampleTarget.NEW]
-    stepper = Stepped(probes, PACE)
+    stepper = Stepped(probes, SCHEDULE)
     stepper.step()
     new.held.clear()
     stepper.step(until=CONTROL)
     slow = new.held
-    wait_until(lambda: new.looks == 2)
+    wait_until(lambda: new.calls == 2)
     new.held = threading.Event()
     new.held.set()
-    new.seen = ProbeResult(ResultKind.REFUSED)
+    new.result = ProbeResult(ResultKind.REFUSED)
     stepper.step()
-    assert not [each for each in stepper.changes if each["to"] == "down"]
+    assert not [entry for entry in stepper.changes if entry["to"] == "down"]
     slow.set()
     stepper.wait_for((SampleTarget.NEW, 1))
     stepper.stop()
-    down = [each["t"] for each in stepper.changes if each["to"] == "down"]
+    down = [entry["t"] for entry in stepper.changes if entry["to"] == "down"]
     assert down == [0.25]
 
 
-def test_no_more_are_on_their_way_than_the_limit_explains():
-    probes = puppets()
+def test_the_number_of_samples_in_flight_is_limited():
+    probes = fake_probes()
     probes[SampleTarget.NEW].held.clear()
-    stepper = Stepped(probes, PACE)
+    stepper = Stepped(probes, SCHEDULE)
     stepper.step(8, until=CONTROL)
-    assert probes[SampleTarget.NEW].looks == PACE.max_in_flight == 5
+    assert probes[SampleTarget.NEW].calls == SCHEDULE.max_in_flight == 5
     probes[SampleTarget.NEW].held.set()
     measured = stepper.stop()
     assert measured.new.kinds == {"ok": 5, "missed": 3}
@@ -131,7 +131,7 @@ def test_no_more_are_on_their_way_than_the_limit_explains():
 
 
 def test_start_times_that_were_slept_through_are_recorded_as_missed():
-    stepper = Stepped(puppets(), PACE)
+    stepper = Stepped(fake_probes(), SCHEDULE)
     stepper.step()
     stepper.clock.go_to(2.3)
     stepper.wait_for(*((target, 9) for target in SampleTarget))
@@ -142,24 +142,24 @@ def test_start_times_that_were_slept_through_are_recorded_as_missed():
     assert check_sampling_complete(measured, Limits(sampler_blind=2.0)) == ()
 
 
-def test_a_mistake_of_a_probe_is_blind_and_not_lost():
-    probes = puppets()
-    probes[SampleTarget.REUSED].seen = ZeroDivisionError("one\ntwo")
-    stepper = Stepped(probes, PACE)
+def test_an_exception_in_a_probe_is_recorded_as_blind_time():
+    probes = fake_probes()
+    probes[SampleTarget.REUSED].result = ZeroDivisionError("one\ntwo")
+    stepper = Stepped(probes, SCHEDULE)
     stepper.step(2)
     measured = stepper.stop()
     assert measured.reused.kinds == {"missed": 2}
     assert measured.combined.gaps == ()
-    reused = next(each for each in stepper.records if each["target"] == "reused")
+    reused = next(entry for entry in stepper.records if entry["target"] == "reused")
     assert reused["detail"] == "ZeroDivisionError: one two"
     assert reused["ok"] is None
 
 
-def test_stop_waits_for_what_is_on_its_way_and_closes_afterwards():
-    probes = puppets()
+def test_stop_waits_for_samples_in_flight_and_then_closes_the_probes():
+    probes = fake_probes()
     new = probes[SampleTarget.NEW]
     new.held.clear()
-    stepper = Stepped(probes, PACE)
+    stepper = Stepped(probes, SCHEDULE)
     stepper.step(until=CONTROL)
     threading.Timer(0.1, new.held.set).start()
     measured = stepper.stop()
@@ -169,7 +169,7 @@ def test_stop_waits_for_what_is_on_its_way_and_closes_afterwards():
 
 def test_stop_never_waits_for_ever(monkeypatch):
     monkeypatch.setattr(sampler, "_GRACE_SECONDS", 0.05)
-    probes = puppets()
+    probes = fake_probes()
     probes[SampleTarget.NEW].held.clear()
     stepper = Stepped(probes, SamplingSchedule(0.25, 0.1))
     stepper.step(until=CONTROL)
@@ -183,13 +183,13 @@ def test_stop_never_waits_for_ever(monkeypatch):
 
 
 def test_stop_before_the_start_measures_nothing():
-    measured = running(puppets()).stop()
+    measured = running(fake_probes()).stop()
     assert measured.seconds == 0
     assert check_sampling_complete(measured, Limits()) == ("the API was not sampled at all",)
 
 
 def test_ctrl_c_inside_stops_the_threads():
-    probes = puppets()
+    probes = fake_probes()
 
     def drill():
         with running(probes) as sampling:
@@ -198,18 +198,18 @@ def test_ctrl_c_inside_stops_the_threads():
 
     with pytest.raises(KeyboardInterrupt):
         drill()
-    looks = [probe.looks for probe in probes.values()]
+    calls = [probe.calls for probe in probes.values()]
     assert all(probe.closed for probe in probes.values())
     assert not [thread for thread in threading.enumerate() if thread.name.startswith("sample")]
     time.sleep(0.05)
-    assert [probe.looks for probe in probes.values()] == looks
+    assert [probe.calls for probe in probes.values()] == calls
 
 
 def test_a_full_disk_stops_nothing_but_forbids_a_verdict():
     def full(_record):
         raise OSError(28, "No space left on device")
 
-    with running(puppets(), full) as sampling:
+    with running(fake_probes(), full) as sampling:
         sampling.require_stable_baseline(0.05)
     measured = sampling.stop()
     assert measured.combined.kinds[ResultKind.OK] >= 10
@@ -221,20 +221,20 @@ def test_a_full_disk_stops_nothing_but_forbids_a_verdict():
 def test_a_hanging_disk_delays_no_sample(monkeypatch):
     monkeypatch.setattr(recorder, "_STOP_TIMEOUT_SECONDS", 0.05)
     release = threading.Event()
-    with running(puppets(), lambda _record: release.wait(20)) as sampling:
+    with running(fake_probes(), lambda _record: release.wait(20)) as sampling:
         sampling.require_stable_baseline(0.05)
     measured = sampling.stop()
-    assert "not recorded within" in measured.sampling_error
+    assert "recording the samples timed out" in measured.sampling_error
     release.set()
 
 
-def test_a_baseline_is_told_at_once_what_is_wrong():
-    probes = puppets()
-    probes[SampleTarget.CONTROL].seen = ProbeResult(ResultKind.LINK, "the connection was lost")
+def test_an_unstable_baseline_fails_immediately():
+    probes = fake_probes()
+    probes[SampleTarget.CONTROL].result = ProbeResult(ResultKind.LINK, "the connection was lost")
     with (
         running(probes) as sampling,
         pytest.raises(
-            InconclusiveError, match=r"way to the bastion was not steady.*connection was lost"
+            InconclusiveError, match=r"connection to the bastion was unstable.*connection was lost"
         ),
     ):
         sampling.require_stable_baseline(3600)
@@ -242,16 +242,16 @@ def test_a_baseline_is_told_at_once_what_is_wrong():
 
 def test_a_baseline_without_samples_is_no_baseline(monkeypatch):
     monkeypatch.setattr(sampler, "_GRACE_SECONDS", 0.05)
-    stepper = Stepped(puppets(), SamplingSchedule(0.01, 0.1))
+    stepper = Stepped(fake_probes(), SamplingSchedule(0.01, 0.1))
     stepper.step()
-    with pytest.raises(InconclusiveError, match=r"no drill: 0 of 15 samples"):
+    with pytest.raises(InconclusiveError, match=r"drill not started: 0 of 15 baseline samples"):
         stepper.sampler.require_stable_baseline(0.05)
     stepper.stop()
 
 
-def test_a_thread_that_cannot_go_on_is_said(monkeypatch):
+def test_a_crashed_sampling_thread_is_reported(monkeypatch):
     monkeypatch.setattr(sampler, "_GRACE_SECONDS", 0.05)
-    stepper = Stepped(puppets(), SamplingSchedule(0.25, 0.05))
+    stepper = Stepped(fake_probes(), SamplingSchedule(0.25, 0.05))
     stepper.step()
 
     def broken(*_args):

@@ -1,4 +1,4 @@
-"""Losing our own link is not taken for an outage of the API."""
+"""A lost connection to the bastion is not mistaken for an API outage."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def test_a_cut_link_is_blind_and_no_outage(stage):
     assert measured.combined.gaps == ()
     assert measured.longest_blind == measured.total_blind == 0.5
     assert stepper.kinds(SampleTarget.NEW) == ["ok", "ok", "link", "link"]
-    assert [each["ok"] for each in stepper.records[-6:]] == [None] * 6
+    assert [record["ok"] for record in stepper.records[-6:]] == [None] * 6
 
 
 def test_a_link_that_comes_back_is_used_again(stage):
@@ -57,7 +57,7 @@ def test_a_frozen_link_is_blind_and_no_outage(stage):
 
 
 class _NoControl:
-    """The bastion as it is, but for its signs of life."""
+    """A wrapper of the bastion connection whose round trips can be made to fail."""
 
     def __init__(self, link):
         self.link = link

@@ -1,4 +1,4 @@
-"""The sampler against a TLS server behind a bastion: what breaks is measured as it was."""
+"""The sampler measures the failures of a real TLS server behind a bastion correctly."""
 
 import threading
 
@@ -27,7 +27,7 @@ def test_a_steady_api_is_up_over_one_kept_connection(stage):
     assert stage.api.requests == 10
     # Nothing is run on any host: no session is ever opened.
     assert stage.site.bastion.commands == []
-    assert sorted((each["target"], each["from"], each["to"]) for each in stepper.changes) == [
+    assert sorted((entry["target"], entry["from"], entry["to"]) for entry in stepper.changes) == [
         ("control", None, "up"),
         ("new", None, "up"),
         ("reused", None, "up"),
@@ -35,12 +35,12 @@ def test_a_steady_api_is_up_over_one_kept_connection(stage):
 
 
 @pytest.mark.parametrize(
-    ("how", "kind"), [(REFUSED, "refused"), (NO_ROUTE, "no-route")], ids=["refused", "no route"]
+    ("error", "kind"), [(REFUSED, "refused"), (NO_ROUTE, "no-route")], ids=["refused", "no route"]
 )
-def test_an_outage_of_one_second(stage, how, kind):
+def test_an_outage_of_one_second(stage, error, kind):
     stepper = stage.stepped()
     stepper.step(3)
-    stage.down(how)
+    stage.down(error)
     stepper.step(4)
     stage.up()
     stepper.step(3)
@@ -53,7 +53,7 @@ def test_an_outage_of_one_second(stage, how, kind):
     assert measured.new.kinds == {"ok": 6, kind: 4}
     assert measured.blind == ()
     assert measured.control.kinds == {"ok": 10}
-    new = [(each["from"], each["to"]) for each in stepper.changes if each["target"] == "new"]
+    new = [(entry["from"], entry["to"]) for entry in stepper.changes if entry["target"] == "new"]
     assert new == [(None, "up"), ("up", "down"), ("down", "up")]
 
 
@@ -110,19 +110,21 @@ def test_answered_but_not_ready_is_an_outage(stage, answer, kind, detail):
     )
     assert measured.new.longest_gap == measured.reused.longest_gap == 0.5
     assert measured.connections == 1
-    bad = next(each for each in stepper.records if each["kind"] == kind)
+    bad = next(entry for entry in stepper.records if entry["kind"] == kind)
     assert bad["ok"] is False
     assert bad["detail"].startswith(detail)
 
 
 @pytest.mark.parametrize(
-    ("status", "said"),
-    [(401, "does not accept the admin certificate"), (500, "the API was not steady")],
+    ("status", "message"),
+    [(401, "rejected the admin certificate"), (500, "the API was unstable")],
 )
-def test_a_baseline_that_is_not_ready_forbids_the_drill(stage, status, said):
+def test_a_baseline_that_is_not_ready_forbids_the_drill(stage, status, message):
     stage.api.answer = (status, b"no")
     with stage.running() as sampler:
-        with pytest.raises(InconclusiveError, match=f"no drill: .*{said}.*{status}: no"):
+        with pytest.raises(
+            InconclusiveError, match=f"drill not started: .*{message}.*{status}: no"
+        ):
             sampler.require_stable_baseline(1)
         stage.api.answer = OK
     assert sampler.stop().combined.gaps
@@ -133,8 +135,8 @@ def test_a_steady_api_is_a_baseline(stage):
         sampler.require_stable_baseline(0.25)
         assert sampler.elapsed >= 0.2
     assert sampler.stop().combined.gaps == ()
-    assert {each["ok"] for each in stage.records} == {True}
-    due = [each["t"] for each in stage.records if each["target"] == "new"]
+    assert {entry["ok"] for entry in stage.records} == {True}
+    due = [entry["t"] for entry in stage.records if entry["target"] == "new"]
     assert sorted(due) == pytest.approx([slot * 0.05 for slot in range(len(due))])
 
 
@@ -168,7 +170,7 @@ def test_another_cluster_s_certificate_is_an_outage(stage):
     assert "verify failed" in stepper.records[0]["detail"] + stepper.records[1]["detail"]
 
 
-def test_what_speaks_no_tls_is_an_outage(stage):
+def test_a_server_without_tls_is_an_outage(stage):
     raw = RawServer([saying(b"HTTP/1.0 400 Bad Request\r\n\r\n")]).start()
     stage.forward(raw.port)
     stepper = stage.stepped()
@@ -216,7 +218,7 @@ def test_a_slow_answer_is_up_and_shifts_nothing(stage):
     assert stage.api.requests == 12
 
 
-def test_samples_on_their_way_at_the_end_are_waited_for(stage):
+def test_stop_waits_for_samples_in_flight(stage):
     stepper = stage.stepped()
     stepper.step()
     stage.api.hold()

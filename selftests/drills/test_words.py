@@ -1,4 +1,4 @@
-"""What a drill says as it goes, and when it is not undone."""
+"""Tests of a drill's progress lines and error messages."""
 
 import re
 from types import SimpleNamespace
@@ -26,7 +26,7 @@ from selftests.components.world import AT, wetopi
 
 
 def timeline(drill, *more):
-    """By line on the screen, what Ctrl-C does then."""
+    """Plan the drill, and map each progress line to what Ctrl-C would do at that point."""
     client, lines = PlanningClient(wetopi()), {}
     context = DryRunContext(wetopi(), client, "C.5", DRILL_HEALTH_CHECKS)
 
@@ -43,10 +43,10 @@ def timeline(drill, *more):
 
 
 def test_a_failover_in_six_lines():
-    undoes, undoing = "stop safely and undo", "stop after the undo, which is never cut"
+    undoes, undoing = "stop safely and undo", "stop after the undo, which cannot be interrupted"
     assert list(timeline(VipFailover).items()) == [
-        ("ok 3 control planes healthy, VIP on <vip-owner>", undoes),
-        ("ok safety net: <vip-owner> starts keepalived by itself at TIME", undoes),
+        ("ok 3 control-plane nodes healthy, VIP on <vip-owner>", undoes),
+        ("ok undo timer: <vip-owner> starts keepalived by itself at TIME", undoes),
         ("STOP keepalived on <vip-owner>", undoes),
         ("ok keepalived is stopped and 10.72.0.20 is gone from <vip-owner>", undoes),
         ("ok VIP moved to <heir>", undoing),
@@ -54,85 +54,106 @@ def test_a_failover_in_six_lines():
     ]
 
 
-def test_the_engine_finds_words_for_any_drill():
+def test_drills_without_custom_messages_get_default_ones():
     assert "RUN uncordon rke-platform01 from rke-cp01" in timeline(WorkerDrain, print)
-    assert timeline(WorkerReboot, print)["REBOOT rke-platform02"].startswith("does not undo")
+    assert timeline(WorkerReboot, print)["REBOOT rke-platform02"].startswith("no undo")
 
 
-def test_a_failed_undo_keeps_its_parts_and_tells_each_once():
-    owed, earlier = Finding("stopped", where="a", hint="start it"), Finding("late", where="b")
-    before = CheckFailedError(format_findings([owed, earlier]))
+def test_a_failed_undo_reports_each_finding_once():
+    undo_finding, earlier = (
+        Finding("stopped", where="a", hint="start it"),
+        Finding("late", where="b"),
+    )
+    before = CheckFailedError(format_findings([undo_finding, earlier]))
     first, second = get_error_message(
-        UndoFailedError(format_findings([owed]), confirmed=True, original_error=before)
+        UndoFailedError(format_findings([undo_finding]), confirmed=True, original_error=before)
     ).findings
-    assert (first.hint, second.seen_flows, second.where) == ("start it", "before that: late", "b")
+    assert (first.hint, second.observed, second.where) == ("start it", "before that: late", "b")
 
 
-def test_what_was_waited_for_stays_on_the_screen():
+def test_completed_waits_stay_on_the_screen():
     assert "ok every evicted pod is gone from rke-platform01" in timeline(WorkerDrain, print)
     assert "ok rke-platform02 is Ready again and stays so" in timeline(WorkerReboot, print)
 
 
-def test_a_note_has_a_line_for_each_thing_and_each_advice_once():
-    found = format_findings([Finding("down", where="a", details=["why"], hint="one\ntwo"), "late"])
-    told = format_notes("head", CheckFailedError(found), hint="two")
-    assert told == ["head", "seen: a: down", "seen: why", "seen: late", "look: one", "look: two"]
+def test_notes_have_one_line_per_observation_and_no_duplicate_hints():
+    message = format_findings(
+        [Finding("down", where="a", details=["why"], hint="one\ntwo"), "late"]
+    )
+    notes = format_notes("head", CheckFailedError(message), hint="two")
+    assert notes == [
+        "head",
+        "observed: a: down",
+        "observed: why",
+        "observed: late",
+        "next: one",
+        "next: two",
+    ]
 
 
-def flags_saying(text, rc=0):
+def locks_returning(text, rc=0):
     client = SimpleNamespace(
-        refresh=lambda asked: {e: CommandResult(e, rc, text, b"", AT, 0) for e in asked}
+        refresh=lambda requests: {
+            request: CommandResult(request, rc, text, b"", AT, 0) for request in requests
+        }
     )
     return DrillLocks(wetopi(), client, {})
 
 
-def test_a_latch_that_is_told_in_part_says_where_its_warning_is():
-    frozen = flags_saying(b"FROZEN: no reset; next: look; a normal start can come up empty")
-    rest = "read all of it on wetopi-ops01: cat ~/.rke2-acceptance/wetopi/latch"
+def test_a_shortened_latch_points_to_its_full_text():
+    frozen = locks_returning(b"FROZEN: no reset; next: look; a normal start can come up empty")
+    rest = "for the full text, on wetopi-ops01: cat ~/.rke2-acceptance/wetopi/latch"
     assert frozen.describe_latch().details == ("FROZEN: no reset", rest)
-    assert flags_saying(b"F6-3 has not ended").describe_latch().details == ("F6-3 has not ended",)
+    assert locks_returning(b"F6-3 has not ended").describe_latch().details == (
+        "F6-3 has not ended",
+    )
 
 
-def test_of_an_empty_flag_nothing_empty_is_told():
-    assert flags_saying(b"").describe_stop_file().seen == "a colleague stopped the drills"
-    assert flags_saying(b"").describe_latch().details == ()
+def test_an_empty_flag_file_adds_no_empty_details():
+    assert locks_returning(b"").describe_stop_file().observed == "a colleague stopped the drills"
+    assert locks_returning(b"").describe_latch().details == ()
     with pytest.raises(
-        InconclusiveError, match=r"^wetopi-ops01: cannot release the lock \(exit 1\); next: "
+        InconclusiveError,
+        match=r"^wetopi-ops01: cannot release the lock \(exited with status 1\); next: ",
     ):
-        flags_saying(b"", 1).release()
+        locks_returning(b"", 1).force_unlock()
 
 
 @pytest.mark.parametrize(
-    ("outcome", "seen"),
+    ("outcome", "observed"),
     [
-        (StepOutcome.FAILED, "rke-cp02 failed at the step `start rke2-server`"),
+        (StepOutcome.FAILED, "the step `start rke2-server` failed on rke-cp02"),
         (StepOutcome.NOT_SENT, "rke-cp02 did not run the step `start rke2-server`"),
         (
             StepOutcome.UNKNOWN,
-            "nobody knows whether rke-cp02 finished the step `start rke2-server`",
+            "it is unknown whether rke-cp02 finished the step `start rke2-server`",
         ),
     ],
 )
-def test_a_step_that_is_not_done_is_told_of_its_host(outcome, seen):
+def test_an_unsuccessful_step_names_its_host(outcome, observed):
     context = DryRunContext(wetopi(), PlanningClient(wetopi()), "C.6")
     context._determine_outcome = lambda *_: (outcome, "why")
-    with pytest.raises(InconclusiveError, match=re.escape(f"{seen} (why); next: on rke-cp02: ")):
+    with pytest.raises(
+        InconclusiveError, match=re.escape(f"{observed} (why); next: on rke-cp02: ")
+    ):
         context.change(build_server_start_step(wetopi().node("rke-cp02"), wetopi()))
 
 
-def test_a_signal_is_answered_with_what_it_does_now():
+def test_the_response_to_a_signal_describes_its_current_effect():
     drilling = DrillManager(None, None, "ada", frozenset(), 1.0, None)
     context = drilling._context = DryRunContext(wetopi(), PlanningClient(wetopi()), "F6-3")
     context.interrupt_message = "does not undo: it FREEZES"
     assert drilling.format_signal_response() == "does not undo: it FREEZES"
 
 
-def test_a_lock_tells_what_is_known_of_its_owner_and_no_more():
+def test_a_lock_is_described_with_only_the_known_fields():
     assert (describe_lock_owner({}).observed, describe_lock_owner({}).details) == (
-        "somebody holds the lock for drills",
+        "an unknown operator holds the drill lock",
         (),
     )
     assert describe_lock_owner({}).hint.startswith("ask them; ")
-    held = describe_lock_owner({"name": "a\x1b", "at": "2020-01-02T03:04:05Z", "gates": ["C.5", 6]})
-    assert held.observed == "a\\x1b holds the lock for drills since 2020-01-02T03:04:05Z"
-    assert held.details == ("gates C.5, 6",)
+    finding = describe_lock_owner(
+        {"name": "a\x1b", "at": "2020-01-02T03:04:05Z", "gates": ["C.5", 6]}
+    )
+    assert finding.observed == "a\\x1b holds the drill lock (taken at 2020-01-02T03:04:05Z)"
+    assert finding.details == ("gates C.5, 6",)

@@ -67,8 +67,10 @@ def ping(arguments: list[str]) -> int:
     """Test the connection to every host, and return the exit status."""
     if wants_help(arguments):
         return _print_help("ping", _PING_HELP)
-    if words := _split_positional(arguments)[0]:
-        raise UsageError(f"ping tests every host and takes only options, not {quote(words[0])}")
+    if positional := _split_positional(arguments)[0]:
+        raise UsageError(
+            f"ping tests every host and takes only options, not {quote(positional[0])}"
+        )
     return launcher.main(["--ping", *arguments])
 
 
@@ -86,11 +88,11 @@ def translate_selection(arguments: list[str]) -> list[str]:
     Raises:
         UsageError: A word is no phase, gate or path, or phases are given together with `-m`.
     """
-    words, options = _split_positional(arguments)
+    positional, options = _split_positional(arguments)
     phases: list[Phase] = []
     gate_ids: list[str] = []
     paths: list[str] = []
-    for word in words:
+    for word in positional:
         if not all(find_phase(name) or find_gate(name) for name in word.split(",")):
             paths.append(_require_path(word))
             continue
@@ -119,9 +121,9 @@ def translate_adoption(arguments: list[str]) -> list[str]:
         given, remaining = parser.parse_known_args(arguments)
     except argparse.ArgumentError as error:
         raise UsageError(str(error)) from None
-    words, options = _split_positional(remaining)
-    adoptions = [word for word in words if "=" in word]
-    phases = ",".join(word for word in words if "=" not in word)
+    positional, options = _split_positional(remaining)
+    adoptions = [word for word in positional if "=" in word]
+    phases = ",".join(word for word in positional if "=" not in word)
     if phases or not adoptions or any(vars(given).values()):
         if not (phases and given.by) or bool(given.record) == bool(given.not_done):
             raise UsageError(
@@ -145,12 +147,12 @@ def _split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
     """
     flags = {name for name, settings in _get_options().items() if "metavar" not in settings}
     flags.update(_OTHER_FLAGS)
-    words: list[str] = []
+    positional: list[str] = []
     options: list[str] = []
     for previous, argument in pairwise(["", *arguments]):
         is_value = previous.startswith("-") and "=" not in previous and previous not in flags
-        (options if is_value or argument.startswith("-") else words).append(argument)
-    return words, options
+        (options if is_value or argument.startswith("-") else positional).append(argument)
+    return positional, options
 
 
 def _require_path(word: str) -> str:

@@ -43,6 +43,9 @@ class HealthContext:
     """The context of one running check.
 
     Attributes:
+        cluster: The inventory.
+        client: Sends requests, and caches the results of the batch.
+        history: The values and findings of earlier runs of this check.
         check: The id of the check.
         now: When the results of the batch of queries arrived.
         facts: The facts to store in the check's row in the log.

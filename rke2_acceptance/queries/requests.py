@@ -167,6 +167,9 @@ class CommandResult:
     """The result of a command that ran on a host.
 
     Attributes:
+        stdout: The standard output. Use `text` to read it.
+        stderr: The standard error.
+        login_noise: What the login shell printed before the command started.
         request: The command that was sent.
         rc: The exit status.
         at: The time at which the command was sent.

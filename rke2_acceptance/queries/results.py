@@ -49,7 +49,11 @@ class ParseError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """A placeholder for a part of a query's result that could not be fetched or parsed."""
+    """A placeholder for a part of a query's result that could not be fetched or parsed.
+
+    Attributes:
+        reason: Why the value could not be queried or parsed.
+    """
 
     reason: str
 

@@ -64,6 +64,12 @@ class Sandbox:
     `InconclusiveError` if an object cannot be created or queried.
 
     Attributes:
+        cluster: The inventory.
+        client: Sends the requests.
+        run: The id of the run, with which every object is labelled.
+        gate: The id of the gate that owns the objects.
+        log: Records a step in the apply log.
+        wait: Polls and shows the progress.
         clear_cache: Discards cached failures, so that a retry uses a new connection.
     """
 

@@ -79,7 +79,7 @@ def decide(world, gate, node="", before=frozenset(), standing=None):
         "wait": wait,
         "record": facts.__setitem__,
         "applied_before": before,
-        "standing": standing or {},
+        "current_verdicts": standing or {},
         "statement": nobody_states_it,
         **{
             fixture_name: get_observer_class(fixture_name)(world.cluster, world)

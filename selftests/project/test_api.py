@@ -1,6 +1,7 @@
 """Everything in `rke2_acceptance.api` is documented."""
 
 import inspect
+import re
 
 import pytest
 
@@ -20,3 +21,7 @@ def test_each_name_and_each_public_method_has_a_docstring(name):
     assert not [key for key, method in public if not inspect.getdoc(method)]
     section = api_reference.render().partition(f"### `{name}`\n\n")[2].partition("\n##")[0]
     assert [paragraph for paragraph in section.split("\n\n") if paragraph.strip().endswith(".")]
+
+
+def test_every_field_is_described():
+    assert re.findall(r"(?m)^- `[a-z_]+: [^`]*`$", api_reference.render()) == []

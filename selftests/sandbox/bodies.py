@@ -30,7 +30,7 @@ def decide(api, gate):
     )
     sandbox, facts = api.trial(gate), dict[str, Any]()
     fixtures = {
-        "trial": sandbox,
+        "sandbox": sandbox,
         "dns": Dns(api.cluster, api),
         "cluster": api.cluster,
         "record": facts.__setitem__,

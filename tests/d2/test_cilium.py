@@ -66,13 +66,13 @@ def test_cilium_status_is_good_on_every_node(
 
 @gate("D2.connectivity")
 def test_pods_reach_pods_services_and_the_world(
-    trial: Sandbox, follow: StreamCommand, record: Record
+    sandbox: Sandbox, follow: StreamCommand, record: Record
 ) -> None:
     """Runbook D2: `cilium connectivity test` → all tests pass, incl. cross-node pod-to-pod.
 
     STOP: cilium connectivity test failures.
     """
-    report = run_connectivity_test(trial, follow)
+    report = run_connectivity_test(sandbox, follow)
     record("connectivity test", connectivity.summarize_connectivity_test(report))
     require_no_findings(connectivity.check_connectivity_passed(report))
 

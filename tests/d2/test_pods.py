@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 
 @gate("D2.dns")
 def test_the_kubernetes_service_resolves_from_a_pod(
-    trial: Sandbox, dns: Dns, cluster: Cluster, record: Record
+    sandbox: Sandbox, dns: Dns, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D2: nslookup of the FQDN in a jessie-dnsutils pod is answered inside 10.68.0.0/16.
 
     STOP: DNS gate failing (zero parsed answers, or any answer outside 10.68.0.0/16).
     """
-    (pod,) = trial.start(trial.build_idle_pod_spec("rke2-dns-check", "dns_check"))
-    trial.wait_until_ready(pod, within=cluster.limits.dns_pod_ready)
+    (pod,) = sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
+    sandbox.wait_until_ready(pod, within=cluster.limits.dns_pod_ready)
     (lookup,) = dns.lookups(pod, KUBERNETES_SERVICE)
     record("lookup", summarize_dns_lookup(lookup))
     require_no_findings(check_resolves_to_service_cidr(lookup, cluster))
@@ -44,14 +44,14 @@ def test_the_kubernetes_service_resolves_from_a_pod(
 
 @gate("D2.dns-utils")
 def test_the_kubernetes_service_resolves_from_busybox(
-    trial: Sandbox, dns: Dns, cluster: Cluster, record: Record
+    sandbox: Sandbox, dns: Dns, cluster: Cluster, record: Record
 ) -> None:
     """Runbook D2: `nslookup kubernetes.default` in busybox resolves into 10.68.0.0/16.
 
     STOP: DNS gate failing (zero parsed answers, or any answer outside 10.68.0.0/16).
     """
-    (pod,) = trial.start(trial.build_idle_pod_spec("dns-utils", "dns_utils"))
-    trial.wait_until_ready(pod, within=cluster.limits.dns_utils_ready)
+    (pod,) = sandbox.start(sandbox.build_idle_pod_spec("dns-utils", "dns_utils"))
+    sandbox.wait_until_ready(pod, within=cluster.limits.dns_utils_ready)
     lookup = dns.lookups(pod, KUBERNETES_SERVICE)[0]
     # This is only recorded: without internet access, names outside the cluster can time out.
     short_lookup = value_or_unknown(lambda: dns.lookups(pod, KUBERNETES_SERVICE_SHORT)[0])
@@ -60,28 +60,28 @@ def test_the_kubernetes_service_resolves_from_busybox(
 
 
 @gate("D2.sched")
-def test_pods_land_on_platform_workers(trial: Sandbox, cluster: Cluster, record: Record) -> None:
+def test_pods_land_on_platform_workers(sandbox: Sandbox, cluster: Cluster, record: Record) -> None:
     """Runbook D2: a pod with nodeSelector `wetopi.io/role=platform` lands on a platform worker.
 
     STOP: sched-check not placed on a platform-labeled node.
     """
-    labelled = trial.build_idle_pod_spec(
+    labelled = sandbox.build_idle_pod_spec(
         "rke2-sched-check", "sched_check", node_selector=cluster.worker_label
     )
-    unlabelled = trial.build_idle_pod_spec("rke2-sched-any", "sched_check")
-    pods = trial.start(labelled, unlabelled)
-    scheduled = trial.wait_until_scheduled(*pods, within=cluster.limits.dns_pod_ready)
+    unlabelled = sandbox.build_idle_pod_spec("rke2-sched-any", "sched_check")
+    pods = sandbox.start(labelled, unlabelled)
+    scheduled = sandbox.wait_until_scheduled(*pods, within=cluster.limits.dns_pod_ready)
     record("placement", describe_pod_placements(scheduled))
     require_no_findings(check_pods_on_platform_workers(scheduled, cluster))
 
 
 @gate("D2.netpol")
-def test_a_default_deny_policy_drops_the_probe(trial: Sandbox, record: Record) -> None:
+def test_a_default_deny_policy_drops_the_probe(sandbox: Sandbox, record: Record) -> None:
     """Runbook D2: under default-deny `wget -qO- --timeout=5 http://web` MUST fail (dropped).
 
     STOP: NetworkPolicy probe NOT dropped.
     """
-    isolation = NetworkPolicyScenario(trial)
+    isolation = NetworkPolicyScenario(sandbox)
     isolation.set_up()
     require_no_findings(isolation.apply_policy_and_check())
     record("dropped", isolation.wait_for_dropped_flows())

@@ -78,7 +78,7 @@ def test_nothing_but_kube_proxy_came_before_cilium(
     pods: Pods,
     cluster: Cluster,
     wait: Wait,
-    standing: Mapping[str, Verdict],
+    current_verdicts: Mapping[str, Verdict],
     statement: Callable[[], Attestation],
     record: Record,
 ) -> None:
@@ -91,10 +91,12 @@ def test_nothing_but_kube_proxy_came_before_cilium(
     def check() -> Findings:
         all_daemonsets, pod_list = poll_daemonsets(), poll_pods()
         cilium = list_cilium_objects(all_daemonsets, pod_list)
-        record("before Cilium", describe_pre_install_evidence(cilium, standing))
+        record("before Cilium", describe_pre_install_evidence(cilium, current_verdicts))
         return check_all(
             lambda: check_no_other_cni(all_daemonsets),
-            lambda: check_network_before_cilium(cilium, pod_list, cluster, standing, statement),
+            lambda: check_network_before_cilium(
+                cilium, pod_list, cluster, current_verdicts, statement
+            ),
         )
 
     require_no_findings(

@@ -91,7 +91,7 @@ def test_the_address_is_allocated(
     *,
     statement: Callable[[], Attestation],
     claimants: ArpProbes,
-    held: History,
+    recorded_facts: History,
     ceph_routing: CephRouting,
     cluster: Cluster,
     record: Record,
@@ -112,13 +112,15 @@ def test_the_address_is_allocated(
         ),
     )
     require_no_findings(findings)
-    _record_routing_order(ceph_routing, held, record)
+    _record_routing_order(ceph_routing, recorded_facts, record)
 
 
-def _record_routing_order(ceph_routing: CephRouting, held: History, record: Record) -> None:
+def _record_routing_order(
+    ceph_routing: CephRouting, recorded_facts: History, record: Record
+) -> None:
     """Record whether this gate ran before or after Ceph routing was enabled."""
     for name, value in summarize_gate_order(
-        value_or_unknown(ceph_routing.config), held(), int(time.time())
+        value_or_unknown(ceph_routing.config), recorded_facts(), int(time.time())
     ).items():
         record(name, value)
 
@@ -133,14 +135,17 @@ def _check_address_unclaimed(
 
 @gate("F1.b")
 def test_the_return_route_has_an_owner(
-    statement: Callable[[], Attestation], ceph_routing: CephRouting, held: History, record: Record
+    statement: Callable[[], Attestation],
+    ceph_routing: CephRouting,
+    recorded_facts: History,
+    record: Record,
 ) -> None:
     """Runbook F1 (b): who installs the return route on the Ceph hosts; record the mechanism.
 
     STOP: not verified and recorded before the vars are flipped.
     """
     statement()
-    _record_routing_order(ceph_routing, held, record)
+    _record_routing_order(ceph_routing, recorded_facts, record)
 
 
 @gate("F1.nat")
@@ -150,7 +155,7 @@ def test_addresses_are_changed_towards_the_wan_only(
     routes: Routes,
     cluster: Cluster,
     ceph_routing: CephRouting,
-    held: History,
+    recorded_facts: History,
     record: Record,
 ) -> None:
     """Runbook F1 (c): `nft list table ip wetopi_nat` still scopes NAT to oifname WAN only.
@@ -160,12 +165,16 @@ def test_addresses_are_changed_towards_the_wan_only(
     require_no_findings(
         check_nat_limited_to_wan(rulesets.on_gateway(), routes.on_gateway(), cluster)
     )
-    _record_routing_order(ceph_routing, held, record)
+    _record_routing_order(ceph_routing, recorded_facts, record)
 
 
 @gate("F1.f")
 def test_no_network_overlaps_cephs(
-    routes: Routes, cluster: Cluster, ceph_routing: CephRouting, held: History, record: Record
+    routes: Routes,
+    cluster: Cluster,
+    ceph_routing: CephRouting,
+    recorded_facts: History,
+    record: Record,
 ) -> None:
     """Runbook F1 (f): no CIDR overlap; `ip route get <ceph-host>` takes the gateway.
 
@@ -173,7 +182,7 @@ def test_no_network_overlaps_cephs(
     """
     routing_state = (routes.on_nodes(), routes.on_gateway(), routes.interfaces())
     require_no_findings(check_no_ceph_network_overlap(*routing_state, cluster))
-    _record_routing_order(ceph_routing, held, record)
+    _record_routing_order(ceph_routing, recorded_facts, record)
 
 
 @gate("F1.c")

@@ -60,7 +60,7 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     encryption: Encryption,
     at_rest: SecretsAtRest,
     wait: Wait,
-    held: History,
+    recorded_facts: History,
     record: Record,
     statement: Callable[[], Attestation],
 ) -> None:
@@ -76,7 +76,10 @@ def test_secrets_are_encrypted_before_the_ceph_secret_is_made(
     require_no_findings(findings)
     clock, secret = encryption.latest_server_time.refresh(), get_ceph_secret_ref(cluster)
     require_encryption_checked_first(
-        [*held(), {PASSED_AT_KEY: clock}], secret, at_rest.version.refresh(secret), statement
+        [*recorded_facts(), {PASSED_AT_KEY: clock}],
+        secret,
+        at_rest.version.refresh(secret),
+        statement,
     )
     record(PASSED_AT_KEY, clock)
 

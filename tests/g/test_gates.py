@@ -83,7 +83,7 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
     encryption: Encryption,
     at_rest: SecretsAtRest,
     wait: Wait,
-    held: History,
+    recorded_facts: History,
     record: Record,
     statement: Callable[[], Attestation],
 ) -> None:
@@ -101,7 +101,7 @@ def test_secrets_were_encrypted_before_the_credential_was_made(
         encryption.latest_server_time.refresh(),
         get_repository_credential(cluster).secret,
     )
-    checks = [*held("G.3", "F2.enc-i"), {PASSED_AT_KEY: clock}]
+    checks = [*recorded_facts("G.3", "F2.enc-i"), {PASSED_AT_KEY: clock}]
     require_encryption_checked_first(checks, secret, at_rest.version.refresh(secret), statement)
     record(PASSED_AT_KEY, clock)
 

@@ -141,7 +141,7 @@ def test_secrets_are_encrypted_at_rest(
     *,
     rke2: Rke2,
     encryption: Encryption,
-    own_secret: ProbeSecret,
+    probe_secret: ProbeSecret,
     wait: Wait,
     defer: Defer,
     record: Record,
@@ -158,7 +158,7 @@ def test_secrets_are_encrypted_at_rest(
     require_no_findings(
         check_all(
             lambda: check_encryption_enabled(status, cluster),
-            lambda: check_secret_encrypted(own_secret.create_and_read()),
+            lambda: check_secret_encrypted(probe_secret.create_and_read()),
         )
     )
 

@@ -225,8 +225,8 @@ class _PlanBuilder:
             # An error caused by empty results says nothing about the cluster or the test.
             return False
         finally:
-            fixtures["trial"].clean_up()
-            fixtures["own_secret"].remove()
+            fixtures["sandbox"].clean_up()
+            fixtures["probe_secret"].remove()
         return True
 
     def _build_fake_fixtures(self, gate: Gate) -> dict[str, Any]:
@@ -239,13 +239,13 @@ class _PlanBuilder:
             "record": lambda _name, _value: None,
             "wait": self._plan_wait,
             "applied_before": frozenset(),
-            "standing": {},
+            "current_verdicts": {},
             "statement": NotQueried,
             "defer": _reject_deferral,
-            "held": lambda *_gates: [],
-            "trial": DryRunSandbox(cluster, client, gate.id),
+            "recorded_facts": lambda *_gates: [],
+            "sandbox": DryRunSandbox(cluster, client, gate.id),
             "volume": self._volume,
-            "own_secret": ProbeSecret(cluster, client, RUN_PLACEHOLDER, client.log),
+            "probe_secret": ProbeSecret(cluster, client, RUN_PLACEHOLDER, client.log),
             "cleanup": DryRunCredentialCleanup(cluster, client, gate.id),
             "follow": lambda request, _line, **_: client.refresh([request])[request],
             "drill_context": DryRunContext(cluster, client, gate.id, DRILL_HEALTH_CHECKS),

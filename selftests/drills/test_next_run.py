@@ -24,7 +24,7 @@ def test_the_lock_of_a_dead_run_is_never_taken_silently(tmp_path):
         refused = runners.run(*C5)
         assert refused.status == 1
         assert "BLOCKED  C.5: ada holds the drill lock (taken at " in refused.text
-        assert f"\n  observed  run {dead_run}\n" in refused.screen
+        assert f"\n            run {dead_run}\n" in refused.screen
         assert "UNDO NOT CONFIRMED  C.5" in refused.text
         assert "--release-lock" not in refused.text, "the node has not recovered yet"
         inspection = runners.told_of(dead_run)
@@ -73,9 +73,9 @@ def test_a_stop_file_ends_the_run_before_its_next_change(tmp_path):
         assert "stop keepalived: sending" not in runners.titles("C.5")
         assert lab.inside(lab.unhealthy) == []
         assert not lab.inside(lab.locked)
-        again = runners.run(*C5)
-        assert "BLOCKED  C.5" in again.text
-        assert "a colleague stopped the drills" in again.text
+        next_run = runners.run(*C5)
+        assert "BLOCKED  C.5" in next_run.text
+        assert "a colleague stopped the drills" in next_run.text
 
 
 def test_of_two_runs_at_once_the_second_is_refused(tmp_path):
@@ -153,7 +153,7 @@ def test_a_failed_undo_gets_a_separate_row_and_sets_the_latch(tmp_path):
 
         latched = runners.run(*C5)
         assert "BLOCKED  C.5" in latched.text
-        assert "which blocks all drills\n  observed  C.6: the undo failed" in latched.text
+        assert "which blocks all drills\n            C.6: the undo failed" in latched.screen
         assert "cat ~/.rke2-acceptance/lab/latch" in latched.text
         cleared = runners.run("--clear-latch=grace: cp02 is back")
         assert (cleared.status, runners.undos) == (1, ["C.6.undo FAIL"])
@@ -168,5 +168,5 @@ def test_stale_preconditions_are_verified_again_before_a_server_is_stopped(tmp_p
         # The restore verifies both copies in any case.
         for gate, stale in (("F6-2", [p3, p1]), ("F6-3", [p1])):
             first = list(kinds(runners, gate))[: len(stale) + 1]
-            again = [f"prove {precondition} again: done" for precondition in stale]
-            assert first == [*again, "take the lock: sending"]
+            expected = [f"prove {precondition} again: done" for precondition in stale]
+            assert first == [*expected, "take the lock: sending"]

@@ -97,7 +97,7 @@ def test_several_labs_run_concurrently(tmp_path):
         for lab in labs:
             lab.stop()
     assert all(lab.process.returncode == 0 for lab in labs)
-    with pytest.raises(LabProcessError, match="has ended"):
+    with pytest.raises(LabProcessError, match="has exited"):
         labs[0].apply_phase("c")
 
 
@@ -108,7 +108,7 @@ def test_several_labs_run_concurrently(tmp_path):
         (["serve", "--phase=z"], "no phase `z`"),
         (["serve", "--rtt=soon"], "`soon` is not a round-trip time"),
         (["serve", "--scenario=/nowhere.yaml"], "/nowhere.yaml: the scenario cannot be read"),
-        (["serve", "--scenario=/dev/zero"], "/dev/zero: not a scenario: it is no regular file"),
+        (["serve", "--scenario=/dev/zero"], "/dev/zero: not a scenario: it is not a regular file"),
         (["describe", "--reports=/dev/zero"], "lab: /dev/zero/.lab: Not a directory"),
         (["frobnicate"], "invalid choice"),
     ],

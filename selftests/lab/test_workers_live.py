@@ -168,7 +168,7 @@ async def test_a_slow_boot_makes_the_node_unknown(lab):
 @live_test(phase="w")
 async def test_only_root_reboots(lab):
     result = await lab.run(NODE, "systemctl reboot")
-    assert (result.rc, said.out) == (1, "")
+    assert (result.rc, result.out) == (1, "")
     assert "Interactive authentication required." in result.err
 
 

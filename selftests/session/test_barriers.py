@@ -55,7 +55,7 @@ def restore(ledger):
 
 
 def standing(ledger, identity):
-    found = ledger.read().now.get_records(identity)
+    found = ledger.read().current.get_records(identity)
     return {key: record.verdict for key, record in found.items()}
 
 
@@ -196,7 +196,7 @@ def test_phase_0_after_the_old_cluster_was_rolled_back_is_the_new_ones(ledger):
     decide(ledger, *B)
     for row in [*ROWS, "0.8"]:
         (record,) = [each for each in ledger.lines() if each.fields.get("gate") == row][:1]
-        ledger.append(LineKind.GATE, **record.to_fields)
+        ledger.append(LineKind.GATE, **record.fields)
     bind(ledger, OTHER)
     assert standing(ledger, OTHER) == dict.fromkeys(ROWS, Verdict.PASS)
     assert in_the_way(ledger, identity=OTHER) == []
@@ -231,7 +231,7 @@ def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path):
     assert said["0.4"] == "FAIL"
     assert {said[gate] for gate in B} == {"BLOCKED"}
     again = f"waits for 0.4 (FAIL)\n  next    pytest --gate=0.4 {' '.join(target)}"
-    assert "STOP  0.4" in red.redact_text
+    assert "STOP  0.4" in red.text
 
     blocked = suite(*target, "--gate=B.4,C.4")
     assert again in blocked.text

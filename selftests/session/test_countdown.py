@@ -42,7 +42,7 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with taken_for_real(tmp_path, 60.0) as target:
         run = Attended.start(f"--gate={READ},C.5,C.6,C.7", *target, "--authorize=Ada")
-        run.wait_until("the first change in ")
+        run.until("first change in ")
         run.type(CTRL_C)
         ended = run.end()
     assert ended.status == 2, ended.text
@@ -50,12 +50,12 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
     assert verdicts(tmp_path)["C.5"] == "UNKNOWN"
     assert not verdicts(tmp_path).keys() & {"C.6", "C.7"}
     assert "interrupted before the first change (SIGINT): nothing was changed" in ended.text
-    shown = ended.text.partition("the first change in ")[0]
+    shown = ended.text.partition("first change in ")[0]
     for text in (
         "lab is a real cluster. Ada authorizes C.5, C.6 until ",
         "stop keepalived, <vip-owner>: systemctl stop keepalived.service",
         "stop rke2-server, <target>: systemctl stop rke2-server.service",
-        "expected: at most one gap in the API, 1.2 s at the longest",
+        "expected: at most one API outage of up to 1.2 s",
         "undo: by this run; if it dies, by <target> itself within 20 s",
     ):
         assert text in shown
@@ -85,7 +85,7 @@ def test_a_rehearsal_is_not_announced(tmp_path):
     run = Attended.start("--lab", f"--reports={tmp_path}", f"--gate={READ},C.5", "--authorize=Ada")
     ended = run.end()
     assert ended.status == 0, ended.text
-    assert "the first change in" not in ended.text
+    assert "first change in" not in ended.text
 
 
 def test_what_is_only_perhaps_changed_is_announced_as_that_and_its_latch_comes_first(
@@ -97,13 +97,13 @@ def test_what_is_only_perhaps_changed_is_announced_as_that_and_its_latch_comes_f
     options = ("--authorize=Ada", "--scope=G.4,G.9")
     with taken_for_real(tmp_path, 60.0, "g", plaintext) as target:
         run = Attended.start("--gate=G.4,G.9", *target, *options)
-        run.wait_until("the first change in ")
+        run.until("first change in ")
         run.type(CTRL_C)
         ended = run.end()
     assert ended.status == 2, ended.text
-    shown = ended.text.partition("the first change in ")[0]
+    shown = ended.text.partition("first change in ")[0]
     for text in (
-        "expected: no undo: a Secret that is deleted does not come back",
+        "expected: no undo: a deleted Secret cannot be restored",
         "only, if its value is plaintext, and --authorize=NAME --scope=G.4 is given: take the lock",
         ", delete an exposed Secret on the Kubernetes API",
         "edit what Git manages, the Kubernetes API: PATCH /api/v1/namespaces/<namespace>/",

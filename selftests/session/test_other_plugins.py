@@ -49,10 +49,10 @@ def test_a_failed_drill_is_not_repeated(with_plugin, drill, tmp_path, how):
     assert sum(line.get("step") == "begin" for line in lines) == 1
     assert [line["verdict"] for line in lines if line["kind"] == "gate"] == ["FAIL"]
     assert ended.status == 1
-    assert "another plugin wanted to repeat C.5" in ended.text
+    assert "another plugin tried to repeat C.5" in ended.text
 
 
 def test_no_time_limit_cuts_a_drill(with_plugin, drill):
     ended = with_plugin(CUTS, *drill)
     assert ended.status == 0, ended.text
-    assert "time limit was switched off" in ended.text
+    assert "timeout was disabled" in ended.text

@@ -57,7 +57,7 @@ def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict):
     made.not_run = NotRunError(verdict, "somebody says so")
     decided, summary = decide_verdict(made)
     assert decided is Verdict.UNKNOWN
-    assert f"C.1 can not be {verdict} (somebody says so)" in summary
+    assert f"C.1 cannot be {verdict} (somebody says so)" in summary
 
 
 def test_a_judgement_of_the_gate_fails():
@@ -88,7 +88,7 @@ def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown():
 @pytest.mark.parametrize(
     "error",
     [
-        InconclusiveError("rke-cp02 did not answer within 15 s"),
+        InconclusiveError("rke-cp02 timed out after 15 s"),
         KeyError("members"),
         json.JSONDecodeError("bad", "x", 0),
         ConnectionResetError("cut"),
@@ -148,7 +148,7 @@ def test_a_defect_names_itself_and_its_place():
         get_gate("no such gate")
     except KeyError as error:
         said = format_error(error)
-    assert "defect" in said
+    assert "a bug in this suite" in said
     assert "rke2_acceptance/gates/__init__.py:" in said
     assert "KeyError" in said
 

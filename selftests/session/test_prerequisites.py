@@ -44,7 +44,7 @@ def test_argo_cd_before_ceph_is_said_to_be_a_deviation():
     assert describe_skipped_phases(gates.Phase.F, CLUSTER, {}) == ""
     without = {key: verdict for key, verdict in everything.items() if key != "F2.class"}
     assert describe_skipped_phases(gates.Phase.G, CLUSTER, without).startswith(
-        "phase G is decided before F,"
+        "phase G runs before F,"
     )
     failed = everything | {"F1.ping": Verdict.FAIL, "W-2": Verdict.UNAUTHORIZED}
     assert "before W and F," in describe_skipped_phases(gates.Phase.G, CLUSTER, failed)

@@ -82,7 +82,7 @@ def test_a_stated_drill_is_not_made(tmp_path):
     said = ["--operator=Ada", *(f"--attest={gate}={SAID}" for gate in ("C.5", "C.6"))]
     ended = suite(*where, "--gate=C.5,C.6", *said, f"--junitxml={tmp_path / 'junit.xml'}")
     assert ended.status == 0, ended.text
-    assert "VIP failover: stated by Ada, " in ended.text
+    assert "VIP failover: attested by Ada, " in ended.text
     assert "2 ATTESTED" in ended.text
     junit = (tmp_path / "junit.xml").read_text()
     assert '<property name="stated_by" value="Ada"' in junit

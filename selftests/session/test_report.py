@@ -173,7 +173,7 @@ def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path):
     suite("--lab", "--gate=B.1", f"--reports={tmp_path}")
 
     page = owed.read_text()
-    assert "This run had not written its end" in page
+    assert "This run had not finished" in page
     assert ">B.2<" in page
     assert anchors.verify_log(tmp_path / "lab").problems == ()
 

@@ -76,7 +76,7 @@ def test_a_later_red_supersedes_an_earlier_green(tmp_path, reports):
         "    3 packets transmitted, 0 received, 100% packet loss, time 2003ms\n\n"
     )
     red = lab(reports, "--gate=B.4", f"--scenario={scenario}")
-    assert red.status == 1, red.redact_text
+    assert red.status == 1, red.text
     blocked = lab(reports, "--gate=C.1")
     assert blocked.status == 1
     assert "waits for B.4 (FAIL)" in blocked.text
@@ -128,7 +128,7 @@ def test_a_killed_run_leaves_a_log_that_verifies_and_the_next_tells(reports, med
     assert meddled("B.3", "signal.raise_signal(signal.SIGKILL)").status == -9
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS"}
     after = lab(reports, "--gate=B.1")
-    assert (after.status, "did not end" in after.text) == (0, True), after.text
+    assert (after.status, "was killed before it finished" in after.text) == (0, True), after.text
     assert len(list(reports.glob("lab/2*.html"))) == 2
 
 

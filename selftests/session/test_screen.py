@@ -48,10 +48,10 @@ def test_one_fail_fits_a_screen_and_ends_with_what_it_means(tmp_path, columns, c
     lines = ended.screen.splitlines()
     assert len(lines) <= 25
     assert [e for e in lines if len(e) > columns and tmp_path.name not in e] == []
-    assert "STOP  C.3  2 nodes hold the VIP 10.72.0.20, must be 1" in ended.text
+    assert "STOP  C.3  2 nodes hold the VIP 10.72.0.20, expected 1" in ended.text
     assert lines[-1] == "  Do not start phase F6."
     assert "\x1b" not in ended.screen
-    assert re.findall(r"(\S+): C.3 fails, holds the VIP", page(tmp_path)) == [
+    assert re.findall(r"(\S+): C.3 failed, holds the VIP", page(tmp_path)) == [
         "<title>rke-cp01",
         "<title>rke-cp03",
     ]
@@ -64,10 +64,10 @@ def test_one_fail_fits_a_screen_and_ends_with_what_it_means(tmp_path, columns, c
 def test_one_cause_is_told_once(tmp_path, capsys):
     text = run(tmp_path, "c-cp02-silent", "-m", "gate_c").text
     assert re.findall("(?m)^UNKNOWN.*", text) == [
-        "UNKNOWN  rke-cp02 does not answer: C.1 and C.3 x 3 not decided"
+        "UNKNOWN  rke-cp02 is unreachable: C.1 and C.3 x 3 inconclusive"
     ]
-    assert page(tmp_path).count('class="node silent"') == 1
-    assert page(tmp_path).count('<details class="asked" open>') == 4  # C.1, and C.3 of each node
+    assert page(tmp_path).count('class="node unreachable"') == 1
+    assert page(tmp_path).count('<details class="result" open>') == 4  # C.1, and C.3 of each node
     main(["status", f"--reports={tmp_path}"])
     assert "\nnext: pytest --gate=C.1,C.3 --lab" in capsys.readouterr().out
 
@@ -85,13 +85,13 @@ def test_a_drill_tells_its_steps_what_ctrl_c_does_and_that_it_is_undone(tmp_path
     )
     told = (
         "| drill C.5, VIP failover | authorized by ops until",
-        "safety net: rke-cp01 starts keepalived by itself at",
+        "undo timer: rke-cp01 starts keepalived by itself at",
         "Z  STOP   keepalived on rke-cp01",
-        "  PASS  C.5  VIP failover: API away",
+        "  PASS  C.5  VIP failover: API unavailable",
         "  UNDONE     keepalived runs on 3 of 3",
     )
     assert sorted(told, key=text.index) == list(told)
-    assert "s away so far.  Ctrl-C once = stop safely and undo." in text
+    assert "s of downtime so far.  Ctrl-C once = stop safely and undo." in text
     assert re.search(r"allowed [\d.]+ s. Undone: yes", page(tmp_path))
     assert {"allowed", "outage"} <= set(re.findall(r'<rect class="(\w+)"', page(tmp_path)))
 
@@ -129,15 +129,15 @@ def test_a_frozen_restore_is_fifteen_lines_in_all(tmp_path):
 
 def test_rows_that_do_not_fit_are_counted_and_a_terminal_shows_them_meanwhile():
     shown = []
-    live = SimpleNamespace(tty=True, show=shown.extend, say=lambda _: None)
+    live = SimpleNamespace(is_tty=True, print_results=shown.extend, show_progress=lambda _: None)
     rows = RowBuffer(live, 20, has_restore=False)
     for number in range(20):
         verdict = Verdict.FAIL if number == 7 else Verdict.PASS
         gate = f"H{number}"
         rows.add_gate_row(SimpleNamespace(gate=gate, key=gate, verdict=verdict, facts={}), [gate])
-    assert (shown, len(live.above)) == ([], 20)
+    assert (shown, len(live.preview_lines)) == ([], 20)
     rows.flush_rows(5)
-    assert (shown, live.above) == (["  PASS  H0, H1, H2, H3 and 15 more", "H7"], [])
+    assert (shown, live.preview_lines) == (["  PASS  H0, H1, H2, H3 and 15 more", "H7"], [])
 
 
 def test_what_is_alike_is_told_once_and_no_finding_loses_its_details():
@@ -149,8 +149,8 @@ def test_what_is_alike_is_told_once_and_no_finding_loses_its_details():
         [SimpleNamespace(found={"findings": findings}, verdict=Verdict.FAIL, summary="")]
     )
     assert headline == "cp1: no route"
-    assert rows["seen"] == ["rc 1", "the same on cp2", "cp3: no link", "- rc 1"]
-    assert rows["look"] == ["on cp1, cp2 and cp3: ip route"]
+    assert rows["observed"] == ["rc 1", "the same on cp2", "cp3: no link", "- rc 1"]
+    assert rows["next"] == ["on cp1, cp2 and cp3: ip route"]
 
 
 def test_a_command_for_several_hosts_stands_once_and_whole_on_a_narrow_screen():
@@ -158,7 +158,7 @@ def test_a_command_for_several_hosts_stands_once_and_whole_on_a_narrow_screen():
         {"seen": e, "look": f"change nothing; on {e}: journalctl -n 50"} for e in ("a, b", "c")
     ]
     record = SimpleNamespace(found={"findings": looks}, verdict=Verdict.FAIL, summary="")
-    (look,) = summarize_findings([record])[1]["look"]
+    (look,) = summarize_findings([record])[1]["next"]
     assert [each.strip() for each in wrap_text("", look, keep_commands=True, max_width=32)] == [
         "change nothing; on a, b and c:",
         "journalctl -n 50",
@@ -170,7 +170,7 @@ def test_a_command_for_several_hosts_stands_once_and_whole_on_a_narrow_screen():
 
 @pytest.mark.parametrize(
     ("gaps", "said"),
-    [([0.41, 0.44], "API away 0.4 s twice"), ([0.2, 1.8], "API away twice, at most 1.8 s")],
+    [([0.41, 0.44], "API unavailable 0.4 s twice"), ([0.2, 1.8], "API unavailable twice, at most 1.8 s")],
 )
 def test_outages_of_different_lengths_are_not_told_as_alike(gaps, said):
     lane = {"gaps": [{"seconds": each} for each in gaps], "longest": max(gaps)}
@@ -179,7 +179,7 @@ def test_outages_of_different_lengths_are_not_told_as_alike(gaps, said):
 
 def test_a_line_for_known_hosts_can_be_copied_whole():
     line = f"[127.0.0.1]:34579 ssh-ed25519 AAAA{'C' * 64}"
-    assert wrap_text("  look    ", line, keep_commands=True, max_width=60) == [f"  look    {line}"]
+    assert wrap_text("  diagnose  ", line, keep_commands=True, max_width=60) == [f"  diagnose  {line}"]
 
 
 @pytest.mark.parametrize(
@@ -199,10 +199,10 @@ def test_nothing_of_pytests_own_stands_around_a_command_or_a_refusal(tmp_path, w
 def test_a_changed_host_key_is_not_lost_among_many_causes(tmp_path):
     text = run(tmp_path, "nodes-we-may-not-enter", "-m", "health").text
     assert "THE HOST KEY OF rke-cp03" in text
-    assert len(re.findall(r"(?m)^UNKNOWN .*rke-cp02 .*refuses to log", text)) == 1
+    assert len(re.findall(r"(?m)^UNKNOWN .*rke-cp02 .*rejected the login", text)) == 1
 
 
 def test_a_refusing_api_is_one_cause(tmp_path):
     text = run(tmp_path, "join/api-forbids-nodes", "-m", "gate_d", phase=Phase.D).text
     (card,) = re.findall("(?m)^UNKNOWN.*", text)
-    assert card.startswith("UNKNOWN  the API answers HTTP 403: D.1")
+    assert card.startswith("UNKNOWN  the API returned HTTP 403: D.1")

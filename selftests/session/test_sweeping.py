@@ -86,8 +86,8 @@ def test_whose_they_are(lines, there, dead, living, others):
         log(*lines, *started("me")), there, "me", lambda run: run == "b", 2.0
     )
     assert [each.name for each in found] == dead
-    assert [name for name in notes if "is running" in notes[name]] == living
-    assert [name for name in notes if "not in this log" in notes[name]] == others
+    assert [name for name in notes if "is still running" in notes[name][0]] == living
+    assert [name for name in notes if "not in this log" in notes[name][0]] == others
     assert all(each.uid == f"uid of {each.name}" for each in found)
 
 
@@ -158,16 +158,16 @@ GONE = ("remove Namespace x", "done", "me")
         ([], ""),
         ([SPACE, POD], ""),
         ([SPACE, POD, ("remove Namespace x", "sending", "me")], ""),
-        ([SPACE, POD, GONE], "Namespace x is removed, and gone, with Pod web"),
-        ([SPACE, POD, ("remove Pod web", "done"), GONE], "Namespace x is removed, and gone"),
-        ([SPACE, POD, GONE, GONE], "Namespace x is removed, and gone, with Pod web"),
+        ([SPACE, POD, GONE], "Namespace x was removed, including Pod web"),
+        ([SPACE, POD, ("remove Pod web", "done"), GONE], "Namespace x was removed"),
+        ([SPACE, POD, GONE, GONE], "Namespace x was removed, including Pod web"),
         # What another run had left is told elsewhere.
         ([("remove Namespace y", "done", "dead"), SPACE], ""),
         # Of two gates, the one that was interrupted.
         ([SPACE, POD, GONE, ("make Namespace y", "done")], ""),
         (
             [("make Secret default/s", "sending"), ("remove Secret default/s", "done", "me")],
-            "Secret default/s is removed, and gone",
+            "Secret default/s was removed",
         ),
         ([("make marker 1", "done"), ("remove marker 1", "done")], ""),
         ([("arm the undo", "done")], ""),

@@ -27,7 +27,7 @@ class Folder:
             "-p", "no:hypothesispytest", f"--junitxml={junit}", *arguments, cwd=self.path, **more
         )
         assert "Traceback" not in ended.text, ended.text
-        assert "defect of this suite" not in ended.text, ended.text
+        assert "bug in this suite" not in ended.text, ended.text
         self.decided = {}
         for case in ET.parse(junit).iter("testcase") if junit.exists() else ():
             if told := {each.get("name"): each.get("value") for each in case.iter("property")}:

@@ -90,7 +90,7 @@ def test_modules_answer_or_say_that_they_cannot(folder):
             ("host.ansible('ping')", "UNKNOWN", "around the bastion"),
             ("assert host.system_info.distribution == 'ubuntu'", "PASS"),
             ("assert host.run('false').rc == 0", "FAIL"),
-            ("host.check_output('false')", "UNKNOWN", "ended with 1"),
+            ("host.check_output('false')", "UNKNOWN", "exited with status 1"),
             ("assert get_host('ops01').check_output('hostname') == 'wetopi-ops01'", "PASS"),
             ("get_host('local://')", "UNKNOWN", "no host", "ops01"),
         ]

@@ -28,7 +28,7 @@ _DEFAULT_HANDLERS: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers]
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _signals_are_heard():
+def _default_signal_handlers():
     """Restore the default handling of SIGINT and SIGHUP for processes that selftests start.
 
     `make check &` in a script ignores SIGINT, and `nohup` ignores SIGHUP. Child processes inherit
@@ -39,5 +39,5 @@ def _signals_are_heard():
         if original[signum] is signal.SIG_IGN:
             signal.signal(signum, handler)
     yield
-    for signum, former in original.items():
-        signal.signal(signum, former)
+    for signum, handler in original.items():
+        signal.signal(signum, handler)

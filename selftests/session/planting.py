@@ -44,12 +44,12 @@ class Planted:
     Attributes:
         folder: The test's directory. Its `reports` and `tmp` subdirectories are searched.
         values: The secrets, keyed by where they were planted.
-        passing: The contents of the temporary files that existed during the runs, by name.
+        temporary_files: The contents of the temporary files that existed during the runs, by name.
     """
 
     folder: Path
     values: dict[str, str] = field(default_factory=dict)
-    passing: dict[str, bytes] = field(default_factory=dict)
+    temporary_files: dict[str, bytes] = field(default_factory=dict)
 
     @property
     def reports(self):
@@ -125,7 +125,7 @@ class Planted:
         return path
 
     def _stderr_messages(self):
-        """What commands complain of: by name, in a URL, encoded, in a sentence, cut in two."""
+        """Yield stderr messages with secrets: named, in a URL, encoded, in prose or truncated."""
         yield f"password={self.plant('stderr, a password')}"
         yield f"token: {self.plant('stderr, a token')}"
         yield f"Authorization: Bearer {self.plant('stderr, a bearer')}"
@@ -160,14 +160,14 @@ class Planted:
         variables = {name: self.plant(options) for name, options in ENVIRONMENT.items()}
         variables["BUILD_TAG"] = f"password={self.plant('the environment, for the report')}"
         options = ["--lab", f"--reports={self.reports}", f"--junitxml={self.reports / 'junit.xml'}"]
-        with watch_files(temporary, self.passing):
+        with watch_files(temporary, self.temporary_files):
             return begin(
                 *options, *arguments, limit=TIMEOUT_SECONDS, TMPDIR=str(temporary), **variables
             )()
 
     def found(self, ended):
         """Return the secrets that leaked, in any encoding, to files, console or command lines."""
-        texts = {"the console": ended.text.encode(), **self.passing, **dict(self._files())}
+        texts = {"the console": ended.text.encode(), **self.temporary_files, **dict(self._files())}
         return [
             f"{where}: {name}"
             for where, text in texts.items()
@@ -189,7 +189,7 @@ class Planted:
 
 
 @contextmanager
-def watch_files(folder, seen):
+def watch_files(folder, contents):
     """Record the contents of the directory's files, including files that are deleted again."""
     stop = threading.Event()
 
@@ -199,7 +199,7 @@ def watch_files(folder, seen):
                 with suppress(OSError):
                     if path.is_file():
                         name = f"temporary file {path.relative_to(folder)}"
-                        seen[name] = max(seen.get(name, b""), path.read_bytes(), key=len)
+                        contents[name] = max(contents.get(name, b""), path.read_bytes(), key=len)
 
     watcher = threading.Thread(target=poll, daemon=True)
     watcher.start()

@@ -1,4 +1,4 @@
-"""Runs the suite on a terminal of its own, as an operator who sits before it."""
+"""A helper that runs the suite on a pseudo-terminal, like an interactive operator."""
 
 from __future__ import annotations
 
@@ -11,57 +11,59 @@ from dataclasses import dataclass, field
 from selftests.project.tree import ROOT
 from selftests.session.suite import Ended, environment
 
-_LIMIT = 60.0
+_TIMEOUT_SECONDS = 60.0
 
 
 @dataclass
-class Attended:
-    """A run on a terminal.
+class TerminalRun:
+    """A run of the suite on a pseudo-terminal.
 
     Attributes:
-        shown: all that was printed so far.
+        output: Everything that the run has printed so far.
     """
 
     pid: int
     terminal: int
-    shown: str = field(default="")
+    output: str = field(default="")
 
     @classmethod
     def start(cls, *args):
-        """`pytest …` with stdin, stdout and stderr on a new terminal."""
-        program = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *args]
+        """Start pytest with stdin, stdout and stderr on a new terminal."""
+        argv = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *args]
         pid, terminal = pty.fork()
         if pid == 0:
             os.chdir(ROOT)
-            os.execve(sys.executable, program, environment(COLUMNS="160"))
+            os.execve(sys.executable, argv, environment(COLUMNS="160"))
         return cls(pid, terminal)
 
-    def until(self, text):
-        """Read what is printed until that text is there.
+    def wait_for(self, text):
+        """Read the output until it contains the text.
 
         Raises:
-            AssertionError: the run ended, or took too long.
+            AssertionError: The run ended first, or printed nothing for too long.
         """
-        while text not in self.shown:
-            assert self._read(), f"never shown: {text}\n{self.shown}"
+        while text not in self.output:
+            assert self._read(), f"the run ended without printing: {text}\n{self.output}"
 
     def type(self, keys):
+        """Send the keys to the run."""
         os.write(self.terminal, keys)
 
     def end(self):
-        """Read to the end."""
+        """Wait for the run to exit and return its result."""
         while self._read():
             pass
         _, status = os.waitpid(self.pid, 0)
         os.close(self.terminal)
-        return Ended(os.waitstatus_to_exitcode(status), self.shown)
+        return Ended(os.waitstatus_to_exitcode(status), self.output)
 
     def _read(self):
-        ready, _, _ = select.select([self.terminal], [], [], _LIMIT)
-        assert ready, f"silent for {_LIMIT:.0f} s:\n{self.shown}"
+        """Read more output, and return False when the terminal has been closed."""
+        ready, _, _ = select.select([self.terminal], [], [], _TIMEOUT_SECONDS)
+        assert ready, f"no output for {_TIMEOUT_SECONDS:.0f} s:\n{self.output}"
         try:
             data = os.read(self.terminal, 65536)
         except OSError:
             return False
-        self.shown += data.decode(errors="replace")
+        self.output += data.decode(errors="replace")
         return bool(data)

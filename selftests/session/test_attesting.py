@@ -1,4 +1,4 @@
-"""Statements: which gates take one, whose they are, and how long they count."""
+"""Tests of attestations: which gates accept one, who made it, and how long it counts."""
 
 import re
 from argparse import Namespace
@@ -14,13 +14,13 @@ from rke2_acceptance.session.order import attesting
 from selftests.components.world import wetopi
 
 
-def test_statements_are_read_once_each_and_on_one_line():
-    given = attesting.parse_attest_options(["0.3=seen in the settings,\n  a=b", "0.6=all eight"])
-    assert given == {"0.3": "seen in the settings, a=b", "0.6": "all eight"}
+def test_attestations_are_parsed_by_gate_and_joined_into_one_line():
+    parsed = attesting.parse_attest_options(["0.3=seen in the settings,\n  a=b", "0.6=all eight"])
+    assert parsed == {"0.3": "seen in the settings, a=b", "0.6": "all eight"}
 
 
 @pytest.mark.parametrize(
-    ("statements", "why"),
+    ("values", "message"),
     [
         (["0.3"], "is not GATE=TEXT"),
         (["0.3= "], "is not GATE=TEXT"),
@@ -42,38 +42,40 @@ def test_statements_are_read_once_each_and_on_one_line():
         (["9.9=a"], "there is no gate 9.9"),
     ],
 )
-def test_what_cannot_be_stated_is_refused(statements, why):
-    with pytest.raises(pytest.UsageError, match=re.escape(why)) as refused:
-        attesting.parse_attest_options(statements)
-    assert "hunter2" not in str(refused.value)
-    assert str(refused.value).isprintable()
+def test_invalid_attestations_are_rejected(values, message):
+    with pytest.raises(pytest.UsageError, match=re.escape(message)) as raised:
+        attesting.parse_attest_options(values)
+    assert "hunter2" not in str(raised.value)
+    assert str(raised.value).isprintable()
 
 
-def test_an_earlier_statement_counts_with_its_own_name_and_date():
-    said = attesting.create_statement("0.3", "seen", "ada")
-    for verdict, facts, counts in (
-        (Verdict.ATTESTED, {"attested": said.to_log_fields()}, said),
-        (Verdict.UNKNOWN, {"attested": said.to_log_fields()}, None),
+def test_a_recorded_attestation_keeps_its_name_and_date():
+    attestation = attesting.create_statement("0.3", "seen", "ada")
+    for verdict, facts, expected in (
+        (Verdict.ATTESTED, {"attested": attestation.to_log_fields()}, attestation),
+        (Verdict.UNKNOWN, {"attested": attestation.to_log_fields()}, None),
         (Verdict.ATTESTED, {}, None),
         (Verdict.ATTESTED, {"attested": "seen"}, None),
-        (Verdict.ATTESTED, {"attested": said.to_log_fields() | {"name": ""}}, None),
+        (Verdict.ATTESTED, {"attested": attestation.to_log_fields() | {"name": ""}}, None),
     ):
         record = SimpleNamespace(gate="0.3", verdict=verdict, facts=facts)
-        assert attesting.get_recorded_statement(record) == counts
+        assert attesting.get_recorded_statement(record) == expected
 
 
-def test_no_statement_stands_for_what_the_inventory_gives_access_to(monkeypatch):
-    left = ["rke-cp01"]
+def test_a_gate_that_can_be_measured_cannot_be_attested(monkeypatch):
+    items_to_attest = ["rke-cp01"]
     monkeypatch.setattr(
-        attesting, "get_gate", lambda e: replace(get_gate(e), list_items_to_attest=lambda _: left)
+        attesting,
+        "get_gate",
+        lambda gate_id: replace(get_gate(gate_id), list_items_to_attest=lambda _: items_to_attest),
     )
     attesting.require_statements_usable(["0.6"], {"0.6"}, wetopi())
-    left.clear()
+    items_to_attest.clear()
     with pytest.raises(pytest.UsageError, match=r"wetopi\.yaml gives access to all of it"):
         attesting.require_statements_usable(["0.6"], {"0.6"}, wetopi())
 
 
-def test_a_gate_without_a_statement_says_how_to_make_one():
+def test_a_missing_attestation_shows_the_command_that_gives_one():
     error = attesting.missing_statement_error(get_gate("0.3"))
     assert isinstance(error, InconclusiveError)
     assert "--gate=0.3 --attest=" in str(error)
@@ -81,7 +83,7 @@ def test_a_gate_without_a_statement_says_how_to_make_one():
 
 
 @pytest.mark.parametrize(
-    ("verdict", "said"),
+    ("verdict", "expected"),
     [
         (Verdict.PASS, "0.6 was measured: your attestation was not needed"),
         (Verdict.ATTESTED, ""),
@@ -90,38 +92,41 @@ def test_a_gate_without_a_statement_says_how_to_make_one():
         (None, "0.6 is not reached: your attestation does not count"),
     ],
 )
-def test_what_becomes_of_a_statement_is_told(verdict, said):
-    told = list(attesting.describe_unused_statements(["0.6"], {"0.6": verdict} if verdict else {}))
-    assert len(told) == bool(said)
-    assert all(each.startswith(said) for each in told)
+def test_an_unused_attestation_is_reported(verdict, expected):
+    messages = list(
+        attesting.describe_unused_statements(["0.6"], {"0.6": verdict} if verdict else {})
+    )
+    assert len(messages) == bool(expected)
+    assert all(message.startswith(expected) for message in messages)
 
 
-NAMES = ("operator", "authorize", "clear_latch", "release_lock")
+NAME_OPTIONS = ("operator", "authorize", "clear_latch", "release_lock")
 
 
-def named(option, value):
-    return Namespace(**dict.fromkeys(NAMES) | {option: value})
+def options_with(option, value):
+    """Return parsed options in which only this name option is set."""
+    return Namespace(**dict.fromkeys(NAME_OPTIONS) | {option: value})
 
 
-@pytest.mark.parametrize("option", NAMES)
+@pytest.mark.parametrize("option", NAME_OPTIONS)
 @pytest.mark.parametrize(
     "value",
     [
         *("Ada\u202eecarG", "Ada: token=hunter2hunter2", "Ada\x1b[2J: x"),
-        # Nobody: a mark on no letter, punctuation, space, a reason without a name.
+        # These name no person: a lone accent, punctuation, a space, or only a reason.
         *("\u0301", "-", " ", "\u0301: it is repaired", "?: it is repaired", "Ada: ."),
     ],
 )
-def test_nobody_is_named_by_what_reads_as_something_else(option, value):
-    with pytest.raises(pytest.UsageError) as refused:
-        parsing.normalize_name_options(named(option, value))
-    assert f"--{option.replace('_', '-')}: " in str(refused.value)
-    assert "hunter2" not in str(refused.value)
-    assert str(refused.value).isprintable()
+def test_misleading_or_empty_names_are_rejected(option, value):
+    with pytest.raises(pytest.UsageError) as raised:
+        parsing.normalize_name_options(options_with(option, value))
+    assert f"--{option.replace('_', '-')}: " in str(raised.value)
+    assert "hunter2" not in str(raised.value)
+    assert str(raised.value).isprintable()
 
 
-@pytest.mark.parametrize("option", NAMES)
+@pytest.mark.parametrize("option", NAME_OPTIONS)
 def test_names_are_kept_on_one_line(option):
-    given = named(option, " Ada\n Lovelace:\t\u00fcber, na\u00efve\x85B.1 PASS ")
-    parsing.normalize_name_options(given)
-    assert getattr(given, option) == "Ada Lovelace: \u00fcber, na\u00efve B.1 PASS"
+    options = options_with(option, " Ada\n Lovelace:\t\u00fcber, na\u00efve\x85B.1 PASS ")
+    parsing.normalize_name_options(options)
+    assert getattr(options, option) == "Ada Lovelace: \u00fcber, na\u00efve B.1 PASS"

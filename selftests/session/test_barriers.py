@@ -1,4 +1,4 @@
-"""Phase B stands on six rows of phase 0, and phase E on the last restore."""
+"""Phase B requires six gates of phase 0, and phase E requires the latest restore."""
 
 import pytest
 
@@ -17,14 +17,14 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
-RESTORED = ["F6-3", "F6-3.journal", "F6-1R", "F6-2R"]
-ROWS = ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
-OTHERS = ["0.1", "0.3", "0.8"]
+RESTORE_GATES = ["F6-3", "F6-3.journal", "F6-1R", "F6-2R"]
+REQUIRED = ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
+NOT_REQUIRED = ["0.1", "0.3", "0.8"]
 B = [gate.id for gate in gates.list_phase_gates(gates.Phase.B)]
 IDENTITY = "ab" * 32
 OTHER = "cd" * 32
-RED = [Verdict.FAIL, Verdict.UNKNOWN]
-OPEN_TOKEN = """
+FAILING_VERDICTS = [Verdict.FAIL, Verdict.UNKNOWN]
+READABLE_TOKEN_SCENARIO = """
 name: the token file can be read by everybody
 files:
   - {path: ansible/files/rke2/node-token, mode: "0644"}
@@ -36,96 +36,112 @@ def ledger(tmp_path):
     return Ledger.open(tmp_path, "lab", run=RUN)
 
 
-def decide(ledger, *names, verdict=Verdict.PASS):
+def record_verdicts(ledger, *names, verdict=Verdict.PASS):
+    """Record the verdict for the named gates."""
     write(ledger, map(gates.get_gate, names), verdict=verdict)
 
 
 def bind(ledger, identity=IDENTITY):
+    """Record that the log now belongs to this cluster."""
     ledger.append(LineKind.IDENTITY, identity=identity)
 
 
-def first(ledger, gate="B.1"):
+def suggested_options(ledger, gate="B.1"):
+    """Return the options that the suite suggests for unblocking the gate."""
     return " ".join(
-        suggest_unblocking_options(gates.get_gate(gate), None, CLUSTER, standing(ledger, None))
+        suggest_unblocking_options(
+            gates.get_gate(gate), None, CLUSTER, current_verdicts(ledger, None)
+        )
     )
 
 
 def restore(ledger):
+    """Record the start of a restore, which makes earlier verdicts stale."""
     ledger.append(LineKind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
 
 
-def standing(ledger, identity):
-    found = ledger.read().current.get_records(identity)
-    return {key: record.verdict for key, record in found.items()}
+def current_verdicts(ledger, identity):
+    """Return the current verdicts of this cluster by gate key."""
+    records = ledger.read().current.get_records(identity)
+    return {key: record.verdict for key, record in records.items()}
 
 
-def in_the_way(ledger, gate="B.1", identity=IDENTITY):
+def blockers(ledger, gate="B.1", identity=IDENTITY):
+    """Return a description of each unsatisfied prerequisite of the gate."""
     needed = list_prerequisite_keys(gates.get_gate(gate), None, CLUSTER)
-    return describe_unsatisfied(needed, standing(ledger, identity))
+    return describe_unsatisfied(needed, current_verdicts(ledger, identity))
 
 
 @pytest.mark.parametrize("gate", B)
-def test_every_gate_of_b_needs_the_six_rows(ledger, gate):
-    assert in_the_way(ledger, gate, None) == [f"{row} (not run yet)" for row in ROWS]
-    decide(ledger, *ROWS)
-    assert in_the_way(ledger, gate, None) == []
+def test_every_gate_of_b_requires_six_gates_of_phase_0(ledger, gate):
+    assert blockers(ledger, gate, None) == [
+        f"{prerequisite} (not run yet)" for prerequisite in REQUIRED
+    ]
+    record_verdicts(ledger, *REQUIRED)
+    assert blockers(ledger, gate, None) == []
 
 
-@pytest.mark.parametrize("row", ROWS)
-def test_one_row_without_a_verdict_bars_b(ledger, row):
-    decide(ledger, *(each for each in [*ROWS, *OTHERS] if each != row))
-    assert in_the_way(ledger, identity=None) == [f"{row} (not run yet)"]
-    assert first(ledger) == f"--gate={row}"
+@pytest.mark.parametrize("prerequisite", REQUIRED)
+def test_a_prerequisite_without_a_verdict_blocks_b(ledger, prerequisite):
+    record_verdicts(
+        ledger, *(other for other in [*REQUIRED, *NOT_REQUIRED] if other != prerequisite)
+    )
+    assert blockers(ledger, identity=None) == [f"{prerequisite} (not run yet)"]
+    assert suggested_options(ledger) == f"--gate={prerequisite}"
 
 
-@pytest.mark.parametrize("verdict", RED)
-@pytest.mark.parametrize("row", ROWS)
-def test_one_red_row_bars_b_until_it_is_green(ledger, row, verdict):
-    decide(ledger, *ROWS, *OTHERS)
-    decide(ledger, row, verdict=verdict)
-    assert in_the_way(ledger, identity=None) == [f"{row} ({verdict})"]
-    assert first(ledger) == f"--gate={row}"
-    decide(ledger, row)
-    assert in_the_way(ledger, identity=None) == []
+@pytest.mark.parametrize("verdict", FAILING_VERDICTS)
+@pytest.mark.parametrize("prerequisite", REQUIRED)
+def test_a_failed_prerequisite_blocks_b_until_it_passes(ledger, prerequisite, verdict):
+    record_verdicts(ledger, *REQUIRED, *NOT_REQUIRED)
+    record_verdicts(ledger, prerequisite, verdict=verdict)
+    assert blockers(ledger, identity=None) == [f"{prerequisite} ({verdict})"]
+    assert suggested_options(ledger) == f"--gate={prerequisite}"
+    record_verdicts(ledger, prerequisite)
+    assert blockers(ledger, identity=None) == []
 
 
-@pytest.mark.parametrize("verdict", RED)
-@pytest.mark.parametrize("row", OTHERS)
-def test_the_other_rows_are_judged_and_bar_nothing(ledger, row, verdict):
-    decide(ledger, *ROWS)
-    decide(ledger, row, verdict=verdict)
-    assert in_the_way(ledger, identity=None) == []
+@pytest.mark.parametrize("verdict", FAILING_VERDICTS)
+@pytest.mark.parametrize("prerequisite", NOT_REQUIRED)
+def test_the_other_gates_of_phase_0_do_not_block_b(ledger, prerequisite, verdict):
+    record_verdicts(ledger, *REQUIRED)
+    record_verdicts(ledger, prerequisite, verdict=verdict)
+    assert blockers(ledger, identity=None) == []
 
 
-@pytest.mark.parametrize("row", ROWS)
-def test_a_row_that_falls_later_makes_b_stale(ledger, row):
-    decide(ledger, *ROWS, *OTHERS)
+@pytest.mark.parametrize("prerequisite", REQUIRED)
+def test_a_prerequisite_that_fails_later_makes_b_stale(ledger, prerequisite):
+    record_verdicts(ledger, *REQUIRED, *NOT_REQUIRED)
     bind(ledger)
-    decide(ledger, *B)
-    decide(ledger, row, verdict=Verdict.FAIL)
-    assert in_the_way(ledger) == [f"{row} (FAIL)"]
-    stale = {each.key: each.invalid_reason for each in list_gate_statuses(ledger.read())}
-    assert {stale[gate] for gate in B} == {f"it needs {row}, which is FAIL now"}
+    record_verdicts(ledger, *B)
+    record_verdicts(ledger, prerequisite, verdict=Verdict.FAIL)
+    assert blockers(ledger) == [f"{prerequisite} (FAIL)"]
+    stale = {status.key: status.invalid_reason for status in list_gate_statuses(ledger.read())}
+    assert {stale[gate] for gate in B} == {f"it needs {prerequisite}, which is FAIL now"}
     assert (
         advice.get_next_step(list_gate_statuses(ledger.read()), ledger.read())
-        == f"pytest --gate={row}"
+        == f"pytest --gate={prerequisite}"
     )
 
 
-def test_what_comes_first_of_all_is_told_whatever_is_asked(ledger):
-    assert {first(ledger, each) for each in ("B.1", "C.5", "E.0", "W-2", "G.9")} == {"-m gate_0"}
-    decide(ledger, *ROWS)
-    assert first(ledger, "C.5") == "-m gate_b"
-    decide(ledger, *B)
-    assert first(ledger, "F6-1") == "-m gate_c and not drill"
-    decide(ledger, "C.1", "C.2", "C.3")
-    assert first(ledger, "C.5") == "--gate=C.4"
-    decide(ledger, "C.4", "C.7", "C.8")
-    assert first(ledger, "F6-1") == "--gate=C.5,C.6 --authorize=NAME"
-    decide(ledger, "C.5", verdict=Verdict.FAIL)
-    assert first(ledger, "F6-1") == "", "nobody is told to repeat a drill"
-    decide(ledger, "C.5", "C.6")
-    assert first(ledger, "E.0") == "-m destructive --authorize=NAME"
+def test_the_earliest_missing_step_is_suggested_for_any_gate(ledger):
+    assert {suggested_options(ledger, gate) for gate in ("B.1", "C.5", "E.0", "W-2", "G.9")} == {
+        "-m gate_0"
+    }
+    record_verdicts(ledger, *REQUIRED)
+    assert suggested_options(ledger, "C.5") == "-m gate_b"
+    record_verdicts(ledger, *B)
+    assert suggested_options(ledger, "F6-1") == "-m gate_c and not drill"
+    record_verdicts(ledger, "C.1", "C.2", "C.3")
+    assert suggested_options(ledger, "C.5") == "--gate=C.4"
+    record_verdicts(ledger, "C.4", "C.7", "C.8")
+    assert suggested_options(ledger, "F6-1") == "--gate=C.5,C.6 --authorize=NAME"
+    record_verdicts(ledger, "C.5", verdict=Verdict.FAIL)
+    assert suggested_options(ledger, "F6-1") == "", (
+        "repeating a failed drill must never be suggested"
+    )
+    record_verdicts(ledger, "C.5", "C.6")
+    assert suggested_options(ledger, "E.0") == "-m destructive --authorize=NAME"
 
 
 def test_each_gate_of_e_needs_the_restore_and_what_was_repeated_after_it():
@@ -133,109 +149,116 @@ def test_each_gate_of_e_needs_the_restore_and_what_was_repeated_after_it():
         list_prerequisite_keys(gate, None, CLUSTER)
         for gate in gates.list_phase_gates(gates.Phase.E)
     )
-    assert (e0, set(map(tuple, others))) == (RESTORED, {(*RESTORED, "E.0")})
+    assert (e0, set(map(tuple, others))) == (RESTORE_GATES, {(*RESTORE_GATES, "E.0")})
 
 
 @pytest.mark.parametrize(
-    "late", [[], RESTORED[:2], RESTORED[:3], [*RESTORED[:2], "F6-2R"], RESTORED]
+    "rerun",
+    [[], RESTORE_GATES[:2], RESTORE_GATES[:3], [*RESTORE_GATES[:2], "F6-2R"], RESTORE_GATES],
 )
-def test_e_counts_only_what_came_after_the_last_restore(ledger, late):
+def test_e_counts_only_what_came_after_the_last_restore(ledger, rerun):
     bind(ledger)
-    decide(ledger, *RESTORED, "E.0")
-    assert in_the_way(ledger, "E.1") == []
+    record_verdicts(ledger, *RESTORE_GATES, "E.0")
+    assert blockers(ledger, "E.1") == []
     restore(ledger)
-    decide(ledger, *late)
-    older = [f"{name} (not run yet)" for name in RESTORED if name not in late]
-    assert in_the_way(ledger, "E.0") == older
-    assert in_the_way(ledger, "E.1") == [*older, "E.0 (not run yet)"]
+    record_verdicts(ledger, *rerun)
+    missing = [f"{name} (not run yet)" for name in RESTORE_GATES if name not in rerun]
+    assert blockers(ledger, "E.0") == missing
+    assert blockers(ledger, "E.1") == [*missing, "E.0 (not run yet)"]
 
 
-def test_a_restore_stales_b_and_what_is_encrypted_but_not_the_controller(ledger):
-    decide(ledger, *ROWS, *OTHERS)
+def test_a_restore_makes_b_and_encryption_stale_but_not_workstation_gates(ledger):
+    record_verdicts(ledger, *REQUIRED, *NOT_REQUIRED)
     bind(ledger)
-    decide(ledger, *B, "0.8")
+    record_verdicts(ledger, *B, "0.8")
     restore(ledger)
-    assert in_the_way(ledger) == []
-    assert in_the_way(ledger, "C.1") == [f"{gate} (not run yet)" for gate in B]
-    decide(ledger, "F6-3")
-    found = {each.key: each for each in list_gate_statuses(ledger.read())}
-    assert [key for key in [*ROWS, *OTHERS] if not found[key].is_satisfied] == ["0.8"]
+    assert blockers(ledger) == []
+    assert blockers(ledger, "C.1") == [f"{gate} (not run yet)" for gate in B]
+    record_verdicts(ledger, "F6-3")
+    statuses = {status.key: status for status in list_gate_statuses(ledger.read())}
+    assert [key for key in [*REQUIRED, *NOT_REQUIRED] if not statuses[key].is_satisfied] == ["0.8"]
 
 
-def test_the_run_of_the_restore_stales_the_same(ledger):
+def test_verdicts_also_become_stale_within_the_run_of_the_restore(ledger):
     run = Run(CLUSTER, ledger, [], "ada")
     run.identity = IDENTITY
     bind(ledger)
-    decide(ledger, *ROWS, "0.8", *B)
+    record_verdicts(ledger, *REQUIRED, "0.8", *B)
     assert "B.1" in run.effective_verdicts
     run.write_log(LineKind.STEP, gate="F6-3", step="reset", state="sending", stales=True)
-    assert run.effective_verdicts == dict.fromkeys(ROWS, Verdict.PASS)
+    assert run.effective_verdicts == dict.fromkeys(REQUIRED, Verdict.PASS)
 
 
-def test_a_cluster_that_cannot_be_identified_does_not_bar_b(ledger):
-    decide(ledger, *ROWS)
+def test_a_cluster_that_cannot_be_identified_does_not_block_b(ledger):
+    record_verdicts(ledger, *REQUIRED)
     bind(ledger)
-    decide(ledger, *B)
-    assert in_the_way(ledger, identity=None) == []
-    assert in_the_way(ledger, "C.1", None) == [f"{gate} (not run yet)" for gate in B]
+    record_verdicts(ledger, *B)
+    assert blockers(ledger, identity=None) == []
+    assert blockers(ledger, "C.1", None) == [f"{gate} (not run yet)" for gate in B]
 
 
 def test_another_clusters_apply_begins_with_its_own_phase_0(ledger):
-    decide(ledger, *ROWS)
+    record_verdicts(ledger, *REQUIRED)
     bind(ledger)
-    decide(ledger, *ROWS)
+    record_verdicts(ledger, *REQUIRED)
     bind(ledger, OTHER)
-    assert in_the_way(ledger, identity=OTHER) == [f"{row} (not run yet)" for row in ROWS]
+    assert blockers(ledger, identity=OTHER) == [
+        f"{prerequisite} (not run yet)" for prerequisite in REQUIRED
+    ]
     bind(ledger)
-    assert in_the_way(ledger) == [f"{row} (not run yet)" for row in ROWS]
+    assert blockers(ledger) == [f"{prerequisite} (not run yet)" for prerequisite in REQUIRED]
 
 
-def test_phase_0_after_the_old_cluster_was_rolled_back_is_the_new_ones(ledger):
-    decide(ledger, *ROWS, *OTHERS)
+def test_phase_0_after_a_rollback_counts_for_the_new_cluster(ledger):
+    record_verdicts(ledger, *REQUIRED, *NOT_REQUIRED)
     bind(ledger)
-    decide(ledger, *B)
-    for row in [*ROWS, "0.8"]:
-        (record,) = [each for each in ledger.lines() if each.fields.get("gate") == row][:1]
+    record_verdicts(ledger, *B)
+    for prerequisite in [*REQUIRED, "0.8"]:
+        (record,) = [line for line in ledger.lines() if line.fields.get("gate") == prerequisite][:1]
         ledger.append(LineKind.GATE, **record.fields)
     bind(ledger, OTHER)
-    assert standing(ledger, OTHER) == dict.fromkeys(ROWS, Verdict.PASS)
-    assert in_the_way(ledger, identity=OTHER) == []
+    assert current_verdicts(ledger, OTHER) == dict.fromkeys(REQUIRED, Verdict.PASS)
+    assert blockers(ledger, identity=OTHER) == []
 
 
-def test_missing_rows_are_added_on_request_and_only_those(tmp_path):
+def test_with_prerequisites_adds_only_the_missing_gates(tmp_path):
     write(Ledger.open(tmp_path, "lab", run=RUN), map(gates.get_gate, ["0.2", "0.9"]))
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", "--gate=B.4", "--with-prerequisites")
     assert plan.status == 0, plan.text
     planned = [line[:3] for line in plan.text.splitlines() if line[:2] in {"0.", "B."}]
     assert planned == ["0.4", "0.5", "0.6", "0.7", "B.4"]
     assert "  (BLOCKED without 0.2, 0.4, 0.5, 0.6, 0.7, 0.9)" in plan.text.splitlines()
-    ended = suite("--lab", f"--reports={tmp_path}", "--gate=C.1", "--with-prerequisites")
-    assert ended.status == 0, ended.text
+    result = suite("--lab", f"--reports={tmp_path}", "--gate=C.1", "--with-prerequisites")
+    assert result.status == 0, result.text
     assert list(verdicts(tmp_path)) == ["0.4", "0.5", "0.6", "0.7", *B, "C.1"]
-    once_more = suite("--lab", f"--reports={tmp_path}", "--gate=C.4", "--with-prerequisites")
-    assert once_more.status == 0, once_more.text
+    second = suite("--lab", f"--reports={tmp_path}", "--gate=C.4", "--with-prerequisites")
+    assert second.status == 0, second.text
     lines = log_lines(tmp_path)
-    last = [each["gate"] for each in lines if each["run"] == lines[-1]["run"] and "gate" in each]
+    last = [line["gate"] for line in lines if line["run"] == lines[-1]["run"] and "gate" in line]
     assert last == ["C.4"]
 
 
-def test_a_red_row_is_seen_in_the_run_that_asks_it_and_in_the_next(tmp_path):
+def test_a_failed_prerequisite_blocks_its_own_run_and_the_next(tmp_path):
     reports = pass_all_before(tmp_path, gates.Phase.C)
-    write(Ledger.open(reports, "lab", run=RUN), map(gates.get_gate, OTHERS), verdict=Verdict.FAIL)
+    write(
+        Ledger.open(reports, "lab", run=RUN),
+        map(gates.get_gate, NOT_REQUIRED),
+        verdict=Verdict.FAIL,
+    )
     target = ["--lab", f"--reports={reports}"]
     scenario = tmp_path / "open-token.yaml"
-    scenario.write_text(OPEN_TOKEN)
-    red = suite(*target, "-m", "gate_0 and not creates or gate_b", f"--scenario={scenario}")
-    assert red.status == 1
-    said = verdicts(reports)
-    assert said["0.4"] == "FAIL"
-    assert {said[gate] for gate in B} == {"BLOCKED"}
-    again = f"waits for 0.4 (FAIL)\n  next    pytest --gate=0.4 {' '.join(target)}"
-    assert "STOP  0.4" in red.text
+    scenario.write_text(READABLE_TOKEN_SCENARIO)
+    failed = suite(*target, "-m", "gate_0 and not creates or gate_b", f"--scenario={scenario}")
+    assert failed.status == 1
+    by_gate = verdicts(reports)
+    assert by_gate["0.4"] == "FAIL"
+    assert {by_gate[gate] for gate in B} == {"BLOCKED"}
+    advice_text = f"waits for 0.4 (FAIL)\n  next    pytest --gate=0.4 {' '.join(target)}"
+    assert "STOP  0.4" in failed.text
 
     blocked = suite(*target, "--gate=B.4,C.4")
-    assert again in blocked.text
+    assert advice_text in blocked.text
     assert (verdicts(reports)["B.4"], verdicts(reports)["C.4"]) == ("BLOCKED", "BLOCKED")
 
-    mended = suite(*target, "--gate=0.4,B.4")
-    assert mended.status == 0, mended.text
+    fixed = suite(*target, "--gate=0.4,B.4")
+    assert fixed.status == 0, fixed.text

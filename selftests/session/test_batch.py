@@ -1,4 +1,4 @@
-"""What a phase asks for before its first gate."""
+"""Tests of the requests that a phase prefetches before its first gate."""
 
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.queries.requests import HostCommand, is_secret
@@ -6,29 +6,33 @@ from rke2_acceptance.session.batch import list_gate_requests, list_prefetch_requ
 from selftests.components.world import wetopi
 
 
-def test_what_is_secret_is_not_read_before_its_own_gate():
+def test_secret_requests_are_not_prefetched():
     cluster = wetopi()
-    secret = {
-        gate.id: [each for each in list_gate_requests(gate, None, cluster) if is_secret(each)]
+    secret_requests = {
+        gate.id: [
+            request for request in list_gate_requests(gate, None, cluster) if is_secret(request)
+        ]
         for gate in GATES
     }
-    assert {"0.5", "F0.plan"} <= {gate for gate, asked in secret.items() if asked}
+    assert {"0.5", "F0.plan"} <= {gate for gate, requests in secret_requests.items() if requests}
     for gate in GATES:
-        ahead = list_prefetch_requests(gate, None, cluster)
-        assert not any(map(is_secret, ahead))
-        assert len(ahead) + len(secret[gate.id]) == len(list_gate_requests(gate, None, cluster))
+        prefetched = list_prefetch_requests(gate, None, cluster)
+        assert not any(map(is_secret, prefetched))
+        assert len(prefetched) + len(secret_requests[gate.id]) == len(
+            list_gate_requests(gate, None, cluster)
+        )
 
 
-def test_no_question_of_phase_0_reads_the_token():
+def test_no_request_of_phase_0_prints_the_token():
     cluster = wetopi()
     path = str(cluster.controller["node_token"])
-    asked = [
-        each.command
+    commands = [
+        request.command
         for gate in GATES
-        for each in list_gate_requests(gate, None, cluster)
-        if isinstance(each, HostCommand) and path in each.command
+        for request in list_gate_requests(gate, None, cluster)
+        if isinstance(request, HostCommand) and path in request.command
     ]
-    assert asked
-    counting = ("stat -c ", "wc -lc < ", "head -c 32 ", "GIT_GRAFT_FILE=/dev/null git ")
-    assert all(each.startswith(counting) for each in asked)
-    assert all("| grep -c" in each for each in asked if each.startswith("head"))
+    assert commands
+    harmless_prefixes = ("stat -c ", "wc -lc < ", "head -c 32 ", "GIT_GRAFT_FILE=/dev/null git ")
+    assert all(command.startswith(harmless_prefixes) for command in commands)
+    assert all("| grep -c" in command for command in commands if command.startswith("head"))

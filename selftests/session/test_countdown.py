@@ -1,4 +1,4 @@
-"""Before the first change to a real cluster: plan, authorization, and time to stop."""
+"""Tests of the plan and the countdown that precede the first change to a real cluster."""
 
 import json
 from contextlib import contextmanager
@@ -10,15 +10,15 @@ from rke2_acceptance.lab.child_process import LabProcess
 from selftests.passed import pass_all_before, pass_also
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite, verdicts
-from selftests.session.terminal import Attended
+from selftests.session.terminal import TerminalRun
 
-READ = "B.1,B.2,B.3,B.4,B.5,B.6,B.7,B.8,C.1,C.2,C.3,C.4"
+READ_ONLY_GATES = "B.1,B.2,B.3,B.4,B.5,B.6,B.7,B.8,C.1,C.2,C.3,C.4"
 CTRL_C = b"\x03"
 
 
 @contextmanager
-def taken_for_real(reports, countdown, phase="c", *more):
-    """A lab that its inventory does not call one; the options to meet it."""
+def lab_as_real_cluster(reports, countdown, phase="c", *more):
+    """Start a lab whose inventory describes it as a real cluster, and yield its options."""
     child = LabProcess.start([f"--reports={reports}", *more])
     try:
         child.apply_phase(phase)
@@ -32,25 +32,29 @@ def taken_for_real(reports, countdown, phase="c", *more):
 
 
 def changes(reports):
-    """What the lab was sent that takes, makes or stops anything."""
+    """Return the commands sent to the lab that take the lock or start a unit."""
     (log,) = (reports / ".lab" / "runs").glob("*/commands.jsonl")
     sent = (json.loads(line)["command"] for line in log.read_text("utf-8").splitlines())
-    return [each for each in sent if "systemd-run" in each or "mkdir ~/.rke2-acceptance" in each]
+    return [
+        command
+        for command in sent
+        if "systemd-run" in command or "mkdir ~/.rke2-acceptance" in command
+    ]
 
 
 def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
     pass_all_before(tmp_path, Phase.B)
-    with taken_for_real(tmp_path, 60.0) as target:
-        run = Attended.start(f"--gate={READ},C.5,C.6,C.7", *target, "--authorize=Ada")
-        run.until("first change in ")
+    with lab_as_real_cluster(tmp_path, 60.0) as target:
+        run = TerminalRun.start(f"--gate={READ_ONLY_GATES},C.5,C.6,C.7", *target, "--authorize=Ada")
+        run.wait_for("first change in ")
         run.type(CTRL_C)
-        ended = run.end()
-    assert ended.status == 2, ended.text
+        result = run.end()
+    assert result.status == 2, result.text
     assert changes(tmp_path) == []
     assert verdicts(tmp_path)["C.5"] == "UNKNOWN"
     assert not verdicts(tmp_path).keys() & {"C.6", "C.7"}
-    assert "interrupted before the first change (SIGINT): nothing was changed" in ended.text
-    shown = ended.text.partition("first change in ")[0]
+    assert "interrupted before the first change (SIGINT): nothing was changed" in result.text
+    announcement = result.text.partition("first change in ")[0]
     for text in (
         "lab is a real cluster. Ada authorizes C.5, C.6 until ",
         "stop keepalived, <vip-owner>: systemctl stop keepalived.service",
@@ -58,50 +62,54 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
         "expected: at most one API outage of up to 1.2 s",
         "undo: by this run; if it dies, by <target> itself within 20 s",
     ):
-        assert text in shown
+        assert text in announcement
 
 
 def test_the_drill_follows_the_countdown(tmp_path):
     pass_all_before(tmp_path, Phase.B)
-    with taken_for_real(tmp_path, 0.5) as target:
-        ended = Attended.start(f"--gate={READ},C.5", *target, "--authorize=Ada").end()
-    assert ended.status == 0, ended.text
-    assert ended.text.count("is a real cluster") == 1
+    with lab_as_real_cluster(tmp_path, 0.5) as target:
+        result = TerminalRun.start(
+            f"--gate={READ_ONLY_GATES},C.5", *target, "--authorize=Ada"
+        ).end()
+    assert result.status == 0, result.text
+    assert result.text.count("is a real cluster") == 1
     assert [line["name"] for line in log_lines(tmp_path) if line["kind"] == "authorization"] == [
         "Ada"
     ]
 
 
-def test_nobody_is_waited_for_without_a_terminal(tmp_path):
+def test_there_is_no_countdown_without_a_terminal(tmp_path):
     pass_all_before(tmp_path, Phase.B)
-    with taken_for_real(tmp_path, 60.0) as target:
-        ended = suite(f"--gate={READ},C.5", *target, "--authorize=Ada")
-    assert ended.status == 0, ended.text
-    assert "is a real cluster" not in ended.text
+    with lab_as_real_cluster(tmp_path, 60.0) as target:
+        result = suite(f"--gate={READ_ONLY_GATES},C.5", *target, "--authorize=Ada")
+    assert result.status == 0, result.text
+    assert "is a real cluster" not in result.text
 
 
 def test_a_rehearsal_is_not_announced(tmp_path):
     pass_all_before(tmp_path, Phase.B)
-    run = Attended.start("--lab", f"--reports={tmp_path}", f"--gate={READ},C.5", "--authorize=Ada")
-    ended = run.end()
-    assert ended.status == 0, ended.text
-    assert "first change in" not in ended.text
+    run = TerminalRun.start(
+        "--lab", f"--reports={tmp_path}", f"--gate={READ_ONLY_GATES},C.5", "--authorize=Ada"
+    )
+    result = run.end()
+    assert result.status == 0, result.text
+    assert "first change in" not in result.text
 
 
-def test_what_is_only_perhaps_changed_is_announced_as_that_and_its_latch_comes_first(
+def test_conditional_changes_are_announced_after_the_cleanup_stop_is_set(
     tmp_path,
 ):
     pass_all_before(tmp_path, Phase.G)
     pass_also(tmp_path, "G.4", "G.6", "G.7")
     plaintext = f"--scenario={SCENARIOS / 'gitops' / 'plaintext.yaml'}"
     options = ("--authorize=Ada", "--scope=G.4,G.9")
-    with taken_for_real(tmp_path, 60.0, "g", plaintext) as target:
-        run = Attended.start("--gate=G.4,G.9", *target, *options)
-        run.until("first change in ")
+    with lab_as_real_cluster(tmp_path, 60.0, "g", plaintext) as target:
+        run = TerminalRun.start("--gate=G.4,G.9", *target, *options)
+        run.wait_for("first change in ")
         run.type(CTRL_C)
-        ended = run.end()
-    assert ended.status == 2, ended.text
-    shown = ended.text.partition("first change in ")[0]
+        result = run.end()
+    assert result.status == 2, result.text
+    announcement = result.text.partition("first change in ")[0]
     for text in (
         "expected: no undo: a deleted Secret cannot be restored",
         "only, if its value is plaintext, and --authorize=NAME --scope=G.4 is given: take the lock",
@@ -109,8 +117,8 @@ def test_what_is_only_perhaps_changed_is_announced_as_that_and_its_latch_comes_f
         "edit what Git manages, the Kubernetes API: PATCH /api/v1/namespaces/<namespace>/",
         "undo, if it is not healed: restore what Git manages on the Kubernetes API",
     ):
-        assert text in " ".join(shown.split()), shown
+        assert text in " ".join(announcement.split()), announcement
     assert verdicts(tmp_path)["G.4"] == "FAIL"
     states = [line["state"] for line in log_lines(tmp_path) if line.get("step") == "CLEANUP STOP"]
     assert states == ["set"]
-    assert "NOT deleted: interrupted before the first change" in " ".join(ended.text.split())
+    assert "NOT deleted: interrupted before the first change" in " ".join(result.text.split())

@@ -1,4 +1,4 @@
-"""Plugins that repeat a test or cut it short, written as such plugins are."""
+"""Tests with third-party plugins that repeat a test or abort it after a timeout."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines
 
-REPEATS = {
+RERUN_PLUGINS = {
     "the whole protocol": """
 from _pytest.runner import runtestprotocol
 def pytest_runtest_protocol(item, nextitem):
@@ -20,7 +20,7 @@ def pytest_runtest_call(item):
     except AssertionError: pass
 """,
 }
-CUTS = """
+TIMEOUT_PLUGIN = """
 import os, signal, threading, pytest
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call():
@@ -41,18 +41,18 @@ def drill(tmp_path):
     )
 
 
-@pytest.mark.parametrize("how", REPEATS)
-def test_a_failed_drill_is_not_repeated(with_plugin, drill, tmp_path, how):
-    wrong = "--scenario=lab/scenarios/drills/vip-moves-to-the-wrong-peer.yaml"
-    ended = with_plugin(REPEATS[how], *drill, wrong)
+@pytest.mark.parametrize("plugin", RERUN_PLUGINS)
+def test_a_failed_drill_is_not_repeated(with_plugin, drill, tmp_path, plugin):
+    scenario = "--scenario=lab/scenarios/drills/vip-moves-to-the-wrong-peer.yaml"
+    result = with_plugin(RERUN_PLUGINS[plugin], *drill, scenario)
     lines = [line for line in log_lines(tmp_path) if line["run"] != "earlier"]
     assert sum(line.get("step") == "begin" for line in lines) == 1
     assert [line["verdict"] for line in lines if line["kind"] == "gate"] == ["FAIL"]
-    assert ended.status == 1
-    assert "another plugin tried to repeat C.5" in ended.text
+    assert result.status == 1
+    assert "another plugin tried to repeat C.5" in result.text
 
 
-def test_no_time_limit_cuts_a_drill(with_plugin, drill):
-    ended = with_plugin(CUTS, *drill)
-    assert ended.status == 0, ended.text
-    assert "timeout was disabled" in ended.text
+def test_a_timeout_plugin_cannot_abort_a_drill(with_plugin, drill):
+    result = with_plugin(TIMEOUT_PLUGIN, *drill)
+    assert result.status == 0, result.text
+    assert "timeout was disabled" in result.text

@@ -1,4 +1,4 @@
-"""Verdicts: FAIL only for a judgement, UNKNOWN for everything else that went wrong."""
+"""Tests of verdicts: only a gate's own assertion is FAIL, and any other error is UNKNOWN."""
 
 import json
 import signal
@@ -25,14 +25,15 @@ from rke2_acceptance.session.output.reporting import format_explanation
 
 
 def attempt(**raised):
-    made = GateAttempt(get_gate("C.1"), None, "C.1", started=datetime.now(UTC))
-    made.errors.update(raised)
-    made.call_completed = not raised
-    return made
+    """Return an attempt at gate C.1 with these errors, keyed by pytest phase."""
+    gate_attempt = GateAttempt(get_gate("C.1"), None, "C.1", started=datetime.now(UTC))
+    gate_attempt.errors.update(raised)
+    gate_attempt.call_completed = not raised
+    return gate_attempt
 
 
 def raised_in(module, error):
-    """The error as if code of that module had raised it."""
+    """Return the error with a traceback as if that module had raised it."""
     code = compile("def go(error):\n    raise error\n", "anywhere.py", "exec")
     names = {"__name__": module}
     exec(code, names)
@@ -43,45 +44,48 @@ def raised_in(module, error):
     raise RuntimeError
 
 
-def judged(text):
+def gate_assertion(text):
+    """Return an `AssertionError` as if a gate's test had raised it."""
     return raised_in("tests.phase_c.test_gates", AssertionError(text))
 
 
-def test_a_gate_that_ran_through_passes_with_its_claim():
+def test_a_gate_without_errors_passes_with_its_title():
     assert decide_verdict(attempt()) == (Verdict.PASS, get_gate("C.1").title)
 
 
 @pytest.mark.parametrize("verdict", [Verdict.ATTESTED, Verdict.DEFERRED])
-def test_what_a_gate_can_not_be_is_a_defect_and_never_green(verdict):
-    made = attempt()
-    made.not_run = NotRunError(verdict, "somebody says so")
-    decided, summary = decide_verdict(made)
-    assert decided is Verdict.UNKNOWN
-    assert f"C.1 cannot be {verdict} (somebody says so)" in summary
+def test_a_verdict_that_the_gate_does_not_allow_becomes_unknown(verdict):
+    gate_attempt = attempt()
+    gate_attempt.not_run = NotRunError(verdict, "a reason")
+    actual, summary = decide_verdict(gate_attempt)
+    assert actual is Verdict.UNKNOWN
+    assert f"C.1 cannot be {verdict} (a reason)" in summary
 
 
-def test_a_judgement_of_the_gate_fails():
-    verdict, summary = decide_verdict(attempt(call=judged("2 members, not 3\nassert 2 == 3")))
+def test_an_assertion_of_the_gate_fails():
+    verdict, summary = decide_verdict(
+        attempt(call=gate_assertion("2 members, not 3\nassert 2 == 3"))
+    )
     assert (verdict, summary) == (Verdict.FAIL, "2 members, not 3")
 
 
 @pytest.mark.parametrize("module", ["test_mine", "helpers", "kubernetes_helpers", "unittest.case"])
-def test_an_assert_fails_in_whatever_folder_the_test_lies(module):
+def test_an_assertion_fails_in_any_test_module(module):
     assert decide_verdict(attempt(call=raised_in(module, AssertionError("no"))))[0] is Verdict.FAIL
 
 
-def test_a_wait_whose_last_sample_answered_no_fails():
+def test_polling_that_ends_with_a_negative_result_fails():
     with pytest.raises(AssertionError) as caught:
         poll_until(lambda: 0, bool, within=0, every=1, description="a holder")
     assert decide_verdict(attempt(call=caught.value))[0] is Verdict.FAIL
 
 
-def test_a_wait_whose_last_sample_could_not_be_asked_is_unknown():
-    def silent():
-        raise InconclusiveError("rke-cp02 is silent")
+def test_polling_that_ends_with_an_inconclusive_query_is_unknown():
+    def unreachable():
+        raise InconclusiveError("rke-cp02 is unreachable")
 
     with pytest.raises(InconclusiveError) as caught:
-        poll_until(silent, bool, within=0, every=1, description="a holder")
+        poll_until(unreachable, bool, within=0, every=1, description="a holder")
     assert decide_verdict(attempt(call=caught.value))[0] is Verdict.UNKNOWN
 
 
@@ -106,8 +110,11 @@ def test_anything_else_is_unknown(when, error):
     assert decide_verdict(attempt(**{when: error}))[0] is Verdict.UNKNOWN
 
 
-def test_an_assertion_in_set_up_is_not_the_gates_judgement():
-    assert decide_verdict(attempt(setup=judged("not a judgement")))[0] is Verdict.UNKNOWN
+def test_an_assertion_during_setup_is_unknown():
+    assert (
+        decide_verdict(attempt(setup=gate_assertion("not a failure of the gate")))[0]
+        is Verdict.UNKNOWN
+    )
 
 
 def test_a_bare_skip_is_never_a_verdict():
@@ -116,13 +123,13 @@ def test_a_bare_skip_is_never_a_verdict():
     assert "skipped without a verdict" in summary
 
 
-def test_a_teardown_error_makes_green_unknown_and_keeps_red():
-    green = attempt(teardown=RuntimeError("undo failed"))
-    green.call_completed = True
-    assert decide_verdict(green)[0] is Verdict.UNKNOWN
-    assert "undo failed" in decide_verdict(green)[1]
-    red = attempt(call=judged("two holders"), teardown=RuntimeError("undo failed"))
-    verdict, summary = decide_verdict(red)
+def test_a_teardown_error_turns_pass_into_unknown_and_keeps_fail():
+    passed = attempt(teardown=RuntimeError("undo failed"))
+    passed.call_completed = True
+    assert decide_verdict(passed)[0] is Verdict.UNKNOWN
+    assert "undo failed" in decide_verdict(passed)[1]
+    failed = attempt(call=gate_assertion("two holders"), teardown=RuntimeError("undo failed"))
+    verdict, summary = decide_verdict(failed)
     assert verdict is Verdict.FAIL
     assert "two holders" in summary
     assert "undo failed" in summary
@@ -130,33 +137,33 @@ def test_a_teardown_error_makes_green_unknown_and_keeps_red():
 
 @pytest.mark.parametrize("verdict", [Verdict.BLOCKED, Verdict.UNAUTHORIZED])
 def test_a_gate_that_was_not_admitted_keeps_its_reason(verdict):
-    made = attempt(setup=pytest.skip.Exception("x"))
-    made.not_run = NotRunError(verdict, "waits for B.1 (FAIL)")
-    assert decide_verdict(made) == (verdict, "waits for B.1 (FAIL)")
-    made.errors["teardown"] = RuntimeError("broken")
-    assert decide_verdict(made)[0] is Verdict.UNKNOWN
+    gate_attempt = attempt(setup=pytest.skip.Exception("x"))
+    gate_attempt.not_run = NotRunError(verdict, "waits for B.1 (FAIL)")
+    assert decide_verdict(gate_attempt) == (verdict, "waits for B.1 (FAIL)")
+    gate_attempt.errors["teardown"] = RuntimeError("broken")
+    assert decide_verdict(gate_attempt)[0] is Verdict.UNKNOWN
 
 
 def test_a_gate_never_called_is_unknown():
-    made = attempt()
-    made.call_completed = False
-    assert decide_verdict(made)[0] is Verdict.UNKNOWN
+    gate_attempt = attempt()
+    gate_attempt.call_completed = False
+    assert decide_verdict(gate_attempt)[0] is Verdict.UNKNOWN
 
 
-def test_a_defect_names_itself_and_its_place():
+def test_a_bug_in_the_suite_is_reported_with_its_location():
     try:
         get_gate("no such gate")
     except KeyError as error:
-        said = format_error(error)
-    assert "a bug in this suite" in said
-    assert "rke2_acceptance/gates/__init__.py:" in said
-    assert "KeyError" in said
+        message = format_error(error)
+    assert "a bug in this suite" in message
+    assert "rke2_acceptance/gates/__init__.py:" in message
+    assert "KeyError" in message
 
 
 def test_summaries_are_one_short_line():
-    said = summarize_error(InconclusiveError("a\nb " + "x" * 1000))
-    assert "\n" not in said
-    assert len(said) <= 400
+    message = summarize_error(InconclusiveError("a\nb " + "x" * 1000))
+    assert "\n" not in message
+    assert len(message) <= 400
 
 
 @pytest.mark.parametrize(
@@ -167,8 +174,8 @@ def test_summaries_are_one_short_line():
         ([Verdict.PASS, Verdict.ATTESTED, Verdict.DEFERRED], 0),
         ([Verdict.PASS, None], 1),
         *(
-            ([Verdict.PASS, each], 1)
-            for each in (Verdict.FAIL, Verdict.UNKNOWN, Verdict.BLOCKED, Verdict.UNAUTHORIZED)
+            ([Verdict.PASS, verdict], 1)
+            for verdict in (Verdict.FAIL, Verdict.UNKNOWN, Verdict.BLOCKED, Verdict.UNAUTHORIZED)
         ),
     ],
 )
@@ -176,28 +183,28 @@ def test_exit_status(verdicts, status):
     assert verdicts_to_exit_status(verdicts) == status
 
 
-def test_a_key_in_what_a_host_printed_is_not_taken_apart_before_it_is_recognised():
+def test_a_private_key_in_output_is_redacted_before_truncation():
     rows = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSj", "AgEAAoIBAQC7bV3xqkAgEAAoIBAQC7bV3xqk"]
     printed = "\n".join(["-----BEGIN PRIVATE KEY-----", *rows * 40, "-----END PRIVATE KEY-----"])
-    asked = attempt(call=InconclusiveError(f"rke-cp01: cannot be read, seen `{printed}`"))
-    asked.results = [
+    gate_attempt = attempt(call=InconclusiveError(f"rke-cp01: cannot be read, seen `{printed}`"))
+    gate_attempt.results = [
         CommandResult(
-            HostCommand("rke-cp01", "id", 1.0), 1, b"", printed.encode(), asked.started, 0.1
+            HostCommand("rke-cp01", "id", 1.0), 1, b"", printed.encode(), gate_attempt.started, 0.1
         )
     ]
 
-    verdict, summary = decide_verdict(asked)
-    for said in (redact(summary), *format_explanation(asked, verdict, "cannot be read")):
-        assert not [row for row in rows if row in said]
+    verdict, summary = decide_verdict(gate_attempt)
+    for message in (redact(summary), *format_explanation(gate_attempt, verdict, "cannot be read")):
+        assert not [row for row in rows if row in message]
 
 
 def test_a_run_under_nohup_outlives_its_terminal():
-    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    interruptions = SignalHandler(lambda _: None)
+    original = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    handler = SignalHandler(lambda _: None)
     try:
-        interruptions.install()
+        handler.install()
         assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
         assert signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL
     finally:
-        interruptions.restore()
-        signal.signal(signal.SIGHUP, before)
+        handler.restore()
+        signal.signal(signal.SIGHUP, original)

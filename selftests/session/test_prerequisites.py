@@ -1,4 +1,4 @@
-"""Prerequisites: the table's barriers, per node and for the cluster."""
+"""Tests of the prerequisites in the gate table, for cluster gates and per-node gates."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -31,12 +31,12 @@ def test_a_phase_needs_every_gate_of_the_one_before():
     assert list_prerequisite_keys(gates.get_gate("C.3"), CLUSTER.nodes[1], CLUSTER) == B
 
 
-def test_argo_cd_stands_on_the_full_validation_and_not_on_ceph():
+def test_argo_cd_requires_the_full_validation_but_not_ceph():
     needed = list_prerequisite_keys(gates.get_gate("G.1"), None, CLUSTER)
     assert needed == [gate.id for gate in gates.list_phase_gates(gates.Phase.D2)]
 
 
-def test_argo_cd_before_ceph_is_said_to_be_a_deviation():
+def test_argo_cd_before_ceph_is_reported_as_a_deviation():
     everything = {
         key: Verdict.PASS for gate in gates.GATES for key in list_gate_keys(gate, CLUSTER)
     }
@@ -49,7 +49,7 @@ def test_argo_cd_before_ceph_is_said_to_be_a_deviation():
     failed = everything | {"F1.ping": Verdict.FAIL, "W-2": Verdict.UNAUTHORIZED}
     assert "before W and F," in describe_skipped_phases(gates.Phase.G, CLUSTER, failed)
     assert "before W and F," in describe_skipped_phases(gates.Phase.G, CLUSTER, {})
-    # What must be true just now is never carried, so that it can be missing in any later run.
+    # This gate's verdict is never carried over between runs, so it may be missing later.
     passing = {key: verdict for key, verdict in everything.items() if key != "F2.bound"}
     assert describe_skipped_phases(gates.Phase.G, CLUSTER, passing) == ""
 
@@ -59,7 +59,7 @@ def test_a_cluster_gate_needs_a_per_node_gate_on_every_inventory_node():
     assert needed == [*B, "C.1", "C.2", *(f"C.3[rke-cp0{n}]" for n in (1, 2, 3)), "C.4"]
 
 
-def test_an_edge_between_per_node_gates_stays_on_the_node(monkeypatch):
+def test_a_per_node_gate_depends_only_on_gates_of_the_same_node(monkeypatch):
     later = replace(gates.get_gate("C.3"), id="C.9", depends_on=("C.3",))
     monkeypatch.setitem(gates._BY_ID, "C.9", later)
     assert list_prerequisite_keys(later, CLUSTER.nodes[1], CLUSTER)[len(B) :] == ["C.3[rke-cp02]"]
@@ -67,25 +67,27 @@ def test_an_edge_between_per_node_gates_stays_on_the_node(monkeypatch):
 
 @pytest.mark.parametrize("verdict", list(Verdict))
 @pytest.mark.parametrize(
-    ("gate", "more"),
+    ("gate", "also_accepted"),
     [("B.1", set()), ("0.3", {Verdict.ATTESTED}), ("G.9", {Verdict.DEFERRED, Verdict.ATTESTED})],
 )
-def test_pass_satisfies_and_so_does_what_the_gate_can_be_besides(gate, more, verdict):
-    said = describe_unsatisfied([gate], {gate: verdict})
-    assert said == ([] if verdict in {Verdict.PASS, *more} else [f"{gate} ({verdict})"])
+def test_pass_and_the_verdicts_that_a_gate_allows_satisfy_dependents(gate, also_accepted, verdict):
+    unsatisfied = describe_unsatisfied([gate], {gate: verdict})
+    assert unsatisfied == (
+        [] if verdict in {Verdict.PASS, *also_accepted} else [f"{gate} ({verdict})"]
+    )
 
 
-def test_a_gate_nobody_asked_about_is_missing():
+def test_a_gate_that_has_not_run_is_unsatisfied():
     assert describe_unsatisfied(["B.1", "B.2"], {"B.2": Verdict.PASS}) == ["B.1 (not run yet)"]
     assert describe_unsatisfied(["B.1"], {}, voided_by_restore={"B.1"}) == [
         "B.1 (not run since the restore)"
     ]
 
 
-def test_what_many_nodes_lack_is_told_in_short():
+def test_a_prerequisite_missing_on_many_nodes_is_summarized():
     names = [f"D.1[w{number}]" for number in range(1, 105)]
-    standing = {"D.1[w2]": Verdict.FAIL}
-    assert summarize_unsatisfied(describe_unsatisfied(["E.0", *names, "D.2"], standing)) == (
+    verdicts = {"D.1[w2]": Verdict.FAIL}
+    assert summarize_unsatisfied(describe_unsatisfied(["E.0", *names, "D.2"], verdicts)) == (
         "E.0, D.1 x 103, D.2 (not run yet), D.1[w2] (FAIL)"
     )
     assert (
@@ -95,11 +97,11 @@ def test_what_many_nodes_lack_is_told_in_short():
     assert summarize_unsatisfied([]) == ""
 
 
-def test_ids_are_unique_and_edges_lead_backwards():
+def test_ids_are_unique_and_prerequisites_come_first():
     ids = [gate.id for gate in gates.GATES]
     assert len(set(ids)) == len(ids)
-    for place, gate in enumerate(gates.GATES):
-        assert all(ids.index(needed.id) < place for needed in gates.list_prerequisites(gate))
+    for index, gate in enumerate(gates.GATES):
+        assert all(ids.index(needed.id) < index for needed in gates.list_prerequisites(gate))
 
 
 def test_the_table_is_in_the_runbooks_order():
@@ -109,14 +111,14 @@ def test_the_table_is_in_the_runbooks_order():
     assert order == ["0", "B", "C", "F6", "E", "D", "D2", "W", "F", "G"]
 
 
-def folder_of(phase):
-    """The folder under tests/: the first phases have one letter only."""
+def phase_directory(phase):
+    """Return the phase's directory under tests/. The first three have a `phase_` prefix."""
     name = phase.value.lower()
     return f"phase_{name}" if phase in {gates.Phase.ZERO, gates.Phase.B, gates.Phase.C} else name
 
 
 def test_every_gate_has_a_test_file_of_its_phase():
     for gate in gates.GATES:
-        folder = ROOT / "tests" / folder_of(gate.phase)
-        source = "".join(path.read_text() for path in Path(folder).glob("test_*.py"))
+        directory = ROOT / "tests" / phase_directory(gate.phase)
+        source = "".join(path.read_text() for path in Path(directory).glob("test_*.py"))
         assert f'@gate("{gate.id}")' in source

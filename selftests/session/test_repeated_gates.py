@@ -23,6 +23,7 @@ MISCONFIGURED_PEERS = [
 
 
 def gates_run(reports):
+    """Return the ids of the gates in the latest run."""
     lines = log_lines(reports)
     return [
         line["gate"] for line in lines if line["kind"] == "gate" and line["run"] == lines[-1]["run"]
@@ -59,23 +60,24 @@ def test_phase_d2_fails_if_a_pod_on_a_new_worker_has_no_endpoint(tmp_path):
     assert "it has no CiliumEndpoint" in result.text
 
 
-def due(reports, phase):
-    counting = StatusEvaluator(Ledger.open(reports, "lab").read(), NODES)
-    return [gate.id for gate in counting.list_gates_to_repeat(phase)]
+def gates_to_repeat(reports, phase):
+    """Return the ids of the gates that this phase must repeat."""
+    evaluator = StatusEvaluator(Ledger.open(reports, "lab").read(), NODES)
+    return [gate.id for gate in evaluator.list_gates_to_repeat(phase)]
 
 
 def test_a_pass_that_does_not_list_its_nodes_is_repeated_once_workers_have_joined(tmp_path):
     ledger = Ledger.open(pass_all_before(tmp_path, Phase.W), "lab", run=RUN)
-    assert due(tmp_path, Phase.D2) == ["E.6"]
+    assert gates_to_repeat(tmp_path, Phase.D2) == ["E.6"]
     write(ledger, [get_gate("E.6")])
-    assert due(tmp_path, Phase.D2) == []
+    assert gates_to_repeat(tmp_path, Phase.D2) == []
 
 
 def test_nothing_is_repeated_until_the_phase_itself_passes(tmp_path):
     ledger = Ledger.open(pass_all_before(tmp_path, Phase.D2), "lab", run=RUN)
-    assert due(tmp_path, Phase.D2) == []
+    assert gates_to_repeat(tmp_path, Phase.D2) == []
     write(ledger, list_phase_gates(Phase.D2))
     write(ledger, [get_gate("D2.agents")], verdict=Verdict.FAIL)
-    assert due(tmp_path, Phase.D2) == []
+    assert gates_to_repeat(tmp_path, Phase.D2) == []
     write(ledger, [get_gate("D2.agents")])
-    assert due(tmp_path, Phase.D2) == ["E.6"]
+    assert gates_to_repeat(tmp_path, Phase.D2) == ["E.6"]

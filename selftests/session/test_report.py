@@ -1,4 +1,4 @@
-"""The per-run report as pytest-html writes it, from whole runs against the embedded lab."""
+"""Tests of the HTML report of a run, using complete runs against the embedded lab."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from selftests.session.suite import log_lines, suite
 if TYPE_CHECKING:
     from pathlib import Path
 
-HOSTILE = r"""
-name: output that attacks whoever reads it
+HOSTILE_SCENARIO = r"""
+name: output with HTML and terminal injection
 expect: {B.2: UNKNOWN, B.4: UNKNOWN}
 replies:
   - host: rke-cp01
@@ -34,29 +34,29 @@ replies:
     stderr: "<img src=x onerror=\"document.title='owned'\"><svg onload=\"document.title='owned'\">"
 """
 
-MEDDLE = """
+TEARDOWN_ERROR_PLUGIN = """
 import pytest
-from rke2_acceptance.session.marks import gate_of
+from rke2_acceptance.session.marks import get_gate
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_teardown(item):
-    if gate_of(item) and gate_of(item).id == "B.4":
+    if get_gate(item) and get_gate(item).id == "B.4":
         raise RuntimeError("teardown <script>document.title = 'owned'</script>")
 """
 
-KILL = """
+KILL_PLUGIN = """
 import os, signal
-from rke2_acceptance.session.marks import gate_of
+from rke2_acceptance.session.marks import get_gate
 
 def pytest_runtest_call(item):
-    if gate_of(item) and gate_of(item).id == "B.3":
+    if get_gate(item) and get_gate(item).id == "B.3":
         os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
 @dataclass(frozen=True)
 class Report:
-    """One report: its file, its text, and pytest-html's data in it."""
+    """A report's path and HTML, and the data that pytest-html embedded in it."""
 
     path: Path
     page: str
@@ -65,7 +65,7 @@ class Report:
 
     @property
     def rows(self):
-        """Verdict by the text of the gate and node cells."""
+        """Return the verdicts, keyed by the text of the gate and node cells."""
         cells = [
             [re.sub(r"<.*?>", "", cell) for cell in test["resultsTableRow"]]
             for tests in self.tests.values()
@@ -74,11 +74,11 @@ class Report:
         return {f"{row[0]}{row[2]}": row[1] for row in cells}
 
     def evidence(self, gate):
-        """The details of the gate's row."""
+        """Return the HTML of the gate's details."""
         return self.page.split(f'id="gate-{gate}"')[1].split("of the apply log.")[0]
 
 
-def read(path):
+def read_report(path):
     page = path.read_text()
     blob = re.search(r'data-jsonblob="(.*?)"', page)
     assert blob
@@ -86,53 +86,54 @@ def read(path):
     return Report(path, page, data["tests"], data["environment"])
 
 
-def meddled(folder, source, *args, **more):
-    (folder / "meddling.py").write_text(source)
-    path = os.pathsep.join([str(folder), os.environ.get("PYTHONPATH", "")])
-    suite("--lab", "-p", "meddling", *args, PYTHONPATH=path, **more)
+def run_with_plugin(directory, source, *args, **env):
+    """Run the suite against the lab with a plugin built from this source."""
+    (directory / "injected_plugin.py").write_text(source)
+    path = os.pathsep.join([str(directory), os.environ.get("PYTHONPATH", "")])
+    suite("--lab", "-p", "injected_plugin", *args, PYTHONPATH=path, **env)
 
 
 @pytest.fixture(scope="module")
 def report(tmp_path_factory):
-    folder = pass_all_before(tmp_path_factory.mktemp("hostile"), Phase.B)
-    (folder / "hostile.yaml").write_text(HOSTILE)
-    meddled(
-        folder,
-        MEDDLE,
+    directory = pass_all_before(tmp_path_factory.mktemp("hostile"), Phase.B)
+    (directory / "hostile.yaml").write_text(HOSTILE_SCENARIO)
+    run_with_plugin(
+        directory,
+        TEARDOWN_ERROR_PLUGIN,
         "-m",
         "gate_b",
-        f"--scenario={folder / 'hostile.yaml'}",
-        f"--reports={folder}",
+        f"--scenario={directory / 'hostile.yaml'}",
+        f"--reports={directory}",
         BUILD_TAG="<script>document.title = 'owned'</script> password=hunter2hunter2",
     )
-    (path,) = (folder / "lab").glob("2*-gate_b.html")
-    return read(path)
+    (path,) = (directory / "lab").glob("2*-gate_b.html")
+    return read_report(path)
 
 
-def test_one_row_a_gate_with_its_final_verdict(report):
+def test_each_gate_has_one_row_with_its_final_verdict(report):
     expected = {f"B.{number}": "PASS" for number in range(1, 9)}
 
     assert report.rows == {**expected, "B.2": "UNKNOWN", "B.4": "UNKNOWN"}
     assert all(len(tests) == 1 for tests in report.tests.values())
 
 
-def test_a_red_row_shows_stop_and_evidence_with_the_streams_apart(report):
-    shown = report.evidence("B.2")
+def test_a_failed_gate_shows_its_stop_clause_and_separate_streams(report):
+    details = report.evidence("B.2")
 
-    assert "Runbook, Validation gate B; STOP: " in shown
-    assert '<span class="host">rke-cp01</span>' in shown
-    assert "keepalived.service</code>" in shown
-    assert '<div class="stream stdout">' in shown
-    assert '<div class="stream stderr">' in shown
+    assert "Runbook, Validation gate B; STOP: " in details
+    assert '<span class="host">rke-cp01</span>' in details
+    assert "keepalived.service</code>" in details
+    assert '<div class="stream stdout">' in details
+    assert '<div class="stream stderr">' in details
     assert "STOP" not in report.evidence("B.3")
 
 
 def test_hostile_output_is_text_in_every_part_of_the_page(report):
-    shown = "".join(report.evidence(f"B.{number}") for number in range(1, 9))
-    written = json.dumps([report.tests, report.environment])
+    details = "".join(report.evidence(f"B.{number}") for number in range(1, 9))
+    embedded_data = json.dumps([report.tests, report.environment])
 
-    assert "&lt;script&gt;document.title" in shown
-    for part in (shown, written):
+    assert "&lt;script&gt;document.title" in details
+    for part in (details, embedded_data):
         assert "<script" not in part
         assert "<img" not in part
         assert "<svg" not in part
@@ -155,45 +156,45 @@ def test_the_header_names_the_run(report):
     assert "<b>Definition of Done</b>: 0 of 16 rows met" in html.unescape(report.page)
 
 
-def test_the_report_is_private_and_remembers_the_log(report):
-    folder = report.path.parent
+def test_the_report_is_private_and_anchors_the_log(report):
+    directory = report.path.parent
 
     assert stat.S_IMODE(report.path.stat().st_mode) == 0o600
-    found = anchors.verify_log(folder)
-    assert (found.problems, found.matching_anchors) == ((), 2)
+    verification = anchors.verify_log(directory)
+    assert (verification.problems, verification.matching_anchors) == ((), 2)
 
 
 def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path):
     pass_all_before(tmp_path, Phase.B)
-    meddled(tmp_path, KILL, "-m", "gate_b", f"--reports={tmp_path}")
+    run_with_plugin(tmp_path, KILL_PLUGIN, "-m", "gate_b", f"--reports={tmp_path}")
     (start,) = (line for line in log_lines(tmp_path) if line["kind"] == "run-start")
-    owed = tmp_path / "lab" / start["report"]
-    assert not owed.exists()
+    report_path = tmp_path / "lab" / start["report"]
+    assert not report_path.exists()
 
     suite("--lab", "--gate=B.1", f"--reports={tmp_path}")
 
-    page = owed.read_text()
+    page = report_path.read_text()
     assert "This run had not finished" in page
     assert ">B.2<" in page
     assert anchors.verify_log(tmp_path / "lab").problems == ()
 
 
 def browse(page, profile):
-    """The document after its scripts ran."""
+    """Open the page in Chromium and return the DOM after its scripts have run."""
     chromium = shutil.which("chromium") or shutil.which("chromium-browser")
     assert chromium, "chromium is not installed"
     options = (
         "--headless --no-sandbox --disable-gpu --disable-background-networking --no-first-run "
         "--disable-component-update --disable-sync --virtual-time-budget=2000 --dump-dom"
     )
-    done = subprocess.run(
+    process = subprocess.run(
         [chromium, *options.split(), f"--user-data-dir={profile}", page.as_uri()],
         capture_output=True,
         text=True,
         timeout=60,
         check=True,
     )
-    return done.stdout
+    return process.stdout
 
 
 @pytest.mark.external
@@ -226,20 +227,20 @@ def test_the_policy_stops_a_script_that_got_past_the_escaping(report, tmp_path):
 
 
 @pytest.mark.external
-def test_the_filters_come_with_the_script_and_hide_what_is_not_sought(report, tmp_path):
+def test_the_script_enables_the_filters_and_they_hide_other_gates(report, tmp_path):
     source = (report.path.parent / "apply-log.html").read_text()
     assert re.search('<div id="filter" class="filter" hidden>', source)
-    shown = re.search(
+    unfiltered = re.search(
         r"(\d+) of (\d+) gates shown", browse(report.path.parent / "apply-log.html", tmp_path)
     )
-    assert shown
-    assert shown[1] == shown[2]
+    assert unfiltered
+    assert unfiltered[1] == unfiltered[2]
 
     page = tmp_path / "searched.html"
     page.write_text(source.replace('id="filter-text"', 'id="filter-text" value="B.2 keepalived"'))
-    some = re.search(r"(\d+) of (\d+) gates shown", browse(page, tmp_path))
-    assert some
-    assert 0 < int(some[1]) < int(some[2])
+    filtered = re.search(r"(\d+) of (\d+) gates shown", browse(page, tmp_path))
+    assert filtered
+    assert 0 < int(filtered[1]) < int(filtered[2])
 
 
 @pytest.mark.external
@@ -254,8 +255,10 @@ def test_a_timeline_runs_nothing_even_without_a_policy(tmp_path):
     assert "owned</title>" in browse(page, tmp_path / "profile")
 
 
-def test_an_explanation_is_bounded_and_keeps_its_stop():
+def test_a_truncated_explanation_keeps_its_stop_clause():
     assert truncate_explanation("seen\nSTOP") == "seen\nSTOP"
-    cut = truncate_explanation("rke-platform10 is not reached\n" * 90_000 + "STOP (runbook, E)")
-    assert len(cut) < 201_000
-    assert cut.endswith("see the apply log\nSTOP (runbook, E)")
+    truncated = truncate_explanation(
+        "rke-platform10 is not reached\n" * 90_000 + "STOP (runbook, E)"
+    )
+    assert len(truncated) < 201_000
+    assert truncated.endswith("see the apply log\nSTOP (runbook, E)")

@@ -6,29 +6,29 @@ from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.planting import ENVIRONMENT, Planted, forms
 
-WRONG = {
-    "programs": (
-        "stderr-noise: {{host: 'rke-cp*', text: '{told}', command: .}}",
+ERROR_FAULTS = {
+    "commands": (
+        "stderr-noise: {{host: 'rke-cp*', text: '{message}', command: .}}",
         "exit-status: {{host: 'rke-cp*', command: etcdctl, rc: 1}}",
     ),
-    "the API": ("api-answers: {{request: readyz, status: 500, body: '{told}'}}",),
+    "the API": ("api-answers: {{request: readyz, status: 500, body: '{message}'}}",),
     "units": (
         "keepalived-failed: {{node: rke-cp01}}",
-        "stderr-noise: {{host: 'rke-cp*', text: '{told}', command: systemctl}}",
+        "stderr-noise: {{host: 'rke-cp*', text: '{message}', command: systemctl}}",
     ),
     "a flood": (
         "flood: {{host: rke-cp02, bytes: 3000000, command: 'get nodes'}}",
-        "stderr-noise: {{host: rke-cp02, text: '{told}', command: 'get nodes'}}",
+        "stderr-noise: {{host: rke-cp02, text: '{message}', command: 'get nodes'}}",
     ),
     "a link that breaks": (
         "link-cut: {{host: rke-cp02, command: etcdctl, where: node, times: 9}}",
-        "stderr-noise: {{host: rke-cp02, text: '{told}', command: etcdctl}}",
+        "stderr-noise: {{host: rke-cp02, text: '{message}', command: etcdctl}}",
     ),
-    "what colleagues left": ("latch-set: {{text: '{told}'}}", "stop-file: {{text: '{told}'}}"),
+    "latch and stop file": ("latch-set: {{text: '{message}'}}", "stop-file: {{text: '{message}'}}"),
 }
-"""Faults, and what then tells the text of an error."""
+"""Faults that make the suite report an error message which contains a secret."""
 
-RED = "  - keepalived-absent: {node: rke-cp01}"
+FAILING_FAULT = "  - keepalived-absent: {node: rke-cp01}"
 
 
 @pytest.fixture
@@ -38,42 +38,44 @@ def planted(tmp_path):
     return planted
 
 
-def test_the_search_finds_each_of_them(planted):
+def test_the_leak_search_finds_every_planted_secret(planted):
     pass_all_before(planted.reports, Phase.B)
-    ended = planted.run("--gate=B.4", f"--scenario={planted.scenario()}")
-    assert planted.found(ended) == []
-    for where, value in planted.values.items():
+    result = planted.run("--gate=B.4", f"--scenario={planted.scenario()}")
+    assert planted.found(result) == []
+    for location, value in planted.values.items():
         (planted.folder / "tmp" / "leak").write_bytes(max(forms(value)))
-        assert planted.found(ended) == [f"tmp/leak: {where}"]
+        assert planted.found(result) == [f"tmp/leak: {location}"]
 
 
-def test_nothing_is_told_by_red_gates(planted):
+def test_failed_gates_leak_no_secret(planted):
     pass_all_before(planted.reports, Phase.B)
-    ended = planted.run("-m", "gate_b", f"--scenario={planted.scenario(RED)}", "-vv")
-    assert ended.status == 1, ended.text
-    assert "[redacted]" in ended.text
+    result = planted.run("-m", "gate_b", f"--scenario={planted.scenario(FAILING_FAULT)}", "-vv")
+    assert result.status == 1, result.text
+    assert "[redacted]" in result.text
     assert "[redacted]" in (planted.reports / "junit.xml").read_text()
-    assert planted.found(ended) == []
+    assert planted.found(result) == []
 
 
-def test_nothing_is_told_by_a_plan(planted):
+def test_a_plan_leaks_no_secret(planted):
     scenario = planted.scenario()
-    every = " or ".join(each.marker for each in Phase)
-    ended = planted.run(f"--scenario={scenario}", "--plan", "-m", every, "--authorize=Ada")
-    assert ended.status == 0, ended.text
-    assert planted.found(ended) == []
+    all_phases = " or ".join(phase.marker for phase in Phase)
+    result = planted.run(f"--scenario={scenario}", "--plan", "-m", all_phases, "--authorize=Ada")
+    assert result.status == 0, result.text
+    assert planted.found(result) == []
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("faults", WRONG.values(), ids=WRONG)
-def test_nothing_is_told_by_what_goes_wrong(planted, faults):
-    """Errors that quote a secret: of programs, of the API, of journals, of what cannot be read."""
-    told = (
+@pytest.mark.parametrize("faults", ERROR_FAULTS.values(), ids=ERROR_FAULTS)
+def test_error_messages_leak_no_secret(planted, faults):
+    """Secrets are redacted from errors of commands, the API, journals and parsers."""
+    message = (
         f"token: {planted.plant('an error text')}, asked with "
         f"{planted.plant(ENVIRONMENT['ARGOCD_REPO_TOKEN'])}"
     )
-    scenario = planted.scenario("\n".join(f"  - {each.format(told=told)}" for each in faults))
-    where = ("-m", "gate_0 or gate_b or gate_c", "--authorize=Ada Lovelace", "-v")
-    ended = planted.run(f"--scenario={scenario}", *where)
-    assert ended.status == 1, ended.text
-    assert planted.found(ended) == []
+    scenario = planted.scenario(
+        "\n".join(f"  - {fault.format(message=message)}" for fault in faults)
+    )
+    options = ("-m", "gate_0 or gate_b or gate_c", "--authorize=Ada Lovelace", "-v")
+    result = planted.run(f"--scenario={scenario}", *options)
+    assert result.status == 1, result.text
+    assert planted.found(result) == []

@@ -9,7 +9,8 @@ from rke2_acceptance.session.arguments import adoption, parsing
 OPTIONS = ("operator", "authorize", "clear_latch", "release_lock")
 
 
-def read(option, text):
+def parse_option(option, text):
+    """Parse the text as the value of this option."""
     if option == "adopt":
         adoption.parse_adopt_options([f"b,c={text}"], None)
     else:
@@ -19,14 +20,14 @@ def read(option, text):
 @pytest.mark.parametrize("option", ["adopt", *OPTIONS])
 def test_a_link_is_not_a_name(option):
     with pytest.raises(pytest.UsageError, match="the name is missing"):
-        read(option, "https://wiki.example/apply")
+        parse_option(option, "https://wiki.example/apply")
 
 
 @pytest.mark.parametrize("option", ["adopt", "clear_latch", "release_lock"])
 @pytest.mark.parametrize("text", ["see https://wiki.example/a", "done at 10:30", r"C:\notes\apply"])
 def test_a_colon_inside_a_reference_does_not_end_a_name(option, text):
     with pytest.raises(pytest.UsageError, match="the name is missing"):
-        read(option, text)
+        parse_option(option, text)
 
 
 @pytest.mark.parametrize("option", ["adopt", *OPTIONS])
@@ -34,7 +35,7 @@ def test_a_colon_inside_a_reference_does_not_end_a_name(option, text):
     "text", ["Ada: https://wiki.example", "ada:https://a.example", "4711: at 9:30"]
 )
 def test_a_name_may_be_followed_by_a_reference(option, text):
-    read(option, text)
+    parse_option(option, text)
 
 
 @pytest.mark.parametrize("content", ["", "# to be filled in\n"])

@@ -1,4 +1,4 @@
-"""`host` and `get_host` in an operator's own tests, and the verdicts of those."""
+"""Tests of `host` and `get_host` in custom checks, and of the resulting verdicts."""
 
 import re
 
@@ -13,18 +13,22 @@ TOKEN = "'/var/lib/rancher/rke2/server/token'"
 
 def test_each_control_plane_has_its_verdict(folder):
     folder.write(KEEPALIVED)
-    ended = folder.run("--lab", fresh=True)
-    assert ended.status == 0, ended.text
+    result = folder.run("--lab", fresh=True)
+    assert result.status == 0, result.text
     assert folder.verdicts == {f"test_a[rke-cp0{n}]": "PASS" for n in (1, 2, 3)}
     faults = [{"keepalived-stopped": {"node": "rke-cp02"}}, {"ssh-refused": {"host": "rke-cp03"}}]
-    ended = folder.run("--lab", "-vv", faults=faults)
-    assert ended.status == 1
+    result = folder.run("--lab", "-vv", faults=faults)
+    assert result.status == 1
     assert list(folder.verdicts.values()) == ["PASS", "FAIL", "UNKNOWN"]
-    assert "rke-cp02: systemctl is-active keepalived" in ended.text
-    assert "refused" in folder.decided["test_a[rke-cp03]"][1]
-    rows = [(e["kind"], e["verdict"]) for e in log_lines(folder.path / "reports") if "verdict" in e]
+    assert "rke-cp02: systemctl is-active keepalived" in result.text
+    assert "refused" in folder.outcomes["test_a[rke-cp03]"][1]
+    rows = [
+        (line["kind"], line["verdict"])
+        for line in log_lines(folder.path / "reports")
+        if "verdict" in line
+    ]
     assert rows[-3:] == [("check", "PASS"), ("check", "FAIL"), ("check", "UNKNOWN")]
-    assert not (folder.path / "reports/.lab/applied").exists(), "a rehearsal goes on where it was"
+    assert not (folder.path / "reports/.lab/applied").exists(), "the lab must keep its phase"
 
 
 def test_nodes_narrows_by_role_and_name(folder):
@@ -35,12 +39,12 @@ def test_nodes_narrows_by_role_and_name(folder):
         @pytest.mark.nodes("worker", "ops01", "rke-platform01")
         def test_some(name, request): assert name in request.node.name
     """)
-    ended = folder.run("--lab")
-    assert "10 of 10 checks PASS" in ended.text, ended.text
+    result = folder.run("--lab")
+    assert "10 of 10 checks PASS" in result.text, result.text
     assert "test_some[wetopi-ops01]" in folder.verdicts
 
 
-def test_modules_answer_or_say_that_they_cannot(folder):
+def test_testinfra_modules_return_a_result_or_are_inconclusive(folder):
     folder.decides(
         [
             ("assert host.file('/etc/hosts').contains('localhost')", "PASS"),
@@ -87,7 +91,7 @@ def test_modules_answer_or_say_that_they_cannot(folder):
             ("assert host.get_host('ssh://root@cp02').check_output('whoami') == 'root'", "PASS"),
             ("assert len(host.get_hosts(['ansible://worker'])) == 3", "PASS"),
             ("host.get_host('docker://web')", "UNKNOWN", "no host"),
-            ("host.ansible('ping')", "UNKNOWN", "around the bastion"),
+            ("host.ansible('ping')", "UNKNOWN", "bypass the bastion"),
             ("assert host.system_info.distribution == 'ubuntu'", "PASS"),
             ("assert host.run('false').rc == 0", "FAIL"),
             ("host.check_output('false')", "UNKNOWN", "exited with status 1"),
@@ -97,7 +101,7 @@ def test_modules_answer_or_say_that_they_cannot(folder):
     )
 
 
-def test_what_could_not_be_asked_is_never_a_no(folder):
+def test_a_failed_query_is_never_a_negative_result(folder):
     folder.decides(
         [
             ("with host.sudo(): assert not host.file('/x').exists", "UNKNOWN", "not run: sudo"),
@@ -119,7 +123,7 @@ def test_what_could_not_be_asked_is_never_a_no(folder):
     )
 
 
-def test_what_a_test_raises_and_returns(folder):
+def test_verdicts_for_exceptions_and_return_values(folder):
     folder.write("def no(): assert 1 + 1 == 3", "helpers.py")
     subtests = (
         "sub = request.getfixturevalue('subtests')\n with sub.test(): no()\n with sub.test(): "
@@ -144,7 +148,7 @@ def test_what_a_test_raises_and_returns(folder):
     )
 
 
-def test_what_is_not_run_is_unknown(folder):
+def test_a_check_that_does_not_run_is_unknown(folder):
     folder.write("""
         async def test_a(): pass
         @pytest.mark.skip
@@ -155,7 +159,7 @@ def test_what_is_not_run_is_unknown(folder):
     assert list(folder.verdicts.values()) == ["UNKNOWN"] * 3
 
 
-def test_a_fixture_that_swallows_a_lost_link_makes_nothing_green(folder):
+def test_a_fixture_that_swallows_a_connection_error_cannot_cause_a_pass(folder):
     folder.write("""
         @pytest.fixture(scope="module")
         def errors(get_host):
@@ -168,12 +172,12 @@ def test_a_fixture_that_swallows_a_lost_link_makes_nothing_green(folder):
     assert list(folder.verdicts.values()) == ["UNKNOWN"] * 2
 
 
-def test_no_end_of_a_secret_is_shown(folder):
+def test_neither_the_start_nor_the_end_of_a_secret_is_shown(folder):
     read = f"with host.sudo(): token = host.file({TOKEN}).content_string.strip()\n "
     keep = "open('token', 'w').write(token); print(token); "
     cases = ["assert token == 'x'", "assert 'x y' in token", "assert [token] == []"]
-    ended = folder.decides([(read + keep + each, "FAIL") for each in cases])
+    result = folder.decides([(read + keep + assertion, "FAIL") for assertion in cases])
     token = (folder.path / "token").read_text()
     files = [folder.path / "junit.xml", *folder.path.glob("reports/lab/*.*")]
-    for text in [ended.text, *(path.read_text(errors="replace") for path in files)]:
+    for text in [result.text, *(path.read_text(errors="replace") for path in files)]:
         assert not re.search(f"{token[3:11]}|{token[-8:]}", text)

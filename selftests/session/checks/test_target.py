@@ -1,4 +1,4 @@
-"""Whose run it is: never the workstation by default, and nobody's unit tests are taken over."""
+"""Checks never default to the workstation, and unrelated unit tests are not affected."""
 
 import pytest
 
@@ -7,16 +7,16 @@ from rke2_acceptance.lab.child_process import LabProcess
 from selftests.passed import pass_all_before
 from selftests.session.suite import WETOPI
 
-RAN = "open('ran', 'w').close()"
+CREATE_MARKER_FILE = "open('ran', 'w').close()"
 
 
-@pytest.mark.parametrize("taken", ["host", "get_host", "kube"])
+@pytest.mark.parametrize("fixture", ["host", "get_host", "kube"])
 @pytest.mark.parametrize("session", [(), ("-p", "rke2_acceptance.session.plugin")])
-def test_without_a_target_nothing_is_asked(folder, taken, session):
-    folder.write(f"def test_a({taken}): {RAN}\ndef test_unit(): pass")
-    ended = folder.run(*session)
-    assert ended.status == 4, ended.text
-    assert "--inventory=PATH" in ended.text
+def test_no_check_runs_without_a_target(folder, fixture, session):
+    folder.write(f"def test_a({fixture}): {CREATE_MARKER_FILE}\ndef test_unit(): pass")
+    result = folder.run(*session)
+    assert result.status == 4, result.text
+    assert "--inventory=PATH" in result.text
     assert folder.run(*session, "-k", "unit").status == 0
     assert folder.run(*session, "--collect-only").status == 0
     assert not (folder.path / "ran").exists()
@@ -24,9 +24,9 @@ def test_without_a_target_nothing_is_asked(folder, taken, session):
 
 @pytest.mark.parametrize("exported", [{}, {"RKE2_INVENTORY": WETOPI}], ids=["none", "exported"])
 def test_workers_of_xdist_refuse_too(folder, exported):
-    folder.write(f"def test_a(host): {RAN}")
-    ended = folder.run("-n1", "--basetemp=tmp", **exported)
-    assert ended.status == 4, ended.text
+    folder.write(f"def test_a(host): {CREATE_MARKER_FILE}")
+    result = folder.run("-n1", "--basetemp=tmp", **exported)
+    assert result.status == 4, result.text
     assert not (folder.path / "ran").exists()
 
 
@@ -41,37 +41,37 @@ def test_other_peoples_tests_are_left_alone(folder, exported):
         ("@pytest.mark.parametrize('host, kube', [(1, 2)])\ndef test_a(host, kube): pass",),
     ]:
         folder.write(source)
-        ended = folder.run(*arguments, PYTHONPATH=str(folder.path), **exported)
-        assert ended.status == 0, ended.text
+        result = folder.run(*arguments, PYTHONPATH=str(folder.path), **exported)
+        assert result.status == 0, result.text
     assert not (folder.path / "reports").exists()
 
 
-def test_an_exported_inventory_counts_once_a_test_asks_the_cluster(folder):
+def test_an_exported_inventory_is_used_once_a_test_queries_the_cluster(folder):
     folder.write("def test_a(host, cluster): assert cluster.node(host.check_output('hostname'))")
     folder.write("def test_unit(): assert 1 == 2", "test_unit.py")
     folder.write("testinfra_hosts = ['ssh://rke-cp02']\ndef test_b(host): pass", "test_named.py")
     lab = LabProcess.start([f"--reports={folder.path / 'lab'}"])
     try:
-        ended = folder.run(RKE2_INVENTORY=str(lab.inventory))
+        result = folder.run(RKE2_INVENTORY=str(lab.inventory))
     finally:
         lab.stop()
-    assert "PASS  test_mine.py::test_a  a: 6 of 6" in ended.text, ended.text
+    assert "PASS  test_mine.py::test_a  a: 6 of 6" in result.text, result.text
     assert folder.verdicts["test_b[rke-cp02]"] == "PASS"
-    assert "(from $RKE2_INVENTORY)" in ended.text
-    assert ended.status == 1
+    assert "(from $RKE2_INVENTORY)" in result.text
+    assert result.status == 1
     (page,) = folder.path.glob("reports/lab/2*.html")
     assert "test_mine.py::test_a" in page.read_text()
 
 
-def test_an_operators_own_host_stays_his(folder):
+def test_a_user_defined_host_fixture_takes_precedence(folder):
     folder.write("@pytest.fixture\ndef host(): return 'mine'", "conftest.py")
     folder.write("def test_a(host): assert host == 'mine'")
-    ended = folder.run("--lab")
-    assert folder.verdicts == {"test_a": "PASS"}, ended.text
+    result = folder.run("--lab")
+    assert folder.verdicts == {"test_a": "PASS"}, result.text
 
 
 @pytest.mark.parametrize(
-    ("head", "switch", "said"),
+    ("head", "option", "message"),
     [
         ("@pytest.mark.nodes('typo')", "-q", "control-plane, worker, rke-cp01"),
         ("@pytest.mark.nodes()", "-q", "names no host"),
@@ -86,27 +86,27 @@ def test_an_operators_own_host_stays_his(folder):
         ("", "-n2", "xdist"),
     ],
 )
-def test_what_cannot_be_decided_is_refused(folder, head, switch, said):
-    folder.write(f"{head}\ndef test_a(host): {RAN}")
-    ended = folder.run(f"--inventory={WETOPI}", switch)
-    assert (ended.status, said in ended.text) == (4, True), ended.text
+def test_invalid_hosts_markers_and_options_are_usage_errors(folder, head, option, message):
+    folder.write(f"{head}\ndef test_a(host): {CREATE_MARKER_FILE}")
+    result = folder.run(f"--inventory={WETOPI}", option)
+    assert (result.status, message in result.text) == (4, True), result.text
     assert not (folder.path / "ran").exists()
 
 
 def test_a_plan_does_not_run_a_check(folder):
-    folder.write(f"def test_a(host): {RAN}")
-    ended = folder.run(f"--inventory={WETOPI}", "--plan")
-    assert ended.status == 0, ended.text
-    assert "test_mine.py::test_a[rke-cp01]" in ended.text
+    folder.write(f"def test_a(host): {CREATE_MARKER_FILE}")
+    result = folder.run(f"--inventory={WETOPI}", "--plan")
+    assert result.status == 0, result.text
+    assert "test_mine.py::test_a[rke-cp01]" in result.text
     assert not (folder.path / "ran").exists()
 
 
-def test_a_gate_of_each_node_may_take_its_host(folder):
+def test_a_per_node_gate_can_use_the_host_fixture(folder):
     pass_all_before(folder.path / "reports", Phase.C)
     folder.write("""
         from rke2_acceptance.session.marks import gate
         @gate("C.3")
         def test_a(node, host): assert host.check_output("hostname") == node.name
     """)
-    ended = folder.run("--lab")
-    assert "3 of 3 read-only gates PASS" in ended.text, ended.text
+    result = folder.run("--lab")
+    assert "3 of 3 read-only gates PASS" in result.text, result.text

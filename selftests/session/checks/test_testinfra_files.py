@@ -88,8 +88,8 @@ def test_the_hosts_option_overrides_the_file_and_keeps_its_sudo(folder):
         testinfra_hosts = ["docker://instance?sudo=true"]
         def test_a(host): assert host.check_output("whoami") == "root"
     """)
-    ended = folder.run("--lab", "--hosts=cp02,ssh://rke-platform01")
-    assert folder.verdicts == {"test_a[rke-cp02]": "PASS", "test_a[rke-platform01]": "PASS"}, ended
+    result = folder.run("--lab", "--hosts=cp02,ssh://rke-platform01")
+    assert folder.verdicts == {"test_a[rke-cp02]": "PASS", "test_a[rke-platform01]": "PASS"}, result
 
 
 @pytest.mark.external
@@ -107,8 +107,8 @@ def test_a(host):
 """
     )
     path = f"{Path(sys.executable).parent}:{environment()['PATH']}"
-    ended = folder.run("--lab", MOLECULE_INVENTORY_FILE="hosts.ini", PATH=path, LC_ALL="C.UTF-8")
-    assert folder.verdicts == {"test_a[rke-cp02]": "PASS"}, ended.text
+    result = folder.run("--lab", MOLECULE_INVENTORY_FILE="hosts.ini", PATH=path, LC_ALL="C.UTF-8")
+    assert folder.verdicts == {"test_a[rke-cp02]": "PASS"}, result.text
 
 
 @pytest.mark.parametrize(
@@ -117,14 +117,14 @@ def test_a(host):
 def test_a_skip_or_an_expected_failure_never_passes(folder, options, skipped, status):
     folder.write(SKIPS)
     folder.write("pytest.importorskip('no_such_module')", "test_whole_file.py")
-    ended = folder.run("--lab", *options)
-    assert ended.status == status, ended.text
-    assert ("accept it with --allow-skips" in ended.text) == bool(status)
+    result = folder.run("--lab", *options)
+    assert result.status == status, result.text
+    assert ("accept it with --allow-skips" in result.text) == bool(status)
     passed = {name for name, verdict in folder.verdicts.items() if verdict == "PASS"}
     assert passed == {"test_passes[rke-cp01]", "test_xpasses[rke-cp01]"}
     logged = [line["verdict"] for line in log_lines(folder.path / "reports") if "verdict" in line]
     assert sorted(logged) == sorted(["PASS"] * 2 + [skipped] * 6)
-    assert "expected failure: known bug" in folder.decided["test_xfails[rke-cp01]"][1]
+    assert "expected failure: known bug" in folder.outcomes["test_xfails[rke-cp01]"][1]
 
 
 def test_allow_skips_does_not_accept_what_could_not_be_checked(folder):
@@ -154,9 +154,9 @@ def test_allow_skips_does_not_accept_what_could_not_be_checked(folder):
         @pytest.mark.xfail(raises=KeyError)
         def test_j(host): assert False
     """)
-    ended = folder.run("--lab", "--allow-skips", faults=[{"ssh-refused": {"host": "rke-cp02"}}])
-    assert ended.status == 1
-    assert list(folder.verdicts.values()) == ["UNKNOWN"] * 8 + ["FAIL"] * 2, folder.decided
+    result = folder.run("--lab", "--allow-skips", faults=[{"ssh-refused": {"host": "rke-cp02"}}])
+    assert result.status == 1
+    assert list(folder.verdicts.values()) == ["UNKNOWN"] * 8 + ["FAIL"] * 2, folder.outcomes
 
 
 def test_the_command_does_not_impose_strict_settings_or_the_cache_plugin(folder):
@@ -168,7 +168,7 @@ def test_the_command_does_not_impose_strict_settings_or_the_cache_plugin(folder)
         def test_a(host, value): pass
     """)
     command = [Path(sys.executable).parent / "rke2-acceptance", "-p", "no:cacheprovider"]
-    done = subprocess.run(
+    process = subprocess.run(
         [*command, "--lab", "."],
         cwd=folder.path,
         env=environment(),
@@ -176,4 +176,4 @@ def test_the_command_does_not_impose_strict_settings_or_the_cache_plugin(folder)
         text=True,
         check=False,
     )
-    assert (done.returncode, "2 of 2 checks PASS" in done.stdout) == (0, True), done
+    assert (process.returncode, "2 of 2 checks PASS" in process.stdout) == (0, True), process

@@ -22,9 +22,10 @@ def checks(folder):
 
 
 def collected(folder, *arguments):
-    ended = folder.run(f"--inventory={WETOPI}", "--collect-only", "-q", *arguments)
-    assert ended.status == 0, ended.text
-    return [line for line in ended.screen.splitlines() if "::test_" in line and line[0] != " "]
+    """Return the node IDs that pytest collects for these arguments."""
+    result = folder.run(f"--inventory={WETOPI}", "--collect-only", "-q", *arguments)
+    assert result.status == 0, result.text
+    return [line for line in result.screen.splitlines() if "::test_" in line and line[0] != " "]
 
 
 @pytest.mark.parametrize(
@@ -49,9 +50,9 @@ def test_other_markers_select_only_in_the_paths(folder):
 
 
 def test_prerequisites_can_be_added_outside_the_checkout(folder):
-    ended = folder.run("--lab", ".", "--with-prerequisites", "-k", "mine")
-    assert folder.verdicts == {"test_mine[rke-cp01]": "PASS"}, ended.text
-    ended = folder.run("--lab", ".", "--with-prerequisites", "--gate=B.1")
-    assert ended.status == 0, ended.text
+    result = folder.run("--lab", ".", "--with-prerequisites", "-k", "mine")
+    assert folder.verdicts == {"test_mine[rke-cp01]": "PASS"}, result.text
+    result = folder.run("--lab", ".", "--with-prerequisites", "--gate=B.1")
+    assert result.status == 0, result.text
     assert list(folder.verdicts)[-2:] == ["test_mine[rke-cp01]", "test_slow"]
     assert len(folder.verdicts) > 2

@@ -1,6 +1,7 @@
-"""What is mistyped, left empty or taken away must not widen a run, lose a report or show a trace.
+"""Mistyped or empty options must not widen a run, lose a report or print a traceback.
 
-Nothing is contacted: the inventory's bastion does not exist, and every case ends before it.
+No host is contacted: every case exits before it connects, and the inventory's bastion does not
+exist.
 """
 
 import shlex
@@ -9,9 +10,12 @@ import pytest
 
 from selftests.session.suite import WETOPI, suite, verdicts
 
-STATED = "--attest=0.3=seen --operator=Ada"
-PARTS = ("rke2_acceptance.session.interrupt_hooks", "rke2_acceptance.session.output.html_report")
-REFUSED = {
+ATTEST = "--attest=0.3=seen --operator=Ada"
+REQUIRED_PLUGINS = (
+    "rke2_acceptance.session.interrupt_hooks",
+    "rke2_acceptance.session.output.html_report",
+)
+USAGE_ERRORS = {
     "--gate=": "--gate names no gate",
     "--gate=,": "--gate names no gate",
     "--gate= --authorize=Ada": "--gate names no gate",
@@ -49,52 +53,56 @@ REFUSED = {
     "-m gate_c --scope=C.5": "--authorize=NAME",
     "--attest=B.1=seen": "B.1 is measured",
     "--attest=B.1": "is not GATE=TEXT",
-    f"--gate=B.1 {STATED}": "0.3 is not selected",
-    f"--gate=0.3 {STATED} --ping": "--ping records no attestation",
-    f"--gate=0.3 {STATED} --clear-latch=Ada:why": "--clear-latch records no attestation",
-    f"--gate=0.3 {STATED} --release-lock=Ada:why": "--release-lock records no attestation",
+    f"--gate=B.1 {ATTEST}": "0.3 is not selected",
+    f"--gate=0.3 {ATTEST} --ping": "--ping records no attestation",
+    f"--gate=0.3 {ATTEST} --clear-latch=Ada:why": "--clear-latch records no attestation",
+    f"--gate=0.3 {ATTEST} --release-lock=Ada:why": "--release-lock records no attestation",
     "-m gate_c -n2": "-n (xdist)",
     "--lab -m gate_b -p no:rke2_acceptance.lab.plugin": "--lab would query the real cluster",
-    **{f"-m gate_b -p no:{e}": f"-p no:{e}: " for e in (*PARTS, "html", "metadata", "dependency")},
+    **{
+        f"-m gate_b -p no:{name}": f"-p no:{name}: "
+        for name in (*REQUIRED_PLUGINS, "html", "metadata", "dependency")
+    },
 }
 
 
-def refused(*args, **how):
-    ended = suite(f"--inventory={WETOPI}", *args, RKE2_INVENTORY=WETOPI, **how)
-    assert ended.status == 4, ended.text
-    assert "Traceback" not in ended.text
-    assert "INTERNALERROR" not in ended.text
-    return ended.text
+def run_with_usage_error(*args, **kwargs):
+    """Run the suite, assert that it exits with a usage error, and return its output."""
+    result = suite(f"--inventory={WETOPI}", *args, RKE2_INVENTORY=WETOPI, **kwargs)
+    assert result.status == 4, result.text
+    assert "Traceback" not in result.text
+    assert "INTERNALERROR" not in result.text
+    return result.text
 
 
-@pytest.mark.parametrize("typed", REFUSED)
-def test_what_cannot_be_meant_is_refused_and_leaves_neither_log_nor_report(typed, tmp_path):
+@pytest.mark.parametrize("command_line", USAGE_ERRORS)
+def test_a_usage_error_writes_neither_log_nor_report(command_line, tmp_path):
     (tmp_path / "bad.yaml").write_text("name: [\n")
-    words = shlex.split(f"--reports=TMP {typed}".replace("TMP", str(tmp_path)))
-    assert REFUSED[typed] in refused(*words)
+    argv = shlex.split(f"--reports=TMP {command_line}".replace("TMP", str(tmp_path)))
+    assert USAGE_ERRORS[command_line] in run_with_usage_error(*argv)
     assert not [*tmp_path.rglob("*.html"), *tmp_path.rglob("apply-log.jsonl")]
 
 
-def test_switches_that_weaken_a_check_are_refused_all_at_once():
-    switches = (
+def test_options_that_weaken_a_check_are_rejected_together():
+    options = (
         *("-n=2", "--assert=plain", "--setup-only", "--setup-plan", "--runxfail", "--nagios"),
         *("--hosts=ssh://x", "--connection=local", "--sudo", "--sudo-user=root", "--ssh-config=x"),
         *("--ssh-extra-args=x", "--ssh-identity-file=x", "--ansible-inventory=x"),
         "--ignore-unknown-dependency",
     )
-    said = refused("-m", "gate_c", *switches)
-    assert [each for each in switches if each.partition("=")[0] not in said] == []
-    assert "python -O" in refused("-m", "gate_c", python=("-O",))
+    output = run_with_usage_error("-m", "gate_c", *options)
+    assert [option for option in options if option.partition("=")[0] not in output] == []
+    assert "python -O" in run_with_usage_error("-m", "gate_c", python=("-O",))
 
 
-def test_a_report_elsewhere_is_one_file_and_nothing_is_left_open(tmp_path, reports):
+def test_a_report_at_a_custom_path_is_one_file_and_causes_no_warnings(tmp_path, reports):
     page = tmp_path / "elsewhere" / "report.html"
-    ended = suite("--lab", f"--reports={reports}", "--gate=B.4", f"--html={page}", "-W", "error")
-    assert ended.status == 0, ended.text
+    result = suite("--lab", f"--reports={reports}", "--gate=B.4", f"--html={page}", "-W", "error")
+    assert result.status == 0, result.text
     assert list(page.parent.iterdir()) == [page]
 
 
-def test_a_run_without_an_optional_plugin_decides_and_records_as_ever(reports):
-    ended = suite("--lab", f"--reports={reports}", "--gate=B.4,C.5", "-p", "no:skipping")
-    assert (ended.status, "Traceback" in ended.text) == (1, False), ended.text
+def test_verdicts_are_recorded_without_an_optional_plugin(reports):
+    result = suite("--lab", f"--reports={reports}", "--gate=B.4,C.5", "-p", "no:skipping")
+    assert (result.status, "Traceback" in result.text) == (1, False), result.text
     assert verdicts(reports) == {"B.4": "PASS", "C.5": "BLOCKED"}

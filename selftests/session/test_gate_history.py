@@ -1,4 +1,4 @@
-"""What earlier records of a gate tell of an order."""
+"""Tests of a gate's history, which shows in which order it passed and failed."""
 
 from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY, PASSED_AT_KEY
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -8,7 +8,7 @@ from selftests.applylog.story import AT, IDENTITY, Story
 OTHER = "cd" * 32
 
 
-def test_what_held_and_when_it_did_not_of_this_cluster_in_their_order():
+def test_history_lists_the_passes_and_failures_of_this_cluster_in_order():
     story = Story()
     story.decide("G.3", clock=7)
     story.decide("G.3", Verdict.FAIL)
@@ -24,7 +24,7 @@ def test_what_held_and_when_it_did_not_of_this_cluster_in_their_order():
     assert list_gate_history(story.lines, "G.3", None) == []
 
 
-def test_what_was_seen_of_a_cluster_nobody_could_identify_makes_it_only_worse():
+def test_only_failures_count_from_an_unidentified_cluster():
     story = Story()
     story.decide("G.3", identity=None, clock=7)
     story.decide("G.3", Verdict.FAIL, identity=None)

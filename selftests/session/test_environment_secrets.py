@@ -1,4 +1,4 @@
-"""Secrets of the environment are known before anything is said, and so is the live line's text."""
+"""Secrets in environment variables are redacted, also from the live progress line."""
 
 import pytest
 
@@ -22,19 +22,19 @@ SECRET = "Pl4nt0123456789abcdef"
         "MYSQL_PWD",
     ],
 )
-def test_variables_named_like_a_secret_are_learnt(name):
+def test_variables_named_like_a_secret_are_detected(name):
     assert list(environment_secrets.find_environment_secrets({name: SECRET})) == [SECRET]
 
 
 @pytest.mark.parametrize("value", ["Zq81xw7k", "/Zq81xw7k+AbCdEf/0123456789"])
-def test_a_short_secret_and_one_that_starts_with_a_slash_are_learned(value, monkeypatch):
+def test_a_short_secret_and_one_that_starts_with_a_slash_are_redacted(value, monkeypatch):
     redactor = Redactor()
     monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.REDACTOR", redactor)
     environment_secrets.register_environment_secrets({"DB_PASSWORD": value})
     assert redactor.redact_text(f"sent {value} twice") == f"sent {REDACTED_MARKER} twice"
 
 
-def test_what_evidence_may_need_is_not_learnt(tmp_path):
+def test_paths_and_ordinary_variables_are_not_treated_as_secrets(tmp_path):
     environment = {
         "HOME": SECRET,
         "TOKENIZERS": SECRET,
@@ -45,7 +45,7 @@ def test_what_evidence_may_need_is_not_learnt(tmp_path):
     assert list(environment_secrets.find_environment_secrets(environment)) == []
 
 
-def test_the_live_line_tells_no_secret(monkeypatch, capfd):
+def test_the_live_line_redacts_secrets(monkeypatch, capfd):
     redactor = Redactor()
     redactor.add_secret(SECRET)
     monkeypatch.setattr("rke2_acceptance.applylog.redaction.redact.redact", redactor.redact_text)
@@ -53,7 +53,7 @@ def test_the_live_line_tells_no_secret(monkeypatch, capfd):
     live._fd, live.is_tty = 2, True
     live.show_progress(f"doing it with {SECRET}")
     live.print_notice(f"the key is {SECRET}; token: abcdef")
-    told = capfd.readouterr().err
-    assert SECRET not in told
-    assert "abcdef" not in told
-    assert told.count(REDACTED_MARKER) == 3
+    stderr = capfd.readouterr().err
+    assert SECRET not in stderr
+    assert "abcdef" not in stderr
+    assert stderr.count(REDACTED_MARKER) == 3

@@ -1,47 +1,33 @@
-"""The state of one run against one cluster: its client, its log and its verdicts so far."""
+"""The steps of a run: starting a phase, identifying the cluster, recording verdicts, ending."""
 
 from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
-from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.describe import ATTESTATION_FACT
-from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.liveness import RunLock
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state import history
-from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.components.nodes.identity import Identity, build_identity_requests
-from rke2_acceptance.gates import Phase, is_verdict_reusable
+from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.queries.polling import SharedTimeouts
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.session.batch import list_prefetch_requests
 from rke2_acceptance.session.health.recorder import Recorder
 from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
-from rke2_acceptance.session.order import attesting, blocked
-from rke2_acceptance.session.order.prerequisites import group_nodes_by_role
-from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.order import attesting, deviations
 from rke2_acceptance.session.records import build_undo_record
+from rke2_acceptance.session.run_state import RunState
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from rke2_acceptance.applylog.ledger import Ledger
     from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Request
-    from rke2_acceptance.session.arguments.adoption import AdoptedGate
     from rke2_acceptance.session.changes.drills import DrillManager
     from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 _UNLOGGED_RESTORE_MESSAGE = (
     "STOP: etcd was restored outside this log. Find out why, then re-run from phase B."
@@ -49,79 +35,15 @@ _UNLOGGED_RESTORE_MESSAGE = (
 
 
 @dataclass
-class Run:
-    """The state of a run that executes gates or checks."""
+class Run(RunState):
+    """A run that executes gates or checks."""
 
-    cluster: Cluster
-    ledger: Ledger
-    selected: list[tuple[Gate, Node | None, str]]
-    operator: str
-    command: str = "pytest"
-    live: LiveLine = field(default_factory=LiveLine)
-    timeouts: SharedTimeouts = field(default_factory=SharedTimeouts)
-    verdicts: dict[str, Verdict] = field(default_factory=dict)
-    records: list[GateRecord] = field(default_factory=list)
-    statements: dict[str, Attestation] = field(default_factory=dict)
-    adoption: dict[str, AdoptedGate] = field(default_factory=dict)
-    used_statements: set[str] = field(default_factory=set)
     drills: DrillManager = field(init=False)
     liveness: RunLock = field(init=False)
     recorder: Recorder = field(init=False)
-    notes: list[str] = field(default_factory=list)
-    printed_note_count: int = 0
-    status: int = 0
-    failed_on_warnings: bool = False
-    current: GateAttempt | None = None
-    phase: Phase | None = None
-    log_error: str | None = None
-    failed_undo: GateRecord | None = None
-    identity: str | None = None
-    identity_error: str | None = None
-    _cluster_summary: dict[str, Any] = field(default_factory=dict)
-    _verdicts_without_identity: dict[str, Verdict] = field(default_factory=dict)
-    _earlier_records: Mapping[str, GateRecord] = field(default_factory=dict)
-    _facts: dict[str, Mapping[str, Any]] = field(default_factory=dict)
-    applied_before: frozenset[str] = frozenset()
-    """The control-plane nodes recorded as applied earlier, or all once phase C has passed."""
-    _namespaces_swept: bool = False
 
     def __post_init__(self) -> None:
         self.liveness, self.recorder = RunLock(self.ledger.folder, self.ledger.run), Recorder(self)
-
-    @property
-    def mode(self) -> str:
-        """Return `lab` if the inventory is for a rehearsal, or else `real`."""
-        return "lab" if self.cluster.rehearsal else "real"
-
-    @cached_property
-    def client(self) -> RemoteClient:
-        """Return the client for the bastion connection, which is imported on first use."""
-        from rke2_acceptance.session.connect import create_client
-
-        return create_client(self.cluster, self.live)
-
-    def send_log_anchor(self) -> None:
-        """Store the last hash of a real cluster's log on the bastion, to make tampering evident."""
-        bastion = self.cluster.bastion.name
-
-        def send(command: str) -> None:
-            request = HostCommand(bastion, command, self.cluster.limits.command)
-            result = self.client.refresh([request])[request]
-            if not isinstance(result, CommandResult):
-                raise InconclusiveError("no response")
-            if result.rc != 0:
-                raise InconclusiveError(result.stderr_text or f"exited with status {result.rc}")
-
-        try:
-            if self.mode == "real":
-                anchors.store_anchor_on_bastion(self.ledger, datetime.now(UTC), send)
-        except (InconclusiveError, LedgerError) as error:
-            self.add_note(f"{bastion} has no copy of the log's last hash: {error}")
-
-    def add_note(self, text: str | None) -> None:
-        """Add a note for the operator, unless it is empty or was already added."""
-        if text and text not in self.notes:
-            self.notes.append(text)
 
     def unlock(self) -> None:
         """Release the drill lock if this run holds it."""
@@ -134,25 +56,6 @@ class Run:
             self.client.close()
         self.liveness.release()
         self.live.clear()
-
-    def write_log(self, kind: LineKind, **fields: Any) -> bool:
-        """Append a line to the log, and return whether that succeeded. A failure ends the run."""
-        if self.log_error:
-            return False
-        try:
-            self.ledger.append(kind, **fields)
-        except LedgerError as error:
-            self.log_error = str(error)
-        return self.log_error is None
-
-    def log_step(self, description: str, /, **fields: Any) -> bool:
-        """Append a `step` line, optionally for a `gate`, and return whether that succeeded."""
-        return self.write_log(LineKind.STEP, step=description, **{"gate": None} | fields)
-
-    def record_fact(self, name: str, value: Any) -> None:
-        """Add a fact to the running gate's log line and report."""
-        if self.current is not None:
-            self.current.facts[name] = value
 
     def begin_phase(self, phase: Phase) -> None:
         """Send the queries of the phase's selected gates in one batch, and identify the cluster.
@@ -181,7 +84,7 @@ class Run:
         if first:
             self.send_log_anchor()
         self.identify_cluster()
-        if deviation := blocked.describe_order_deviation(self, phase):
+        if deviation := deviations.describe_order_deviation(self, phase):
             self.write_log(LineKind.DEVIATION, gate=phase.value, deviation=deviation)
             self.add_note(f"deviation: {deviation}")
         self.client.pop_evidence()
@@ -262,34 +165,6 @@ class Run:
         return gate.drill or all(
             self.effective_verdicts.get(gate_id) is Verdict.ATTESTED for gate_id in gate.depends_on
         )
-
-    def get_fact(self, key: str, name: str) -> Any:
-        """Return a fact from the gate's latest record for this cluster, or None."""
-        return self._facts.get(key, {}).get(name)
-
-    @property
-    def effective_verdicts(self) -> dict[str, Verdict]:
-        """Return the current verdict for each gate key, from the log and from this run."""
-        logged = {
-            key: record.verdict
-            for key, record in self.ledger.read().current.get_records(self.identity).items()
-            if is_verdict_reusable(record.gate) or record.run == self.ledger.run
-        }
-        return logged | self._verdicts_without_identity
-
-    @cached_property
-    def nodes_by_role(self) -> dict[str, list[str]]:
-        """Return the inventory's node names by role."""
-        return group_nodes_by_role(self.cluster)
-
-    @property
-    def gate_statuses(self) -> StatusEvaluator:
-        """Return an evaluator that says which verdicts are no longer valid, and why."""
-        return StatusEvaluator(self.ledger.read(), self.nodes_by_role)
-
-    def is_in_drill(self) -> bool:
-        """Return whether the running test is an authorized and admitted drill."""
-        return self.current is not None and self.current.drill_admitted
 
     def finish_gate(self, attempt: GateAttempt) -> GateRecord:
         """Decide the gate's verdict, write it to the log, and return the record."""

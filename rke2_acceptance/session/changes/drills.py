@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import HostCommand
     from rke2_acceptance.session.commands.dry_run import PlanSection
     from rke2_acceptance.session.interrupts import SignalHandler
-    from rke2_acceptance.session.run import Run
+    from rke2_acceptance.session.run_state import RunState
 
 
 @dataclass
@@ -53,7 +53,7 @@ class DrillManager:
         plan: Returns the run's plan, which is shown before the first change.
     """
 
-    run: Run
+    run: RunState
     signal_handler: SignalHandler
     authorized_by: str | None
     scope: frozenset[str]

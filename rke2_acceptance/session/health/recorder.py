@@ -14,7 +14,7 @@ from rke2_acceptance.session.records import build_gate_record
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.session.outcomes import GateAttempt
-    from rke2_acceptance.session.run import Run
+    from rke2_acceptance.session.run_state import RunState
 
 
 @dataclass
@@ -25,7 +25,7 @@ class Recorder:
         is_unchanged: Whether the run is scheduled and no check has changed so far.
     """
 
-    run: Run
+    run: RunState
     is_unchanged: bool = False
     _buffered: list[tuple[GateAttempt, GateRecord]] = field(default_factory=list)
 

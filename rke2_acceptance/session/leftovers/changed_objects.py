@@ -24,7 +24,7 @@ from rke2_acceptance.session.leftovers.objects import may_be_running
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.state.unfinished_drills import UnfinishedDrill
     from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.session.run import Run
+    from rke2_acceptance.session.run_state import RunState
 
 # The units of the undo must not have the same names as those of the dead run's steps.
 _FIRST_STEP_NUMBER = 101
@@ -94,7 +94,7 @@ def _uncordon(recovery: Recovery, node: Node) -> None:
     )
 
 
-def undo_object_edit(run: Run, drill: UnfinishedDrill) -> tuple[str, bool] | None:
+def undo_object_edit(run: RunState, drill: UnfinishedDrill) -> tuple[str, bool] | None:
     """Revert a dead run's edit of an object, and return a message and whether that succeeded.
 
     It never raises. It returns None if there was no edit or the run may still be alive.
@@ -113,7 +113,7 @@ def undo_object_edit(run: Run, drill: UnfinishedDrill) -> tuple[str, bool] | Non
         return format_findings([finding, str(error)]), False
 
 
-def create_undo_context(run: Run, drill: UnfinishedDrill) -> DrillContext:
+def create_undo_context(run: RunState, drill: UnfinishedDrill) -> DrillContext:
     """Return a context in which this run can finish the undo of a dead run's drill."""
     # This stands for the dead run's authorization. It has expired, so it allows only the undo.
     operator, scope = drill.operator, frozenset({drill.gate})

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.session.run import Run
+    from rke2_acceptance.session.run_state import RunState
 
 SECRET_STEPS: Final = CREATE_SECRET_STEP_PREFIX, REMOVE_SECRET_STEP_PREFIX
 NAMESPACE_STEPS: Final = "make Namespace ", "remove Namespace "
@@ -85,12 +85,12 @@ def _get_object_name(line: LogLine, title: str) -> str:
     return ""
 
 
-def may_be_running(run: Run, other_run_id: str) -> bool:
+def may_be_running(run: RunState, other_run_id: str) -> bool:
     """Return whether another run in this log may still be alive."""
     return may_run_be_alive(run.ledger.folder, other_run_id)
 
 
-def _create_cleanup_sandbox(run: Run) -> Sandbox:
+def _create_cleanup_sandbox(run: RunState) -> Sandbox:
     """Return a sandbox that belongs to no gate, for removing a dead run's objects."""
     wait = partial(poll_until, on_wait=run.live.show_wait)
     return Sandbox(
@@ -99,7 +99,7 @@ def _create_cleanup_sandbox(run: Run) -> Sandbox:
 
 
 def _remove_and_report(
-    run: Run, description: str, remove: Callable[[], None], success_message: str
+    run: RunState, description: str, remove: Callable[[], None], success_message: str
 ) -> None:
     """Call `remove`, and add a note to the run that says whether it succeeded."""
     try:
@@ -112,7 +112,7 @@ def _remove_and_report(
         run.live.clear()
 
 
-def remove_leftover_secrets(run: Run) -> None:
+def remove_leftover_secrets(run: RunState) -> None:
     """Remove the test Secrets that dead runs left in gate 0.8.
 
     They can exist before phase E, when there is no kubeconfig, so they are found through the log.
@@ -145,7 +145,7 @@ def list_namespace_requests(phase: Phase, cluster: Cluster) -> Sequence[Request]
     )
 
 
-def remove_leftover_namespaces(run: Run) -> bool:
+def remove_leftover_namespaces(run: RunState) -> bool:
     """Remove dead runs' namespaces, wait for their volumes, and return whether there were any."""
     lines, run_id, is_running = (
         run.ledger.read().lines,
@@ -239,7 +239,9 @@ def find_dead_run_volume_claims(
     return {namespace: line.run for namespace, line in claimed.items() if not is_running(line.run)}
 
 
-def _wait_for_volume_removal(run: Run, run_by_namespace: dict[str, str], timeout: float) -> None:
+def _wait_for_volume_removal(
+    run: RunState, run_by_namespace: dict[str, str], timeout: float
+) -> None:
     """Wait until the namespaces' volumes are gone, log the result, and note any that remain."""
     names = " and ".join(run_by_namespace)
     try:

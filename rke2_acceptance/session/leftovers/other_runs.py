@@ -15,10 +15,10 @@ from rke2_acceptance.session.leftovers.objects import may_be_running
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.session.run import Run
+    from rke2_acceptance.session.run_state import RunState
 
 
-def describe_local_runs(run: Run) -> Iterator[str]:
+def describe_local_runs(run: RunState) -> Iterator[str]:
     """Yield a note for each drill that is running, and for each run that was killed.
 
     A killed run is reported once, by the first run that starts after its last line.
@@ -33,7 +33,7 @@ def describe_local_runs(run: Run) -> Iterator[str]:
         yield f"{drill}: leave it alone, and expect the failures that it causes"
 
 
-def find_remote_drill(run: Run) -> RunningDrill | None:
+def find_remote_drill(run: RunState) -> RunningDrill | None:
     """Return the drill of a run that writes to another log and holds the lock on the bastion.
 
     This costs one command on the bastion. The lock names every drill that its run is authorized
@@ -55,7 +55,7 @@ def find_remote_drill(run: Run) -> RunningDrill | None:
     return RunningDrill(gates, (), f"{owner.get('operator')} on {owner.get('host')}", holder)
 
 
-def describe_remote_drill(run: Run) -> Iterator[str]:
+def describe_remote_drill(run: RunState) -> Iterator[str]:
     """Yield a note if a run on another workstation may be causing this run's failures."""
     failed = not {Verdict.FAIL, Verdict.UNKNOWN}.isdisjoint(run.verdicts.values())
     # Without an identity the bastion may be unreachable, and trying again would only time out.

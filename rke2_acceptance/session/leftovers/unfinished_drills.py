@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.requests import Client
-    from rke2_acceptance.session.run import Run
+    from rke2_acceptance.session.run_state import RunState
 
 _RECOVERED_MESSAGE = "the control-plane nodes are healthy, and no drill unit, lock or latch remains"
 _MAX_PROBLEMS = 4
@@ -66,7 +66,7 @@ class _LatchFinding(_LeftoverFinding):
     """The latch. It blocks further drills and does not affect the cluster."""
 
 
-def recover_unfinished_drills(run: Run) -> None:
+def recover_unfinished_drills(run: RunState) -> None:
     """Undo what dead runs changed, check the cluster's current state, and log the result.
 
     It never raises. Whatever cannot be queried is reported as unknown.
@@ -109,14 +109,14 @@ def recover_unfinished_drills(run: Run) -> None:
     run.client.clear_cache()
 
 
-def _record_check(run: Run, drill: UnfinishedDrill, **fields: object) -> None:
+def _record_check(run: RunState, drill: UnfinishedDrill, **fields: object) -> None:
     """Log the result of checking the cluster after an unfinished drill."""
     run.log_step(
         INSPECTED_AFTERWARDS, gate=drill.gate, of=drill.run, last=drill.steps[-1].seq, **fields
     )
 
 
-def _report_locks(run: Run, drills: Sequence[UnfinishedDrill], locks: Sequence[str]) -> None:
+def _report_locks(run: RunState, drills: Sequence[UnfinishedDrill], locks: Sequence[str]) -> None:
     """Log and report that the cluster has recovered, and how to unlock further drills."""
     holder = next((lock.holder for lock in locks if isinstance(lock, _LockFinding)), "")
     latch = any(isinstance(lock, _LatchFinding) for lock in locks)
@@ -132,7 +132,7 @@ def _report_locks(run: Run, drills: Sequence[UnfinishedDrill], locks: Sequence[s
 
 
 def _report_cluster(
-    run: Run, drills: Sequence[UnfinishedDrill], state: str, observations: Sequence[str]
+    run: RunState, drills: Sequence[UnfinishedDrill], state: str, observations: Sequence[str]
 ) -> None:
     """Log and report the state of the cluster after each of the drills."""
     # The lock and the latch must stay until the cluster has recovered, so they get no advice yet.
@@ -160,7 +160,7 @@ def _report_cluster(
         run.notes += format_notes(str(drill), *lines, hint=[*steps, *advice])
 
 
-def list_abandoned_drills(run: Run) -> list[UnfinishedDrill]:
+def list_abandoned_drills(run: RunState) -> list[UnfinishedDrill]:
     """Return the unfinished drills of dead runs. A run that may be alive is left alone."""
     drills = find_unfinished_drills(run.ledger.read().lines)
     return [

@@ -18,8 +18,8 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.adoption_advice import list_adoption_steps, needs_adoption
+from rke2_acceptance.session.order.deviations import may_skip_phase_w
 from rke2_acceptance.session.order.prerequisites import (
-    describe_skipped_phases,
     describe_unsatisfied,
     find_unsatisfied,
     list_prerequisite_keys,
@@ -71,25 +71,10 @@ def _format_command_advice(run: Run, options: list[str]) -> list[str]:
     return [advice.make_command_formatter(run.ledger.read())(*options)] if options else []
 
 
-def describe_order_deviation(run: Run, phase: Phase) -> str:
-    """Return the deviation to log if a phase runs before an earlier one, or an empty string."""
-    if _may_skip_phase_w(run, phase):
-        return "phase F runs before W: the worker drills have not run yet"
-    return describe_skipped_phases(phase, run.cluster, run.effective_verdicts)
-
-
-def _may_skip_phase_w(run: Run, phase: Phase) -> bool:
-    """Return whether this is phase F on an adopted cluster whose worker drills have not run.
-
-    There, checking Ceph does not wait for a drain or a reboot, and depends on phase D2 instead.
-    """
-    return phase is Phase.F and run.gate_statuses.is_adopted and "W-1" not in run.effective_verdicts
-
-
 def _list_required_keys(run: Run, gate: Gate, node: Node | None, *, attest_only: bool) -> list[str]:
     """Return the keys of the gate's prerequisites, without those waived for an adopted cluster."""
     statuses, keys = run.gate_statuses, list_prerequisite_keys(gate, node, run.cluster)
-    if _may_skip_phase_w(run, gate.phase):
+    if may_skip_phase_w(run, gate.phase):
         keys = [key for key in keys if not key.startswith("W-")]
         keys += list_prerequisite_keys(get_gate("W-1"), None, run.cluster)
     if attest_only:

@@ -145,7 +145,7 @@ def get_attested_address(statement: Attestation, cluster: Cluster) -> IPv4Addres
             Finding(
                 message,
                 expected="must be exactly one",
-                details=["monitor addresses do not count"],
+                details=["the addresses of Ceph monitors are not counted"],
                 code=FindingCode.ATTESTATION_REJECTED,
                 hint=hint,
             )

@@ -100,7 +100,7 @@ def parse_tool_version(text: str, name: str) -> str:
     for line in text.splitlines():
         if match := _VERSION_PATTERNS[name].fullmatch(line.strip()):
             return match["version"]
-    raise ParseError("no version of that program")
+    raise ParseError(f"the output contains no version of {name}")
 
 
 def check_tool_version(tool_version: ToolVersion, cluster: Cluster) -> Findings:

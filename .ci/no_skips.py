@@ -1,4 +1,4 @@
-"""Fail when a selftest was skipped: in CI everything a selftest needs is there.
+"""Fails if a selftest was skipped, because CI provides everything that the selftests need.
 
 Usage: python .ci/no_skips.py JUNIT-XML...
 """
@@ -10,8 +10,8 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 
-def skips(report: Path) -> list[str]:
-    """One line for each test the report says was skipped: its name and the reason.
+def list_skips(report: Path) -> list[str]:
+    """Return a line with the name and the reason of each skipped test in the report.
 
     Raises:
         OSError: the report was not written.
@@ -25,11 +25,11 @@ def skips(report: Path) -> list[str]:
 
 
 def main(reports: list[str]) -> int:
-    """Print each skipped selftest; 1 if there is any or a report can't be read."""
+    """Print each skipped selftest, and return 1 if there is one or a report cannot be read."""
     problems: list[str] = []
     for name in reports:
         try:
-            problems += skips(Path(name))
+            problems += list_skips(Path(name))
         except (OSError, ET.ParseError) as error:
             problems.append(f"{name} cannot be read, so skips cannot be ruled out: {error}")
     for problem in problems:

@@ -1,4 +1,4 @@
-"""Writes docs/alerts.md from the files in docs/alerts/: `make docs`."""
+"""Generates docs/alerts.md from the files in docs/alerts/; run it with `make docs`."""
 
 from pathlib import Path
 
@@ -10,7 +10,7 @@ TARGET = Path(__file__).with_name("alerts.md")
 _PAGE_HEADER = """\
 # Common alerts and their checks
 
-Written by `make docs` from `docs/alerts/`.
+`make docs` generates this page from `docs/alerts/`.
 
 Most Kubernetes operators are paged by these {total} alerts of kubernetes-mixin, node-mixin and
 etcd's mixin. {covered} have a counterpart among the [health checks](health.md): a finding for the

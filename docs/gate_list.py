@@ -24,13 +24,13 @@ A gate is read-only unless it has one of these marks:
 - **drill**, **authorized**: it needs `--authorize=NAME`.
 - **creates**: it creates temporary objects and deletes them. `-m "not creates"` skips these gates.
 - **attested**: a person signs it off with `--attest=GATE=TEXT --operator=NAME`.
-- **CLEANUP STOP**: it can order a [CLEANUP STOP](operating-guide.md#cleanup-stop).
+- **CLEANUP STOP**: it can order a [CLEANUP STOP](troubleshooting.md#cleanup-stop).
 
 ## Order
 
 Gates run in the order of this page. A gate is BLOCKED until its prerequisites are satisfied, in
-this run or [in the log](apply-log.md#what-counts). `--with-prerequisites` adds them to the run,
-except for drills. Once workers have joined, phase 0 blocks nothing.
+this run or [in the log](apply-log.md#which-verdicts-count). `--with-prerequisites` adds them to
+the run, except for drills. Once workers have joined, phase 0 blocks nothing.
 
 `-m destructive` also selects phase F6. Verdicts of P1 to P4 from an earlier run never count.
 Before a server is stopped, P1 and P3 are checked again if they are older than their

@@ -1,4 +1,4 @@
-"""Writes docs/limits.md from the table of limits: `make docs`."""
+"""Generates docs/limits.md from the table of limits; run it with `make docs`."""
 
 import inspect
 import re
@@ -9,27 +9,27 @@ from rke2_acceptance.inventory.limits import Limits
 
 TARGET = Path(__file__).with_name("limits.md")
 _PAGE_HEADER = """\
-# The limits
+# Limits
 
-Written by `make docs` from the limits in `rke2_acceptance/inventory/`.
+`make docs` generates this page from the limits in `rke2_acceptance/inventory/`.
 
 Times are in seconds. Change a limit in the inventory, as in `limits: {command: 30}`.
 A default is the suite's own choice unless its row names the runbook or its handbook.
 
-| limit | default | for |
+| limit | default | meaning |
 |---|---|---|
 """
 _SOURCE_PREFIX = re.compile(r"^(Suite|Design|gates\.md)[^:]*: ")
 
 
 def render() -> str:
-    """The whole page: each field with its default and its docstring."""
+    """Return the page, with a row for the default and the docstring of each limit."""
     source = "".join(map(inspect.getsource, Limits.__mro__[:-1]))
-    said = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', source))
+    docstrings = dict(re.findall(r'(\w+): .+\n +"""((?s:.+?))"""', source))
     rows = []
-    for each in sorted(fields(Limits), key=lambda field: field.kw_only is True):
-        meaning = _SOURCE_PREFIX.sub("", " ".join(said[each.name].split()))
-        rows.append(f"| `{each.name}` | {str(each.default).removesuffix('.0')} | {meaning} |\n")
+    for limit in sorted(fields(Limits), key=lambda field: field.kw_only is True):
+        meaning = _SOURCE_PREFIX.sub("", " ".join(docstrings[limit.name].split()))
+        rows.append(f"| `{limit.name}` | {str(limit.default).removesuffix('.0')} | {meaning} |\n")
     return _PAGE_HEADER + "".join(rows)
 
 

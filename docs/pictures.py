@@ -1,6 +1,6 @@
-"""Takes docs/images/*.png anew, from runs on the embedded lab: `python -m docs.pictures`.
+"""Takes the screenshots in docs/images from runs on the lab: `python -m docs.pictures`.
 
-Chromium is needed. Look at what it made before you commit it.
+It requires Chromium. Review the images before you commit them.
 """
 
 from __future__ import annotations
@@ -20,27 +20,27 @@ _WIDTH: Final = 1240
 
 def main() -> None:
     """Rehearse phases 0 to C, once with a fault, and take both pictures."""
-    with tempfile.TemporaryDirectory(prefix="rke2-pictures-") as folder, start_browser() as tab:
-        reports = Path(folder) / "reports"
+    with tempfile.TemporaryDirectory(prefix="rke2-pictures-") as work_dir, start_browser() as tab:
+        reports = Path(work_dir) / "reports"
         _run_suite(
             reports, "-m", "gate_0 or gate_b", "--attest=0.3=seen in the repository's settings"
         )
-        red = _run_suite(
+        failed = _run_suite(
             reports, "-m", "gate_c and not drill", f"--scenario={_FAILING_SCENARIO}", status=1
         )
         _run_suite(reports, "-m", "gate_c and not drill")
         drill = _run_suite(reports, "--gate=C.5", "--authorize=rehearsal")
-        _save_screenshot(tab, red, "report", height=900)
+        _save_screenshot(tab, failed, "report", height=900)
         _save_screenshot(tab, drill, "drill", height=860)
 
 
 def _run_suite(reports: Path, *arguments: str, status: int = 0) -> Path:
-    """One run on the lab that ends as it must; the report it wrote."""
+    """Run the suite on the lab, require the exit status, and return the path of its report."""
     before = set(reports.glob("*/2*.html"))
     command = [sys.executable, "-m", "pytest", "--lab", f"--reports={reports}", *arguments]
-    ended = subprocess.run([*command, "--operator=rehearsal", "-q"], check=False, timeout=300)
-    if ended.returncode != status:
-        raise SystemExit(f"exit {ended.returncode}, expected {status}: a picture of that is no use")
+    process = subprocess.run([*command, "--operator=rehearsal", "-q"], check=False, timeout=300)
+    if process.returncode != status:
+        raise SystemExit(f"the run exited with status {process.returncode}, expected {status}")
     (report,) = set(reports.glob("*/2*.html")) - before
     return report
 

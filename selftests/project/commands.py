@@ -1,4 +1,4 @@
-"""The commands that the pages tell somebody to type."""
+"""Extracts the shell commands that the README and the manual show."""
 
 from __future__ import annotations
 
@@ -10,45 +10,47 @@ from typing import Final
 from selftests.project.tree import ROOT
 
 PAGES: Final = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
-PROGRAMS: Final = ("pytest", "python")
+PROGRAMS: Final = ("pytest", "python", "rke2-acceptance")
 
-_FENCE: Final = re.compile(r"^ *```[a-z]*\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
-_CODE: Final = re.compile(r"`([^`\n]+)`")
+_CODE_BLOCK: Final = re.compile(r"^ *```[a-z]*\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+_INLINE_CODE: Final = re.compile(r"`([^`\n]+)`")
 
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """One command as a page shows it: which page, and its words."""
+    """One command, with the name of the page that shows it."""
 
     page: str
-    words: tuple[str, ...]
+    argv: tuple[str, ...]
 
     def __str__(self):
-        """For the name of a test."""
-        return f"{self.page}: {shlex.join(self.words)}"
+        """Return the id of the command's test."""
+        return f"{self.page}: {shlex.join(self.argv)}"
 
 
-def commands(page):
-    """Those in the page's blocks and in its sentences."""
+def find_commands(page):
+    """Yield the commands in the page's code blocks and in its inline code."""
     text = page.read_text("utf-8")
-    yield from of_blocks(page.name, text)
-    yield from _found(page.name, _CODE.findall(_FENCE.sub("", text).replace("\\|", "|")))
+    yield from find_commands_in_blocks(page.name, text)
+    prose = _CODE_BLOCK.sub("", text).replace("\\|", "|")
+    yield from _parse_lines(page.name, _INLINE_CODE.findall(prose))
 
 
-def of_blocks(page, text):
-    """Those in the text's blocks, in order."""
-    for match in _FENCE.finditer(text):
-        yield from _found(page, match.group(1).replace("\\\n", " ").splitlines())
+def find_commands_in_blocks(page, text):
+    """Yield the commands in the text's code blocks, in order."""
+    for match in _CODE_BLOCK.finditer(text):
+        yield from _parse_lines(page, match.group(1).replace("\\\n", " ").splitlines())
 
 
-def _found(page, lines):
-    """Comments and quotes are the shell's; behind `--` stands another command."""
+def _parse_lines(page, lines):
+    """Yield each line that runs one of `PROGRAMS`, and any nested command after `--`."""
     for line in lines:
-        if not line.strip().removeprefix(".venv/bin/").startswith(PROGRAMS):
+        command_line = line.strip().removeprefix(".venv/bin/")
+        if not command_line.startswith(PROGRAMS):
             continue
-        words = shlex.split(line.strip().removeprefix(".venv/bin/"), comments=True)
-        if len(words) > 1 and words[0] in PROGRAMS:
-            yield Command(page, tuple(words))
-        inner = words[words.index("--") + 1 :] if "--" in words else []
-        if inner and inner[0] in PROGRAMS:
-            yield Command(page, tuple(inner))
+        argv = shlex.split(command_line, comments=True)
+        if len(argv) > 1 and argv[0] in PROGRAMS:
+            yield Command(page, tuple(argv))
+        nested = argv[argv.index("--") + 1 :] if "--" in argv else []
+        if nested and nested[0] in PROGRAMS:
+            yield Command(page, tuple(nested))

@@ -1,4 +1,4 @@
-"""The runbook's STOP clauses, each with the gates that decide it."""
+"""The runbook's STOP clauses, each with the gates that check it."""
 
 from __future__ import annotations
 
@@ -102,9 +102,9 @@ CLAUSES: tuple[tuple[str, str, tuple[str, ...]], ...] = (
     ("Phase G", "drift-check STOP, deferred while nothing is managed", ("G.9",)),
     (
         "§0",
-        "a precondition does not hold",
+        "a precondition is not met",
         ("0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.9"),
     ),
     ("§0 item 8 [encryption-gate]", "plaintext visible: protection NOT confirmed", ("0.8",)),
 )
-"""Where it stands, in short words, and who decides it."""
+"""The section of each clause, a summary of it, and the gates that check it."""

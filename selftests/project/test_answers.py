@@ -1,4 +1,4 @@
-"""What the table says of statements and deferrals is what the gates' tests can do."""
+"""The gate table's attestation and deferral flags match the fixtures that the tests use."""
 
 import ast
 
@@ -7,39 +7,45 @@ from selftests.project.tree import ROOT, parsed
 
 
 def gates_with(fixture):
-    """Ids of the gates whose test takes that fixture, or one that takes it."""
-    through = {fixture} | {
-        each.name for each in _functions("fixtures", "*.py") if fixture in _taken(each)
+    """Return the ids of the gates whose test uses the fixture, directly or through another."""
+    fixtures = {fixture} | {
+        function.name
+        for function in _list_functions("fixtures", "*.py")
+        if fixture in _get_parameter_names(function)
     }
-    return {_gate(test) for test in _functions("tests", "test_*.py") if _taken(test) & through}
+    return {
+        _get_gate_id(test)
+        for test in _list_functions("tests", "test_*.py")
+        if _get_parameter_names(test) & fixtures
+    }
 
 
-def _functions(folder, names):
+def _list_functions(folder, names):
     paths = sorted((ROOT / folder).rglob(names))
     nodes = [node for path in paths for node in parsed(path).body]
     return [node for node in nodes if isinstance(node, ast.FunctionDef)]
 
 
-def _taken(function):
-    return {each.arg for each in (*function.args.args, *function.args.kwonlyargs)}
+def _get_parameter_names(function):
+    return {argument.arg for argument in (*function.args.args, *function.args.kwonlyargs)}
 
 
-def _gate(test):
+def _get_gate_id(test):
     (gate,) = (
-        str(each.args[0].value)
-        for each in test.decorator_list
-        if isinstance(each, ast.Call) and isinstance(each.args[0], ast.Constant)
+        str(decorator.args[0].value)
+        for decorator in test.decorator_list
+        if isinstance(decorator, ast.Call) and isinstance(decorator.args[0], ast.Constant)
     )
     return gate
 
 
-def test_gates_that_read_a_statement_are_those_that_take_one():
-    taking = {gate.id for gate in GATES if gate.attested or gate.attestable}
+def test_only_attestable_gates_read_an_attestation():
+    attestable = {gate.id for gate in GATES if gate.attested or gate.attestable}
     by_authorizing = {gate.id for gate in GATES if gate.attested and gate.needs_authorization}
-    assert gates_with("statement") == taking - by_authorizing
+    assert gates_with("statement") == attestable - by_authorizing
 
 
-def test_gates_with_a_way_out_of_a_cleanup_stop_are_those_that_take_its_statement():
+def test_only_gates_with_a_cleanup_stop_use_the_cleanup_fixture():
     assert gates_with("cleanup") == {gate.id for gate in GATES if gate.has_cleanup_stop}
 
 

@@ -1,4 +1,4 @@
-"""The scripts under .ci say what is wrong and pass exit statuses on."""
+"""The scripts in .ci report problems clearly and propagate exit statuses."""
 
 import subprocess
 import sys
@@ -28,39 +28,39 @@ def executable(path, text):
 
 @pytest.mark.parametrize("status", [0, 3])
 def test_step_passes_the_exit_status_on(status):
-    done = run(".ci/step", "a title", "sh", "-c", f"exit {status}")
-    assert done.returncode == status
-    assert done.stdout.startswith("==> a title\n")
+    process = run(".ci/step", "a title", "sh", "-c", f"exit {status}")
+    assert process.returncode == status
+    assert process.stdout.startswith("==> a title\n")
 
 
-def test_an_old_python_is_named(tmp_path):
+def test_an_old_python_is_reported(tmp_path):
     old = executable(tmp_path / "python3", '#!/bin/sh\n[ "$2" != "import platform" ]\nexit 1\n')
-    done = run(".ci/find-python", str(old))
-    assert done.returncode == 1
-    assert f"not found as PYTHON={old}" in done.stderr
-    assert "Traceback" not in done.stderr
+    process = run(".ci/find-python", str(old))
+    assert process.returncode == 1
+    assert f"not found as PYTHON={old}" in process.stderr
+    assert "Traceback" not in process.stderr
 
 
-def test_a_python_without_ensurepip_is_told_apart(tmp_path):
-    half = executable(
+def test_missing_ensurepip_is_reported(tmp_path):
+    without_ensurepip = executable(
         tmp_path / "python3",
         f'#!/bin/sh\ncase "$*" in *ensurepip*) exit 1;; esac\nexec "{sys.executable}" "$@"\n',
     )
-    done = run(".ci/find-python", str(half))
-    assert done.returncode == 1
-    assert "venv or ensurepip module is missing" in done.stderr
+    process = run(".ci/find-python", str(without_ensurepip))
+    assert process.returncode == 1
+    assert "venv or ensurepip module is missing" in process.stderr
 
 
-def test_a_python_that_can_is_printed():
+def test_a_suitable_python_is_printed():
     assert run(".ci/find-python", sys.executable).stdout.strip() == sys.executable
 
 
 def test_a_skipped_selftest_fails_ci(tmp_path):
     report = tmp_path / "junit.xml"
     report.write_text(SKIPPED, "utf-8")
-    done = run(sys.executable, ".ci/no_skips.py", report)
-    assert done.returncode == 1
-    assert "selftests.lab::test_sshd: no sshd" in done.stdout
+    process = run(sys.executable, ".ci/no_skips.py", report)
+    assert process.returncode == 1
+    assert "selftests.lab::test_sshd: no sshd" in process.stdout
 
 
 def test_no_skips_passes_and_no_report_fails(tmp_path):
@@ -72,7 +72,7 @@ def test_no_skips_passes_and_no_report_fails(tmp_path):
 
 def test_the_machines_lab_says_what_it_needs(tmp_path):
     executable(tmp_path / "uname", "#!/bin/sh\necho Plan9\n")
-    done = subprocess.run(
+    process = subprocess.run(
         [".ci/machines"],
         cwd=ROOT,
         env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
@@ -81,5 +81,5 @@ def test_the_machines_lab_says_what_it_needs(tmp_path):
         timeout=30,
         check=False,
     )
-    assert done.returncode == 1
-    assert "needs Linux and root (here: Plan9" in done.stderr
+    assert process.returncode == 1
+    assert "needs Linux and root (here: Plan9" in process.stderr

@@ -1,4 +1,4 @@
-"""What every file of the project keeps to."""
+"""Conventions that apply to every file of the project."""
 
 import ast
 import re
@@ -6,7 +6,7 @@ from pathlib import Path
 
 from selftests.project.tree import CHECKED, ROOT, modules, parsed, text_files
 
-LINES = 400
+MAX_LINES = 400
 FORBIDDEN = {
     "unfinished work": re.compile(r"\b(TODO|FIXME|XXX)\b"),
     "a type check silenced without its code": re.compile(r"#\s*type:\s*ignore(?!\[)"),
@@ -17,15 +17,15 @@ FORBIDDEN = {
 }
 
 
-def test_no_file_holds_anything_forbidden():
-    found = [
-        f"{path.relative_to(ROOT)}: {what}: {match.group(0).strip()}"
+def test_no_file_contains_a_forbidden_pattern():
+    violations = [
+        f"{path.relative_to(ROOT)}: {description}: {match.group(0).strip()}"
         for path in text_files()
         if path != Path(__file__)
-        for what, pattern in FORBIDDEN.items()
+        for description, pattern in FORBIDDEN.items()
         if (match := pattern.search(path.read_text("utf-8")))
     ]
-    assert not found
+    assert not violations
 
 
 def test_python_files_are_short():
@@ -35,9 +35,9 @@ def test_python_files_are_short():
         for path in (ROOT / folder).rglob("*.py")
         # The tables of old names are data, with a line for each name.
         if path.parent != ROOT / "rke2_acceptance" / "compat" / "tables"
-        and (count := len(path.read_text("utf-8").splitlines())) > LINES
+        and (count := len(path.read_text("utf-8").splitlines())) > MAX_LINES
     }
-    assert not long, f"one noun a file: these have more than {LINES} lines"
+    assert not long, f"split these files, which have more than {MAX_LINES} lines"
 
 
 def test_public_names_have_docstrings():
@@ -59,7 +59,7 @@ def undocumented(module, path):
 
 def test_no_selftest_is_switched_off():
     off = re.compile(r"mark\.(skip|xfail)\b(?!if)")
-    found = [
+    violations = [
         str(path.relative_to(ROOT))
         for path in (ROOT / "selftests").rglob("*.py")
         if path != Path(__file__)
@@ -69,4 +69,4 @@ def test_no_selftest_is_switched_off():
             if isinstance(node, ast.Attribute) and node.attr in {"skip", "xfail"}
         )
     ]
-    assert not found
+    assert not violations

@@ -1,4 +1,4 @@
-"""What the pages tell somebody to type is accepted, and the night's guide has all of the night."""
+"""Every command in the manual is accepted, and the bring-up guide covers the whole runbook."""
 
 from __future__ import annotations
 
@@ -11,112 +11,148 @@ from typing import Final
 
 import pytest
 
-from machines.__main__ import _build_parser
+from machines.__main__ import _build_parser as build_machines_parser
 from machines.faults import FAULTS
+from rke2_acceptance import cli
+from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.components.preconditions.proxmox import require_inaccessible_vms_attested
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.attestations import Attestation
 from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.lab.__main__ import _build_parser as lab_parser
+from rke2_acceptance.lab.__main__ import _build_parser as build_lab_parser
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID
 from rke2_acceptance.report.command import EXIT_NO_LOG
 from rke2_acceptance.report.command import main as applylog
-from selftests.project.commands import PAGES, commands, of_blocks
+from rke2_acceptance.session.commands import launcher
+from selftests.project.commands import PAGES, find_commands, find_commands_in_blocks
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite
 
-GUIDE: Final = ROOT / "docs" / "operating-guide.md"
-FILLED: Final = {"<id>": "C.5", "<fsid>": CEPH_FSID, "NAME": "Ada"}
-"""What stands for a word of the operator's own."""
-REAL: Final = ("--ping", "--clear-latch", "--release-lock")
-"""What asks hosts even without a gate: `--plan` has nothing to say of it."""
-STAND_INS: Final = ("--attest=C.", "--release-lock")
-"""A drill of an earlier night, and a lock that nobody holds."""
+GUIDE: Final = ROOT / "docs" / "bringing-up.md"
+PLACEHOLDERS: Final = {"<id>": "C.5", "<fsid>": CEPH_FSID, "NAME": "Ada"}
+"""The manual's placeholders, and the values that the tests use for them."""
+OPTIONS_WITHOUT_PLAN: Final = ("--ping", "--clear-latch", "--release-lock")
+"""Options that contact hosts without running a gate, so `--plan` does not apply to them."""
 
 
-def of(program):
-    """Each command of that program, once."""
-    found = {
-        command.words: command
+def list_commands(program):
+    """Return the manual's commands that run the program, without duplicates."""
+    by_argv = {
+        command.argv: command
         for page in PAGES
-        for command in commands(page)
-        if command.words[0] == program
+        for command in find_commands(page)
+        if command.argv[0] == program
     }
-    return list(found.values())
+    return list(by_argv.values())
 
 
-def filled(words):
-    """The words with something in place of what the reader is to put in.
+def fill_placeholders(arguments):
+    """Return the arguments with their placeholders replaced, ready for a run on the lab.
 
-    The lab's inventory gives access to the Proxmox nodes: there 0.6 takes no statement.
+    The lab's inventory gives access to the Proxmox nodes, so 0.6 accepts no attestation there.
     """
-    kept = [word for word in words if word != "…"]
-    for placeholder, value in FILLED.items():
-        kept = [re.sub(rf"(?<![A-Z]){placeholder}(?![A-Z])", value, word) for word in kept]
-    return [word for word in kept if not word.startswith(("--inventory=", "--attest=0.6="))]
+    filled = [argument for argument in arguments if argument != "…"]
+    for placeholder, value in PLACEHOLDERS.items():
+        filled = [re.sub(rf"(?<![A-Z]){placeholder}(?![A-Z])", value, text) for text in filled]
+    return [text for text in filled if not text.startswith(("--inventory=", "--attest=0.6="))]
 
 
-@pytest.mark.parametrize("command", of("pytest"), ids=str)
-def test_a_run_is_accepted(command, tmp_path):
-    words = filled(command.words[1:])
-    planned = not any(word.startswith(REAL) for word in words)
-    more = {"--lab", f"--reports={tmp_path}", *(["--plan"] if planned else [])} - set(words)
-    ended = suite(*words, *sorted(more))
-    assert ended.status == 0, ended.text
+def assert_pytest_accepts(arguments, reports):
+    """Run pytest on the lab, with `--plan` where it applies, and require exit status 0."""
+    extra = {"--lab", f"--reports={reports}"}
+    if not any(argument.startswith(OPTIONS_WITHOUT_PLAN) for argument in arguments):
+        extra.add("--plan")
+    result = suite(*arguments, *sorted(extra - set(arguments)))
+    assert result.status == 0, result.text
 
 
-@pytest.mark.parametrize("command", of("python"), ids=str)
-def test_a_module_takes_what_it_is_given(command, tmp_path):
-    dash, module, *rest = command.words[1:]
-    assert dash == "-m"
+@pytest.mark.parametrize("command", list_commands("pytest"), ids=str)
+def test_pytest_command_is_accepted(command, tmp_path):
+    assert_pytest_accepts(fill_placeholders(command.argv[1:]), tmp_path)
+
+
+@pytest.mark.parametrize("command", list_commands("rke2-acceptance"), ids=str)
+def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
+    checks = tmp_path / "my-checks"
+    checks.mkdir()
+    example = (ROOT / "docs" / "custom-checks.md").read_text("utf-8").split("```")[1]
+    (checks / "test_example.py").write_text(example.removeprefix("python"))
+    arguments = [
+        str(checks) if argument == "my-checks/" else argument
+        for argument in fill_placeholders(command.argv[1:])
+    ]
+    reports = tmp_path / "reports"
+
+    def run_pytest(pytest_arguments):
+        assert_pytest_accepts(pytest_arguments, reports)
+        return 0
+
+    monkeypatch.setattr(launcher, "main", run_pytest)
+    match arguments:
+        case ["log"]:
+            assert "log" in SUBCOMMANDS
+        case ["lab", *lab_arguments]:
+            build_lab_parser().parse_args(lab_arguments)
+        case ["log" | "status", *_]:
+            assert cli._dispatch([*arguments, f"--reports={reports}"]) == EXIT_NO_LOG
+        case _:
+            assert cli._dispatch(arguments) == 0
+
+
+def test_the_manual_shows_every_subcommand():
+    assert set(SUBCOMMANDS) <= {command.argv[1] for command in list_commands("rke2-acceptance")}
+
+
+def test_the_readme_shows_how_to_run_the_runbook_with_pytest():
+    command_lines = {shlex.join(command.argv) for command in find_commands(ROOT / "README.md")}
+    assert {"pytest -m gate_c", "pytest -m destructive --authorize=NAME"} <= command_lines
+
+
+@pytest.mark.parametrize("command", list_commands("python"), ids=str)
+def test_python_module_accepts_its_arguments(command, tmp_path):
+    option, module, *arguments = command.argv[1:]
+    assert option == "-m"
     if module == "pre_commit":
         assert "pre-commit" in (ROOT / "pyproject.toml").read_text()
         return
     assert importlib.util.find_spec(module), f"{command}: no such module"
-    if module == "fixtures.applylog" and rest:
-        assert applylog([*rest, f"--reports={tmp_path}"]) == EXIT_NO_LOG
+    if module == "fixtures.applylog" and arguments:
+        assert applylog([*arguments, f"--reports={tmp_path}"]) == EXIT_NO_LOG
     elif module == "lab":
-        lab_parser().parse_args(rest)
-    elif module == "machines" and rest:
-        options = _build_parser().parse_args(rest)
-        named = getattr(options, "fault", [])
-        known = {fault.name for fault in FAULTS}
-        assert set([named] if isinstance(named, str) else named) <= known
+        build_lab_parser().parse_args(arguments)
+    elif module == "machines" and arguments:
+        faults = getattr(build_machines_parser().parse_args(arguments), "fault", [])
+        fault_names = {fault.name for fault in FAULTS}
+        assert set([faults] if isinstance(faults, str) else faults) <= fault_names
 
 
-def test_the_guide_has_every_phase_in_order():
-    table, _, _ = GUIDE.read_text("utf-8").partition("\n## ")
-    rows = re.findall(r"(?m)^\| ([A-Z0-9, ]+) \|", table)
-    named = [phase for row in rows for phase in row.split(", ")]
-    assert named == [phase.value.upper() for phase in Phase]
+def test_the_outline_lists_every_phase_in_order():
+    text = (ROOT / "docs" / "phases.md").read_text("utf-8")
+    assert re.findall(r"(?m)^\| ([A-Z0-9]+) \|", text) == [phase.value for phase in Phase]
 
 
-def test_the_guide_states_what_only_a_human_can():
+def test_the_guide_shows_every_required_attestation():
     text = GUIDE.read_text("utf-8")
-    unsaid = {gate.id for gate in GATES if gate.attested and f'--attest="{gate.id}=' not in text}
-    assert unsaid == {"P4"}, "whoever authorizes F6 has said so with --authorize"
+    missing = {gate.id for gate in GATES if gate.attested and f'--attest="{gate.id}=' not in text}
+    assert missing == {"P4"}, "only P4 is attested through --authorize"
 
 
-def test_the_guides_statement_of_the_snapshots_is_taken_where_they_cannot_be_asked_for(tmp_path):
+def test_the_guides_snapshot_attestation_is_accepted_without_proxmox_access(tmp_path):
     """The lab's inventory gives access to every Proxmox node; Wetopi's gives access to none."""
-    said = [
-        word
-        for command in commands(GUIDE)
-        for word in command.words
-        if word.startswith("--attest=0.6=")
-    ]
-    assert said
-    wetopi = load_inventory(Path(WETOPI))
-    for each in said:
-        text = each.removeprefix("--attest=0.6=")
-        stated = partial(Attestation, "0.6", text, "Ada", "2026-08-30T00:00:00Z")
-        assert require_inaccessible_vms_attested(stated, wetopi) == ()
-    (typed,) = (each.tokens[1:] for each in of("pytest") if said[0] in each.tokens)
-    ended = suite(*typed, "--plan", f"--inventory={WETOPI}", f"--reports={tmp_path}")
-    assert ended.status == 0, ended.text
+    ((argv, option),) = (
+        (command.argv, argument)
+        for command in find_commands(GUIDE)
+        for argument in command.argv
+        if argument.startswith("--attest=0.6=")
+    )
+    text = option.removeprefix("--attest=0.6=")
+    get_attestation = partial(Attestation, "0.6", text, "Ada", "2026-08-30T00:00:00Z")
+    assert require_inaccessible_vms_attested(get_attestation, load_inventory(Path(WETOPI))) == ()
+    result = suite(*argv[1:], "--plan", f"--inventory={WETOPI}", f"--reports={tmp_path}")
+    assert result.status == 0, result.text
 
 
-def test_the_guide_plans_the_plan_that_is_judged():
+def test_the_guide_saves_the_tofu_plan_where_the_inventory_expects_it():
     tofu = load_inventory(Path(WETOPI)).tofu
     assert tofu is not None
     (line,) = re.findall(r"(?m)^tofu .*? plan .*$", GUIDE.read_text("utf-8"))
@@ -126,30 +162,33 @@ def test_the_guide_plans_the_plan_that_is_judged():
 
 
 @pytest.mark.thorough
-def test_the_night_of_the_guide_ends_complete(tmp_path, capsys):
-    """Each command of its blocks from phase 0 to G, typed in order on one embedded cluster."""
-    for words in night():
-        typed = [
-            word.replace("<SHA-256>", _planned(tmp_path)) if "<SHA-256>" in word else word
-            for word in words
+def test_following_the_guide_completes_the_definition_of_done(tmp_path, capsys):
+    """Run the guide's commands from phase 0 to G, in order, on one embedded cluster."""
+    for template in list_guide_runs():
+        arguments = [
+            text.replace("<SHA-256>", _read_plan_digest(tmp_path)) if "<SHA-256>" in text else text
+            for text in template
         ]
-        ended = suite(*typed, "--lab", f"--reports={tmp_path}")
-        assert ended.status == 0, f"{typed}\n{ended.text}"
+        result = suite(*arguments, "--lab", f"--reports={tmp_path}")
+        assert result.status == 0, f"{arguments}\n{result.text}"
     assert applylog(["dod", f"--reports={tmp_path}"]) == 0
     assert "\ncomplete: " in capsys.readouterr().out
 
 
-def night():
-    """The arguments of each run, but what stands in for the drills of C."""
+def list_guide_runs():
+    """Return the arguments of each run in the guide, except the attestation of an earlier drill."""
     text = GUIDE.read_text("utf-8")
-    blocks = text[text.index("\n## Phase 0") : text.index("\n## CLEANUP STOP")]
-    runs = [filled(each.tokens[1:]) for each in of_blocks(GUIDE.name, blocks)]
-    found = [words for words in runs if not any(word.startswith(STAND_INS) for word in words)]
-    assert len(found) > len(Phase)
-    return found
+    phases = text[text.index("\n## Phase 0") : text.index("\n## Handing over")]
+    runs = [
+        fill_placeholders(command.argv[1:])
+        for command in find_commands_in_blocks(GUIDE.name, phases)
+        if not any(argument.startswith("--attest=C.") for argument in command.argv)
+    ]
+    assert len(runs) > len(Phase)
+    return runs
 
 
-def _planned(reports):
-    """The digest of the plan that F0.plan judged last."""
-    judged = [line for line in log_lines(reports) if line.get("gate") == "F0.plan"]
-    return re.findall("[0-9a-f]{64}", str(judged[-1]["facts"]))[-1]
+def _read_plan_digest(reports):
+    """Return the digest of the plan that F0.plan checked last."""
+    records = [line for line in log_lines(reports) if line.get("gate") == "F0.plan"]
+    return re.findall("[0-9a-f]{64}", str(records[-1]["facts"]))[-1]

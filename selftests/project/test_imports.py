@@ -10,7 +10,7 @@ import pytest
 
 from selftests.project.tree import ROOT, imports, modules
 
-# Each room and those right below it; it may import what they may (docs/architecture.md).
+# A layer may import the layers below it, directly or transitively (docs/architecture.md).
 COMPONENTS = [
     f"components.{name}"
     for name in (
@@ -41,7 +41,7 @@ BELOW = {
     "tests": ["health"],
 }
 TOUCHES_PYTEST = ("session", "fixtures", "lab.plugin", "tests")
-# testinfra itself is a pytest plugin and so always there; its backends are not.
+# testinfra itself is a pytest plugin, so it is always imported; its backends are not.
 HEAVY = {
     "paramiko",
     "kubernetes",
@@ -54,7 +54,7 @@ HEAVY = {
 
 
 def part_of(module):
-    """The longest part of the table a module belongs to."""
+    """Return the most specific layer of `BELOW` that contains the module."""
     parts = [part for part in BELOW if within(module, part)]
     return max(parts, key=len, default="")
 
@@ -67,25 +67,31 @@ def may_import(part):
     return {part}.union(*map(may_import, BELOW.get(part, ())))
 
 
-def own(module):
+def list_project_imports(module):
     return (imports(modules()[module]) & modules().keys()) - {module}
 
 
 def test_every_module_belongs_to_a_part():
-    homeless = [name for name in modules() if not part_of(name)]
-    assert homeless == ["rke2_acceptance", "rke2_acceptance.components"], "give it a room"
+    unassigned = [name for name in modules() if not part_of(name)]
+    assert unassigned == ["rke2_acceptance", "rke2_acceptance.components"], (
+        "add the module to BELOW"
+    )
 
 
 def test_imports_point_one_way():
-    wrong = {}
+    violations = {}
     for module in modules():
         part = part_of(module)
         allowed = may_import(part) | ({"session.marks", "api"} if part == "tests" else set())
         allowed |= {"compat"} if module == "rke2_acceptance" else set()
-        against = [name for name in own(module) if not any(within(name, each) for each in allowed)]
-        if against:
-            wrong[module] = sorted(against)
-    assert not wrong
+        forbidden = [
+            name
+            for name in list_project_imports(module)
+            if not any(within(name, layer) for layer in allowed)
+        ]
+        if forbidden:
+            violations[module] = sorted(forbidden)
+    assert not violations
 
 
 def test_no_folder_of_the_package_has_more_than_twenty_files():
@@ -93,14 +99,14 @@ def test_no_folder_of_the_package_has_more_than_twenty_files():
     assert {folder: count for folder, count in counts.items() if count > 20} == {}
 
 
-def test_pytest_is_known_to_the_session_only():
-    knows = [
+def test_only_the_session_imports_pytest():
+    importers = [
         module
         for module, path in modules().items()
         if {name.split(".")[0] for name in imports(path)} & {"pytest", "_pytest"}
         and not any(within(module, part) for part in TOUCHES_PYTEST)
     ]
-    assert not knows, f"only {', '.join(TOUCHES_PYTEST)} may import pytest"
+    assert not importers, f"only {', '.join(TOUCHES_PYTEST)} may import pytest"
 
 
 def test_no_import_cycles_at_run_time():
@@ -115,10 +121,10 @@ def test_no_import_cycles_at_run_time():
 
 
 def test_type_only_cycles_are_small_and_only_in_the_embedded_lab():
-    graph = {name: own(name) for name in modules()}
+    graph = {name: list_project_imports(name) for name in modules()}
     reachable = {}
-    for name in graph:
-        visited, pending = set(), list(graph[name])
+    for name, imported in graph.items():
+        visited, pending = set(), list(imported)
         while pending:
             if (module := pending.pop()) not in visited:
                 visited.add(module)

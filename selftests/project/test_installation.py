@@ -1,4 +1,4 @@
-"""The wheel, installed beside another package `fixtures`, does the main job in an empty folder."""
+"""The wheel works in an empty directory, even next to another package named `fixtures`."""
 
 import subprocess
 import sysconfig
@@ -11,7 +11,7 @@ from hatchling.builders.wheel import WheelBuilder
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment, log_lines
 
-OWN = """
+CUSTOM_CHECKS = """
 import fixtures, pytest
 from fixtures.session.marks import gate
 from helper import running
@@ -21,13 +21,17 @@ def test_a(host): running(host, "keepalived")
 """
 
 
-def installed(wheel, home):
-    """An environment with this one's libraries, so that nothing is fetched, but no checkout."""
+def install_wheel(wheel, home):
+    """Install the wheel into a new environment, and return its `bin` directory.
+
+    The environment links to this one's libraries, so nothing is downloaded, but not to the
+    checkout.
+    """
     venv.create(home, symlinks=True)
     (site,) = home.glob("lib/*/site-packages")
-    for each in Path(sysconfig.get_path("purelib")).iterdir():
-        if "rke2_acceptance" not in each.name and each.name != "fixtures":
-            (site / each.name).symlink_to(each)
+    for path in Path(sysconfig.get_path("purelib")).iterdir():
+        if "rke2_acceptance" not in path.name and path.name != "fixtures":
+            (site / path.name).symlink_to(path)
     (site / "fixtures").mkdir()
     (site / "fixtures" / "__init__.py").write_text("THEIRS = True\n")
     pip = [
@@ -44,43 +48,52 @@ def installed(wheel, home):
     return home / "bin"
 
 
-def test_from_the_wheel_to_the_log(tmp_path):
+def test_the_installed_wheel_runs_gates_and_writes_the_log(tmp_path):
     (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(tmp_path), versions=["standard"])
     with zipfile.ZipFile(wheel) as archive:
-        tops = {name.partition("/")[0] for name in archive.namelist() if ".dist-info/" not in name}
-    assert tops == {"rke2_acceptance"}
-    programs, folder = installed(wheel, tmp_path / "env"), tmp_path / "empty"
-    folder.mkdir()
+        top_level_names = {
+            name.partition("/")[0] for name in archive.namelist() if ".dist-info/" not in name
+        }
+    assert top_level_names == {"rke2_acceptance"}
+    bin_dir, work_dir = install_wheel(wheel, tmp_path / "env"), tmp_path / "empty"
+    work_dir.mkdir()
 
-    def typed(status, *words, program="rke2-acceptance"):
-        done = subprocess.run(
-            [programs / program, *words],
-            cwd=folder,
+    def run(status, *arguments, program="rke2-acceptance"):
+        process = subprocess.run(
+            [bin_dir / program, *arguments],
+            cwd=work_dir,
             env=environment(),
             capture_output=True,
             text=True,
             timeout=180,
             check=False,
         )
-        told = done.stdout + done.stderr
-        assert done.returncode == status, told
-        assert "Warning" not in told
-        return told
+        output = process.stdout + process.stderr
+        assert process.returncode == status, output
+        assert "Warning" not in output
+        return output
 
-    assert "no target" in typed(4, "-m", "gate_c")
-    assert "next    rke2-acceptance -" in typed(1, "--lab", "--reports", "other", "tests/phase_b")
-    by = ("--authorize=Ana", "--operator=Ana", "--attest=0.3=it was looked at")
-    assert "C.6" in typed(0, "--lab", "-m", "gate_0 or gate_b or gate_c", *by)
-    assert "next: rke2-acceptance -" in typed(0, "log", "status")
-    assert log_lines(folder / "reports")[0]["commit"].startswith("rke2-acceptance 0.")
-    assert {each.name for each in folder.iterdir()} == {".pytest_cache", "other", "reports"}
-    assert "ssh-refused" in typed(0, "lab", "faults")
+    assert "commands:" in run(0, "--help")
+    assert run(0, "--version").startswith("rke2-acceptance 0.")
+    assert "etcd-quota" in run(0, "list")
+    assert "VIP failover" in run(0, "explain", "C.5")
+    assert "rke-cp01" in run(0, "ping", "--lab")
+    assert "keepalived" in run(0, "plan", "C.5", "--lab")
+    assert "no target" in run(4, "-m", "gate_c")
+    assert "next    rke2-acceptance -" in run(1, "--lab", "--reports", "other", "tests/phase_b")
+    sign_offs = ("--authorize=Ana", "--operator=Ana", "--attest=0.3=it was looked at")
+    assert "C.6" in run(0, "run", "0", "b", "c", "--lab", *sign_offs)
+    assert "next: rke2-acceptance " in run(0, "status")
+    run(0, "log", "verify")
+    health = ("health", "--lab", "snapshots", "etcd-quota", "nodes", "--reports=other/health")
+    assert "3 of 3 checks PASS" in run(0, *health)
+    assert log_lines(work_dir / "reports")[0]["commit"].startswith("rke2-acceptance 0.")
+    assert {path.name for path in work_dir.iterdir()} == {".pytest_cache", "other", "reports"}
+    assert "ssh-refused" in run(0, "lab", "faults")
 
-    (folder / "test_own.py").write_text(OWN)
-    (folder / "test_twin.py").write_text("def test_other_package(): assert 1 == 2")
-    (folder / "helper.py").write_text("def running(h, unit): assert h.service(unit).is_running")
-    told = typed(1, "--lab", "test_own.py", "test_twin.py", "-v")
-    assert "5 selected: 1 FAIL, 4 PASS" in told
-    assert "4 of 4 checks PASS" in typed(
-        0, "-m", "pytest", "--lab", "test_own.py", program="python"
-    )
+    (work_dir / "test_own.py").write_text(CUSTOM_CHECKS)
+    (work_dir / "test_twin.py").write_text("def test_other_package(): assert 1 == 2")
+    (work_dir / "helper.py").write_text("def running(h, unit): assert h.service(unit).is_running")
+    output = run(1, "--lab", "test_own.py", "test_twin.py", "-v")
+    assert "5 selected: 1 FAIL, 4 PASS" in output
+    assert "4 of 4 checks PASS" in run(0, "-m", "pytest", "--lab", "test_own.py", program="python")

@@ -1,4 +1,4 @@
-"""What the manual names exists, and what the product has is in the manual."""
+"""The manual's links, paths and examples are valid, and it documents every check and key."""
 
 import re
 import runpy
@@ -22,27 +22,29 @@ def test_links_lead_to_a_file_and_its_heading(page):
         assert target.exists()
         if anchor:
             headings = re.findall(r"(?m)^#+ (.+)", target.read_text("utf-8").lower())
-            assert anchor in [re.sub(r"[^\w -]", "", each).replace(" ", "-") for each in headings]
+            assert anchor in [
+                re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings
+            ]
 
 
 @pytest.mark.parametrize("page", PAGES)
-def test_named_paths_exist(page):
-    folders = "rke2_acceptance|selftests|tests|machines|lab/scenarios"
-    named = re.findall(rf"`((?:{folders})/[\w./-]*)`", PAGES[page])
-    assert [path for path in named if not (ROOT / path).exists()] == []
+def test_mentioned_paths_exist(page):
+    directories = "rke2_acceptance|selftests|tests|machines|lab/scenarios"
+    mentioned = re.findall(rf"`((?:{directories})/[\w./-]*)`", PAGES[page])
+    assert [path for path in mentioned if not (ROOT / path).exists()] == []
 
 
-def test_named_targets_of_make_exist():
-    targets = set(re.findall(r"(?m)^([a-z]+):", (ROOT / "Makefile").read_text("utf-8")))
+def test_mentioned_make_targets_exist():
+    targets = set(re.findall(r"(?m)^([a-z-]+):", (ROOT / "Makefile").read_text("utf-8")))
     for page, text in PAGES.items():
-        named = set(" ".join(re.findall(r"(?m)(?:^|`)make ([a-z ]+)", text)).split())
-        assert named <= targets, page
-        assert page != "README.md" or {"rehearse", "check"} <= named
+        mentioned = set(" ".join(re.findall(r"(?m)(?:^|`)make ([a-z -]+)", text)).split())
+        assert mentioned <= targets, page
+        assert page != "README.md" or {"rehearse", "check"} <= mentioned
 
 
-@pytest.mark.parametrize("written", [alert_list, api_reference, gate_list, limit_list])
-def test_a_page_made_from_the_code_is_up_to_date(written):
-    assert written.TARGET.read_text("utf-8") == written.render(), "run `make docs`"
+@pytest.mark.parametrize("generator", [alert_list, api_reference, gate_list, limit_list])
+def test_generated_page_is_up_to_date(generator):
+    assert generator.TARGET.read_text("utf-8") == generator.render(), "run `make docs`"
 
 
 def test_the_table_of_alerts_is_complete():
@@ -56,25 +58,25 @@ def test_each_health_check_is_in_the_manual():
     assert listed == [(check.id, check.name) for check in CHECKS]
 
 
-def test_each_decision_has_a_number_of_its_own():
+def test_decision_numbers_are_unique_and_sorted():
     numbers = re.findall(r"(?m)^## (\d{4}): ", PAGES["docs/adr/README.md"])
     assert numbers == sorted(set(numbers)) != []
 
 
 def test_each_trap_names_its_report_and_its_test():
-    rows = PAGES["docs/track-record.md"].split("---|\n")[1].splitlines()
+    rows = PAGES["docs/known-traps.md"].split("---|\n")[1].splitlines()
     assert rows
     for row in rows:
-        found = re.fullmatch(r"\| \S+/\S+#\d+.+\| `(\S+)` \|", row)
-        assert found, row
-        assert (ROOT / found[1]).exists() or (ROOT / "lab/scenarios" / found[1]).exists()
+        match = re.fullmatch(r"\| \S+/\S+#\d+.+\| `(\S+)` \|", row)
+        assert match, row
+        assert (ROOT / match[1]).exists() or (ROOT / "lab/scenarios" / match[1]).exists()
 
 
 def test_the_example_of_a_gate_can_be_imported(tmp_path):
     (code,) = re.findall(r'(?s)```python\n(""".+?)```', PAGES["docs/adding-a-gate.md"])
     (tmp_path / "clock.py").write_text(code)
-    judge = runpy.run_path(str(tmp_path / "clock.py"))["keeps_time"]
-    assert [len(judge(in_sync, "ops01")) for in_sync in (True, False)] == [0, 1]
+    check = runpy.run_path(str(tmp_path / "clock.py"))["check_clock_synchronized"]
+    assert [len(check(in_sync, "ops01")) for in_sync in (True, False)] == [0, 1]
 
 
 def test_each_key_of_the_inventory_is_explained():

@@ -1,4 +1,4 @@
-"""The lock files agree with the project, and the Makefile does what it says."""
+"""The lock files agree with pyproject.toml, and the Makefile behaves as documented."""
 
 import os
 import re
@@ -12,13 +12,13 @@ from selftests.project.tree import ROOT
 LOCKS = ("requirements-build.lock", "requirements.lock", "requirements-bench.lock")
 
 
-def pins(lock):
-    """Each requirement of a lock file, normalized name to its whole stanza."""
+def read_pins(lock):
+    """Return each requirement of a lock file with its hashes, by normalized name."""
     stanzas = re.findall(r"^[^\s#]+==(?:.*\\\n)*.*", (ROOT / lock).read_text("utf-8"), re.MULTILINE)
-    return {normal(stanza.split("==")[0]): stanza for stanza in stanzas}
+    return {normalize_name(stanza.split("==")[0]): stanza for stanza in stanzas}
 
 
-def normal(name):
+def normalize_name(name):
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
@@ -26,8 +26,8 @@ def normal(name):
 def test_every_requirement_is_pinned_and_hashed(lock):
     lines = (ROOT / lock).read_text("utf-8").splitlines()
     requirements = [line for line in lines if re.match(r"[A-Za-z0-9]", line)]
-    assert len(requirements) == len(pins(lock)) > 0
-    for stanza in pins(lock).values():
+    assert len(requirements) == len(read_pins(lock)) > 0
+    for stanza in read_pins(lock).values():
         assert re.search(r"--hash=sha256:[0-9a-f]{64}", stanza), stanza.splitlines()[0]
 
 
@@ -36,28 +36,31 @@ def test_lock_names_no_package_source(lock):
     text = (ROOT / lock).read_text("utf-8")
     assert "://" not in text
     assert not re.search(r"^\s*--(?!hash=)|^\s*-[a-z] ", text, re.MULTILINE)
-    assert "make lock" in text, "the header says how to write it anew"
+    assert "make lock" in text, "the header must say how to regenerate the file"
 
 
 def test_lock_covers_what_the_project_declares():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     extras = project["optional-dependencies"].values()
-    declared = [*project["dependencies"], *(each for extra in extras for each in extra)]
-    names = {normal(re.split(r"[<>=!~\[ ;]", each)[0]) for each in declared}
-    pinned = pins("requirements.lock").keys() | pins("requirements-bench.lock").keys()
+    declared = [
+        *project["dependencies"],
+        *(requirement for extra in extras for requirement in extra),
+    ]
+    names = {normalize_name(re.split(r"[<>=!~\[ ;]", requirement)[0]) for requirement in declared}
+    pinned = read_pins("requirements.lock").keys() | read_pins("requirements-bench.lock").keys()
     assert names - pinned == set()
 
 
 def test_one_setuptools_builds_and_runs():
-    build, run, _ = (pins(lock)["setuptools"].split()[0] for lock in LOCKS)
+    build, run, _ = (read_pins(lock)["setuptools"].split()[0] for lock in LOCKS)
     assert build == run, "pytest-dependency is built with the setuptools that is installed"
 
 
-def make(*words):
-    """What make prints, whatever make these tests themselves were started by."""
+def make(*arguments):
+    """Run make without the settings of an outer make, and return its output."""
     environment = {name: os.environ[name] for name in os.environ if not name.startswith("MAKE")}
     run = subprocess.run(
-        ["make", "--no-print-directory", *words],
+        ["make", "--no-print-directory", *arguments],
         cwd=ROOT,
         env=environment,
         capture_output=True,

@@ -1,4 +1,4 @@
-"""The project's own files, as the checks of this folder see them."""
+"""Lists and parses the project's files for the tests in this directory."""
 
 import ast
 from functools import cache
@@ -11,7 +11,7 @@ CHECKED = (*PACKAGES, "bench", "docs", "selftests")
 
 @cache
 def modules():
-    """Every Python module of the product: dotted name to file."""
+    """Return the path of every Python module of the product, by dotted name."""
     return {
         dotted(path): path
         for package in PACKAGES
@@ -21,13 +21,13 @@ def modules():
 
 
 def dotted(path):
-    """The dotted module name of a file; a package's is that of its folder."""
+    """Return the dotted module name of a file. An `__init__.py` has the name of its package."""
     parts = path.relative_to(ROOT).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
 
 def text_files():
-    """Every file a person wrote: code, documents, data, recipes; not what tools leave behind."""
+    """Return the project's text files, without caches, lock files and binary files."""
     top = [path for path in ROOT.iterdir() if path.is_file() and path.name != ".git"]
     deep = [
         path
@@ -42,36 +42,43 @@ def text_files():
 
 @cache
 def parsed(path):
-    """The file's syntax tree."""
+    """Return the file's syntax tree."""
     return ast.parse(path.read_text("utf-8"), filename=str(path))
 
 
 @cache
 def imports(path, *, run_time=False):
-    """Dotted names a file imports; `from package import module` is the module.
+    """Return the dotted names of the modules that a file imports.
 
-    With `run_time`, those of `if TYPE_CHECKING:` are left out.
+    With `run_time`, imports under `if TYPE_CHECKING:` are left out.
     """
-    known = modules()
-    found = set()
+    project_modules = modules()
+    imported = set()
     tree = parsed(path)
-    typing = [
-        each
-        for each in tree.body
-        if run_time and isinstance(each, ast.If) and ast.unparse(each.test) == "TYPE_CHECKING"
+    type_checking_blocks = [
+        statement
+        for statement in tree.body
+        if run_time
+        and isinstance(statement, ast.If)
+        and ast.unparse(statement.test) == "TYPE_CHECKING"
     ]
-    for node in (node for each in tree.body if each not in typing for node in ast.walk(each)):
+    for node in (
+        node
+        for statement in tree.body
+        if statement not in type_checking_blocks
+        for node in ast.walk(statement)
+    ):
         if isinstance(node, ast.Import):
-            found |= {alias.name for alias in node.names}
+            imported |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):
             base = _absolute(node, path)
             names = {f"{base}.{alias.name}" for alias in node.names}
-            found |= {name if name in known else base for name in names}
-    return frozenset(found)
+            imported |= {name if name in project_modules else base for name in names}
+    return frozenset(imported)
 
 
 def _absolute(node, path):
-    """What `from ..part import …` starts from, as a dotted name."""
+    """Return the absolute name of the module in a `from … import …` statement."""
     if not node.level:
         return node.module or ""
     here = path.parent.relative_to(ROOT).parts

@@ -24,6 +24,7 @@ class _ArgumentParser(argparse.ArgumentParser):
     """An argument parser that exits with the suite's status for usage errors."""
 
     def error(self, message: str) -> NoReturn:
+        """Print the usage error on one line and exit with the usage exit code."""
         self.exit(USAGE_EXIT_CODE, f"lab: {message}\n")
 
 
@@ -55,6 +56,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _build_parser() -> argparse.ArgumentParser:
+    """Build the parser for the lab's command-line arguments."""
     parser = _ArgumentParser(prog=COMMAND.lab, description=__doc__)
     parser.add_argument(
         "command",

@@ -92,6 +92,7 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
 
 
 def _build_host(seed: Seed, machine: Machine) -> Host:
+    """Build a simulated Ubuntu host with its base files and running systemd units."""
     machine_id = seed.derive_hex("machine-id", machine.name, digits=32)
     host = Host(machine, FileSystem(), machine_id, seed.derive_uuid("boot", machine.name))
     for unit in _UBUNTU_UNITS:

@@ -80,6 +80,7 @@ class LabProcess:
 
 
 def _spawn_lab(arguments: Sequence[str], stderr_file: IO[bytes]) -> subprocess.Popen[bytes]:
+    """Start the lab as a child process in a new session, so that Ctrl-C does not stop it."""
     return subprocess.Popen(
         [sys.executable, "-m", "rke2_acceptance.lab", *map(_make_path_option_absolute, arguments)],
         cwd=PACKAGE_DIR.parent,
@@ -92,6 +93,7 @@ def _spawn_lab(arguments: Sequence[str], stderr_file: IO[bytes]) -> subprocess.P
 
 
 def _make_path_option_absolute(argument: str) -> str:
+    """Return the argument with its path made absolute if it is an option that takes one."""
     # The child has a different working directory from the one that the paths are relative to.
     name, mark, value = argument.partition("=")
     path = find_scenario(value) if name == "--scenario" else Path(value)
@@ -109,6 +111,7 @@ def _read_message(process: subprocess.Popen[bytes], timeout: float) -> dict[str,
 
 
 def _stop_process(process: subprocess.Popen[bytes]) -> None:
+    """Close the process's stdin and wait for it to exit, killing it after a timeout."""
     assert process.stdin is not None
     with contextlib.suppress(OSError):
         process.stdin.close()
@@ -122,6 +125,7 @@ def _stop_process(process: subprocess.Popen[bytes]) -> None:
 
 
 def _read_last_error_line(stderr_file: IO[bytes]) -> str:
+    """Return the last line of the captured stderr without its `lab: ` prefix."""
     stderr_file.seek(0)
     text = stderr_file.read().decode(errors="replace").strip()
     return text.splitlines()[-1].removeprefix("lab: ") if text else ""

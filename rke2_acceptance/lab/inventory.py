@@ -77,6 +77,7 @@ def write_inventory_files(
 
 
 def _build_inventory(world: World, port: int) -> dict[str, Any]:
+    """Build the inventory document that describes the simulated cluster."""
     bastion, gateway = world.layout.bastion, world.layout.gateway
     accessible_hypervisors = [
         hypervisor
@@ -188,6 +189,7 @@ def _build_inventory(world: World, port: int) -> dict[str, Any]:
 
 
 def _build_node_entry(machine: Machine) -> dict[str, Any]:
+    """Build the inventory entry for one control-plane or worker node."""
     role = "control-plane" if machine.role is MachineRole.CONTROL_PLANE else "worker"
     node: dict[str, Any] = {"name": machine.name, "address": machine.address, "role": role}
     if machine.priority is not None:
@@ -196,10 +198,12 @@ def _build_node_entry(machine: Machine) -> dict[str, Any]:
 
 
 def _build_vm_fields(machine: Machine) -> dict[str, Any]:
+    """Return the inventory fields for the machine's Proxmox node and VM ID."""
     return {"proxmox_node": machine.proxmox_node, "vm_id": machine.vm_id}
 
 
 def _format_known_hosts(world: World, port: int) -> str:
+    """Return the text of an SSH known_hosts file for the simulated hosts."""
     return "".join(
         (f"[127.0.0.1]:{port}," if host is world.bastion else "")
         + f"{host.machine.address} {derive_ssh_key_pair(world.seed, host.name)[1]}\n"

@@ -89,6 +89,7 @@ class CannedReply:
         return self.pod is not None and fnmatchcase(pod, self.pod) and self._matches(line)
 
     def _matches(self, line: str) -> bool:
+        """Return whether this fixed response applies to the command line and has uses left."""
         has_uses_left = self.times is None or self.use_count < self.times
         matches = has_uses_left and self.command.search(line) is not None
         return matches and not is_meant_for_older_command(self.command, line)

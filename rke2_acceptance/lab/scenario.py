@@ -79,6 +79,7 @@ def load_scenario(path: Path) -> Scenario:
 
 
 def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:
+    """Parse a scenario's mapping from gates or health checks to their expected verdicts."""
     expect: dict[str, str] = {}
     for key, verdict in located.as_mapping().items():
         check = find_check(key)
@@ -96,6 +97,7 @@ def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:
 
 
 def _parse_phase(located: LocatedValue) -> Phase:
+    """Parse a runbook phase name from a scenario file."""
     try:
         return Phase.from_name(str(located.to_python()))
     except ValueError as error:
@@ -123,6 +125,7 @@ def _parse_fault(located: LocatedValue) -> tuple[str, Callable[[World], None]]:
 
 
 def _parse_reply(located: LocatedValue) -> CannedReply:
+    """Parse a scenario entry that defines a fixed response to matching commands."""
     fields = located.as_mapping(
         "host", "pod", "command", "stdout", "stderr", "rc", "times", "after"
     )
@@ -147,6 +150,7 @@ def _parse_reply(located: LocatedValue) -> CannedReply:
 
 
 def _parse_delay(located: LocatedValue) -> float:
+    """Convert a delay such as `2s` or `500ms` to seconds, and `never` to infinity."""
     value = located.to_python()
     if value == "never":
         return math.inf
@@ -210,6 +214,7 @@ def _parse_object_change(located: LocatedValue) -> Callable[[World], None]:
 
 
 def _parse_file(located: LocatedValue) -> WorkstationFile:
+    """Parse a scenario entry that creates, changes or deletes a workstation file."""
     fields = located.as_mapping("path", "mode", "content", "delete", "git")
     if "path" not in fields:
         raise located.build_error("`path` is missing")

@@ -76,6 +76,7 @@ class Lab:
         return path
 
     def _write_workstation_files(self, port: int) -> Path:
+        """Write the workstation's files and the inventory, and return the inventory's path."""
         scenarios, rtt = self.settings.scenarios, self.settings.rtt
         files = (file for scenario in scenarios for file in scenario.files)
         workstation.create_workstation(self.run_directory, self.world, port, files)
@@ -126,6 +127,7 @@ class Lab:
             world.timeline.watch(self._ssh_servers.update_open_connections)
 
     def _build_world(self, phase: Phase) -> World:
+        """Build the simulated cluster at the given runbook phase and apply the scenarios."""
         world = build.build_world(self.seed, self.layout, phase)
         for scenario in self.settings.scenarios:
             scenario.apply(world)
@@ -154,12 +156,14 @@ class Lab:
         world.storage.on_secret_created = note
 
     def _read_applied_phase(self) -> Phase:
+        """Return the last applied runbook phase from the state file, or phase 0 by default."""
         try:
             return Phase.from_name((self.state_directory / "applied").read_text(encoding="utf-8"))
         except (OSError, ValueError):
             return Phase.ZERO
 
     def _write_state_file(self, name: str, line: str) -> None:
+        """Atomically replace a file in the state directory with a single line."""
         inventory.write_private_file(self.run_directory / name, line + "\n").replace(
             self.state_directory / name
         )
@@ -181,6 +185,7 @@ class Lab:
 
 
 def _is_lab_running(run_directory: Path) -> bool:
+    """Return whether the process in the run directory's PID file is still running."""
     try:
         os.kill(int((run_directory / "pid").read_text(encoding="utf-8")), 0)
     except (OSError, ValueError):

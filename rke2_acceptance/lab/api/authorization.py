@@ -135,4 +135,5 @@ def _is_public(spec: KubeObject) -> bool:
 
 
 def _invalid_review_error(kind: str, field: str, reason: str) -> StatusError:
+    """Return the HTTP 422 error for an access review that has an invalid field."""
     return StatusError(422, "Invalid", f'{kind} "" is invalid: {field}: Invalid value: {reason}')

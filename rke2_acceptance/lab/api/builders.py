@@ -163,6 +163,7 @@ def build_node(
 
 
 def _build_node_labels(host: Host) -> dict[str, str]:
+    """Return the labels of the host's Kubernetes Node, including its role labels."""
     labels = {
         "beta.kubernetes.io/arch": "amd64",
         "beta.kubernetes.io/os": "linux",
@@ -177,6 +178,7 @@ def _build_node_labels(host: Host) -> dict[str, str]:
 
 
 def _build_node_annotations(seed: Seed, host: Host, etcd_member_name: str | None) -> dict[str, str]:
+    """Return the annotations of the host's Node, plus etcd's if it is an etcd member."""
     annotations = {
         "alpha.kubernetes.io/provided-node-ip": host.machine.address,
         "node.alpha.kubernetes.io/ttl": "0",

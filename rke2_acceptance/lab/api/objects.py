@@ -197,6 +197,7 @@ class ObjectStore:
         return copy
 
     def _notify_watchers(self, before: KubeObject | None, after: KubeObject | None) -> None:
+        """Call every watcher with the old and new versions of a changed object."""
         for watcher in list(self._watchers):
             watcher(before, after)
 

@@ -94,6 +94,7 @@ def get_nested_field(value: Any, dotted_path: str) -> Any:
 
 
 def _parse_selector_terms(text: str) -> Iterator[re.Match[str]]:
+    """Yield a regex match for each comma-separated selector term, or raise HTTP 400."""
     while text:
         if not (term := _SELECTOR_TERM_PATTERN.match(text)):
             raise bad_request_error(

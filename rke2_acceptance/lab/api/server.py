@@ -142,6 +142,7 @@ def _handle_if_review(
 def _handle_resource_request(
     world: World, host: Host, method: str, path: str, raw_body: bytes
 ) -> ApiResponse:
+    """Return the response to an API request for a Kubernetes resource, such as a pod."""
     target = paths.parse_request_target(path)
     if target is None or not world.phase.has_reached(target.resource.installed_in_phase):
         groups = [
@@ -179,6 +180,7 @@ def _handle_resource_request(
 
 
 def _parse_request_body(raw_body: bytes) -> KubeObject:
+    """Parse a request body as a JSON object, or raise an HTTP 400 error."""
     with suppress(ValueError):
         if isinstance(body := json.loads(raw_body or b"{}"), dict):
             return body
@@ -221,6 +223,7 @@ def _handle_object_request(
 
 
 def _build_health_response(endpoint: str, *, etcd_available: bool, verbose: bool) -> ApiResponse:
+    """Build the API server's response for a health endpoint such as /readyz."""
     failed = () if etcd_available else _ETCD_DEPENDENT_CHECKS
     lines = "".join(
         f"[-]{check} failed: reason withheld\n" if check in failed else f"[+]{check} ok\n"

@@ -51,12 +51,14 @@ class ApiTlsServer:
         task.add_done_callback(lambda done_task: done_task.exception())
 
     async def _handshake(self, host_name: str, sock: socket.socket) -> None:
+        """Complete the TLS handshake on the socket and pass it to the host's HTTP server."""
         with contextlib.suppress(OSError, ssl.SSLError):
             await asyncio.get_running_loop().connect_accepted_socket(
                 self._get_http_server(host_name), sock, ssl=self._get_tls_context(host_name)
             )
 
     def _get_http_server(self, host_name: str) -> Callable[[], asyncio.Protocol]:
+        """Return the HTTP server for the host's Kubernetes API, creating it on first use."""
         if host_name not in self._servers:
             # Importing aiohttp takes as long as starting the rest of the lab, so it is deferred.
             from aiohttp import web  # noqa: PLC0415
@@ -75,6 +77,7 @@ class ApiTlsServer:
         return self._servers[host_name]
 
     async def _handle_request(self, host_name: str, request: web.BaseRequest) -> web.StreamResponse:
+        """Serve one Kubernetes API request, applying any injected faults that match it."""
         body, method, path = await request.read(), request.method, request.path_qs
         line = f"{method} {path}"
         rules = [
@@ -113,6 +116,7 @@ class ApiTlsServer:
     async def _handle_exec(
         self, host: Host, request: web.BaseRequest, target: RequestTarget, rules: list[ApiFaultRule]
     ) -> web.StreamResponse:
+        """Run a command in a pod over a WebSocket, and write it to the command log."""
         from aiohttp import web  # noqa: PLC0415
 
         shell = Shell.login(self._world_provider.world, host, layout.SSH_USER)
@@ -137,6 +141,7 @@ class ApiTlsServer:
     async def _send_response(
         self, request: web.BaseRequest, api_response: ApiResponse, rules: list[ApiFaultRule]
     ) -> web.StreamResponse:
+        """Send the HTTP response, truncating or slowing it if a fault rule requires that."""
         from aiohttp import web  # noqa: PLC0415
 
         body = api_response.body.encode()
@@ -161,6 +166,7 @@ class ApiTlsServer:
         return response
 
     def _get_tls_context(self, host_name: str) -> ssl.SSLContext:
+        """Return a cached TLS context that has the host's API server certificate."""
         world = self._world_provider.world
         host = world.hosts[host_name]
         names = host.certificate_names or list_default_certificate_names(host)
@@ -182,6 +188,7 @@ class ApiTlsServer:
 
 
 def _get_client_identity(request: web.BaseRequest) -> ClientIdentity | None:
+    """Return the identity in the request's client certificate, or None without one."""
     transport = request.transport
     connection = transport.get_extra_info("ssl_object") if transport else None
     der = connection.getpeercert(binary_form=True) if connection else None

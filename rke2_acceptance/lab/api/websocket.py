@@ -93,6 +93,7 @@ async def serve_exec_session(
 
 
 def _build_exit_status(rc: int) -> KubeObject:
+    """Build the Kubernetes Status object that reports a pod command's exit code."""
     failed = {
         "status": "Failure",
         "message": f"command terminated with non-zero exit code: exit status {rc}",
@@ -103,5 +104,6 @@ def _build_exit_status(rc: int) -> KubeObject:
 
 
 async def _wait_until_closed(socket: web.WebSocketResponse) -> None:
+    """Discard incoming messages until the WebSocket is closed."""
     while not socket.closed:
         await socket.receive()

@@ -199,6 +199,7 @@ def _finalize_unless_blocked(world: World, store: ObjectStore, item: KubeObject)
 
 
 def _list_dependents(store: ObjectStore, owner: KubeObject) -> list[KubeObject]:
+    """Return the Kubernetes objects that have the given object as their owner."""
     return [
         item
         for kind in RESOURCE_TYPES_BY_KIND
@@ -208,6 +209,7 @@ def _list_dependents(store: ObjectStore, owner: KubeObject) -> list[KubeObject]:
 
 
 def _require_matching_type(resource: ResourceType, version: str, kind: str) -> None:
+    """Raise an HTTP 400 error unless the API version and kind match the resource type."""
     prefix = f'{kind} in version "{version}" cannot be handled as a {resource.kind}'
     if version != resource.group_version:
         reason = f'no kind "{kind}" is registered for version "{version}"'
@@ -222,6 +224,7 @@ def _require_matching_type(resource: ResourceType, version: str, kind: str) -> N
 def _require_usable_namespace(
     store: ObjectStore, target: RequestTarget, metadata: KubeObject
 ) -> None:
+    """Raise an API error if the object's namespace is wrong, missing or terminating."""
     resource, namespace, name = target.resource, target.namespace, metadata.get("name", "")
     if metadata.setdefault("namespace", namespace) != namespace:
         raise bad_request_error(

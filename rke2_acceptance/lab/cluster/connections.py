@@ -77,6 +77,7 @@ def connect_from_pod(
 def _connect_to_pod(
     world: World, store: ObjectStore, source: KubeObject, pod: KubeObject, port: int
 ) -> PodConnection:
+    """Simulate a connection between pods and return whether it is served, refused or dropped."""
     if _is_denied_by_policy(world, store, source, pod):
         world.flows.record(source, pod, "DROPPED", "POLICY_DENIED", port=port)
         return PodConnection(PodConnectionOutcome.DROPPED)
@@ -110,6 +111,7 @@ def _is_denied_by_policy(
 
 
 def _is_policy_enforced(world: World, policy: KubeObject) -> bool:
+    """Return whether the NetworkPolicy is older than any injected enforcement delay."""
     delay = world.faults.policy_delay
     created = datetime.fromisoformat(policy["metadata"]["creationTimestamp"])
     return not delay or (world.now() - created).total_seconds() >= delay
@@ -118,6 +120,7 @@ def _is_policy_enforced(world: World, policy: KubeObject) -> bool:
 def _matches_policy_peer(
     store: ObjectStore, peer: KubeObject, source: KubeObject, namespace: str
 ) -> bool:
+    """Return whether the source pod matches the selectors of a NetworkPolicy peer."""
     source_namespace = source["metadata"]["namespace"]
     if "namespaceSelector" in peer:
         namespace_object = store.peek("Namespace", "", source_namespace)

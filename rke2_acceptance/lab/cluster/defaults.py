@@ -55,6 +55,7 @@ def _admit_pod(world: World, store: ObjectStore, item: KubeObject) -> None:
 
 
 def _apply_container_defaults(spec: KubeObject) -> KubeObject:
+    """Return the container spec with Kubernetes' defaults for its missing fields."""
     tag = spec["image"].rpartition("/")[2].partition(":")[2]
     return {
         "imagePullPolicy": "IfNotPresent" if tag not in ("", "latest") else "Always",

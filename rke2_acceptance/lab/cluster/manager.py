@@ -98,6 +98,7 @@ def _handle_object_change(
 
 
 def _handle_pod_change(world: World, pod: KubeObject, *, deleted: bool) -> None:
+    """Notify the simulated kubelet, scheduler and controllers that a pod has changed."""
     store, (_, namespace, name) = world.objects, get_object_key(pod)
     if deleted:
         pod_lifecycle.handle_pod_removal(world, pod)
@@ -119,6 +120,7 @@ def _handle_pod_change(world: World, pod: KubeObject, *, deleted: bool) -> None:
 def _handle_node_change(
     world: World, name: str, before: KubeObject | None, after: KubeObject | None
 ) -> None:
+    """Update a changed node's cordon taint and, if needed, retry pod scheduling."""
     if get_nested_field(after, "spec.unschedulable"):
         taints.add_taint(world.objects, name, taints.UNSCHEDULABLE, "NoSchedule")
     else:
@@ -137,6 +139,7 @@ def _handle_node_change(
 
 
 def _schedule_reconcile(world: World, item: KubeObject) -> None:
+    """Schedule reconciliation of the workload and of the Deployment that owns it, if any."""
     schedule_action(
         world, world.delays.pod_replacement, replicas.reconcile_workload, *get_object_key(item)
     )

@@ -52,6 +52,7 @@ def purge_namespace(world: World, name: str) -> None:
 
 
 def _list_object_keys(store: ObjectStore, namespace: str) -> list[tuple[str, str, str]]:
+    """Return the kind, namespace and name of every object in the namespace."""
     kinds = [resource.kind for resource in RESOURCE_TYPES if resource.namespaced]
     return [get_object_key(item) for kind in kinds for item in store.iterate(kind, namespace)]
 

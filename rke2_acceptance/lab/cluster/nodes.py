@@ -77,6 +77,7 @@ def mark_node_not_ready(world: World, store: ObjectStore, name: str, **extra_fie
 def _post_ready_condition(
     world: World, store: ObjectStore, name: str, *, is_ready: bool, **extra_fields: str
 ) -> None:
+    """Set the node's Ready condition and reset its Unknown pressure conditions to False."""
     if node := store.get("Node", "", name):
         for kind, (reason, text) in NO_PRESSURE_CONDITIONS.items():
             if conditions.get_condition_status(node, kind) == "Unknown":
@@ -160,6 +161,7 @@ def flap_node_readiness(
 def _flap_back_to_ready(
     world: World, name: str, ready_seconds: float, not_ready_seconds: float
 ) -> None:
+    """Mark a flapping node as Ready and schedule its next change to NotReady."""
     mark_node_ready(world, world.objects, name)
     schedule_action(
         world, ready_seconds, flap_node_readiness, name, ready_seconds, not_ready_seconds

@@ -28,6 +28,7 @@ class PodIndex:
 
 
 def _get_index_keys(pod: KubeObject) -> Iterator[str]:
+    """Yield the keys that index the pod: its node name and its controller's UID."""
     yield pod.get("spec", {}).get("nodeName") or ""
     if owner := get_controller_reference(pod):
         yield owner["uid"]

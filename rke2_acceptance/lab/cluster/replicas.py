@@ -67,6 +67,7 @@ def find_workloads_missing_pods(world: World) -> Iterator[tuple[str, str, str]]:
 
 
 def _list_unfinished_pods(world: World, owner: KubeObject) -> list[KubeObject]:
+    """Return the controller's pods that have neither succeeded nor failed."""
     return [
         pod
         for pod in world.cluster.pod_index.list_pods(owner["metadata"]["uid"])
@@ -75,6 +76,7 @@ def _list_unfinished_pods(world: World, owner: KubeObject) -> list[KubeObject]:
 
 
 def _build_pod_spec(owner: KubeObject) -> KubeObject:
+    """Return a copy of the controller's pod spec, adding tolerations for a DaemonSet."""
     spec: KubeObject = copy_json(owner["spec"]["template"]["spec"])
     if owner["kind"] == "DaemonSet":
         added = [{"key": key, "operator": "Exists"} for key in _DAEMON_SET_TOLERATED_TAINTS]
@@ -83,11 +85,13 @@ def _build_pod_spec(owner: KubeObject) -> KubeObject:
 
 
 def _list_eligible_nodes(world: World, owner: KubeObject) -> list[str]:
+    """Return the names of the nodes on which the controller's pods can be scheduled."""
     spec, nodes = _build_pod_spec(owner), world.objects.iterate("Node")
     return [node["metadata"]["name"] for node in nodes if not get_unschedulable_reason(spec, node)]
 
 
 def _list_nodes_missing_pod(world: World, owner: KubeObject) -> list[str]:
+    """Return the names of the nodes that should run a pod of the DaemonSet but do not."""
     taken = {pod["spec"].get("nodeName") for pod in _list_unfinished_pods(world, owner)}
     return [node for node in _list_eligible_nodes(world, owner) if node not in taken]
 
@@ -116,6 +120,7 @@ def _scale_pods(world: World, owner: KubeObject) -> None:
 
 
 def _create_pod(world: World, owner: KubeObject, name: str = "", **spec: str) -> None:
+    """Create a pod from the controller's template, unless admission rejects it."""
     metadata: KubeObject = {
         "labels": dict(get_nested_field(owner, "spec.template.metadata.labels") or {})
     }
@@ -136,6 +141,7 @@ def _create_pod(world: World, owner: KubeObject, name: str = "", **spec: str) ->
 def _build_owned_object(
     world: World, owner: KubeObject, kind: str, name: str, **extra_metadata: Any
 ) -> KubeObject:
+    """Build a Kubernetes object whose owner reference points to the given controller."""
     extra_metadata["ownerReferences"] = [
         build_object_reference(owner) | {"blockOwnerDeletion": True, "controller": True}
     ]
@@ -146,6 +152,7 @@ def _build_owned_object(
 
 
 def _list_replica_sets(world: World, owner: KubeObject) -> list[KubeObject]:
+    """Return the ReplicaSets that the Deployment owns."""
     sets = world.objects.iterate("ReplicaSet", owner["metadata"]["namespace"])
     return [replica_set for replica_set in sets if is_owner(owner, replica_set)]
 
@@ -183,6 +190,7 @@ def _reconcile_deployment(world: World, owner: KubeObject) -> None:
 
 
 def _build_workload_status(world: World, owner: KubeObject) -> KubeObject:
+    """Build the status of a workload, such as a Deployment, by counting its pods."""
     is_deployment = owner["kind"] == "Deployment"
     owners = _list_replica_sets(world, owner) if is_deployment else [owner]
     pods = [

@@ -41,6 +41,7 @@ def schedule_pod(world: World, namespace: str, name: str) -> None:
 
 
 def _format_unschedulable_message(reasons: Counter[str]) -> str:
+    """Return the scheduler's message that explains why no node can run a pod."""
     if not (count := reasons.total()):
         return "no nodes available to schedule pods"
     summary = ", ".join(sorted(f"{number} node(s) {reason}" for reason, number in reasons.items()))
@@ -82,6 +83,7 @@ def get_unschedulable_reason(pod_spec: KubeObject, node: KubeObject) -> str:
 
 
 def _tolerates(spec: KubeObject, taint: KubeObject) -> bool:
+    """Return whether the pod spec allows scheduling on a node that has the taint."""
     return taint["effect"] == "PreferNoSchedule" or any(
         toleration.get("operator") == "Exists"
         or (toleration.get("key") and (toleration.get("value") or "") == (taint.get("value") or ""))
@@ -91,6 +93,7 @@ def _tolerates(spec: KubeObject, taint: KubeObject) -> bool:
 
 
 def _matches_node_selector_term(term: KubeObject, node: KubeObject) -> bool:
+    """Return whether the node meets every requirement of a node affinity term."""
     values = node["metadata"].get("labels", {}) | {"metadata.name": node["metadata"]["name"]}
     requirements = (term.get("matchExpressions") or []) + (term.get("matchFields") or [])
     # An empty term matches nothing, as in the real one.

@@ -16,6 +16,7 @@ _BASTION_KUBECONFIG_PATH = f"{layout.SSH_USER_HOME}/secrets/rke2-admin-kubeconfi
 
 
 def _add_api_rule(world: World, request: str, **rule_fields: Any) -> None:
+    """Register a fault for the Kubernetes API requests that match the pattern."""
     world.api_rules.append(ApiFaultRule(compile_command_pattern(request), **rule_fields))
 
 

@@ -18,6 +18,7 @@ from rke2_acceptance.lab.replies import FILLER_BLOCK, LOCALE_WARNING, CannedRepl
 
 
 def _add_canned_reply(world: World, command: str, **reply_fields: Any) -> None:
+    """Register a fixed response for the commands that match the pattern."""
     world.replies.append(CannedReply(compile_command_pattern(command), **reply_fields))
 
 

@@ -177,6 +177,7 @@ def flags_unreadable(world: World) -> None:
 
 
 def _write_flag_file(world: World, name: str, text: str) -> None:
+    """Write a drill state file, such as a lock file, on the simulated bastion."""
     files = world.bastion.files
     directories = [
         _FLAGS_DIRECTORY,

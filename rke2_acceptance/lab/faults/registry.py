@@ -72,6 +72,7 @@ class Fault:
         self.function(world, **arguments)
 
     def _get_parameters(self) -> dict[str, inspect.Parameter]:
+        """Return the parameters of the fault's function by name, except the first one."""
         return dict(list(inspect.signature(self.function).parameters.items())[1:])
 
 

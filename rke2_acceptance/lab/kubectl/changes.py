@@ -59,6 +59,7 @@ async def kubectl_create_or_apply(
 
 
 async def _read_manifests(call: Invocation, path: str) -> list[KubeObject]:
+    """Read Kubernetes objects from a YAML file, or from stdin if the path is `-`."""
     try:
         stdin = call.streams.stdin
         text = (
@@ -133,6 +134,7 @@ def kubectl_expose(session: KubectlSession, pod: KubeObject) -> None:
 
 
 def _parse_key_values(arguments: list[str]) -> dict[str, str]:
+    """Convert KEY=VALUE arguments to a dictionary."""
     return dict(word.partition("=")[::2] for word in arguments)
 
 

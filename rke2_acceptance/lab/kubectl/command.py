@@ -78,6 +78,7 @@ async def kubectl(call: Invocation) -> int:
 
 
 async def _dispatch_verb(session: KubectlSession, verb: str, arguments: list[str]) -> int:
+    """Run the requested kubectl subcommand and return its exit code."""
     call, container = session.call, session.options.get("-c") or ""
     match verb, *arguments:
         case ["version"]:
@@ -106,6 +107,7 @@ async def _dispatch_verb(session: KubectlSession, verb: str, arguments: list[str
 
 
 async def _dispatch_write_verb(session: KubectlSession, verb: str, arguments: list[str]) -> int:
+    """Run a kubectl subcommand that changes the cluster, and return its exit code."""
     match verb, *arguments:
         case "delete", *_:
             return await changes.kubectl_delete(session, arguments)
@@ -143,6 +145,7 @@ def _resolve_exec_pod(session: KubectlSession, target: str) -> KubeObject:
 
 
 def _kubectl_get_raw(session: KubectlSession, path: str) -> None:
+    """Simulate `kubectl get --raw`: print the response body or raise the API error."""
     response = apiserver.handle_api_request(
         session.call.world, session.host, "GET", path, session.client
     )
@@ -162,6 +165,7 @@ def _kubectl_get_raw(session: KubectlSession, path: str) -> None:
 
 
 def _kubectl_logs(session: KubectlSession, pod: KubeObject, container: str) -> None:
+    """Simulate `kubectl logs` for the container, or for the pod's first container."""
     names = [spec["name"] for spec in pod["spec"]["containers"]]
     if not container and len(names) > 1:
         session.call.print_error(f'Defaulted container "{names[0]}" out of: {", ".join(names)}')

@@ -52,10 +52,12 @@ async def kubectl_drain(session: KubectlSession, node: KubeObject) -> None:
 
 
 def _format_errors(errors: list[str]) -> str:
+    """Return a single error unchanged, or several errors as a list in brackets."""
     return errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]"
 
 
 def _drain_error(node: str, errors: list[str]) -> KubectlError:
+    """Return the error that kubectl reports when it cannot drain the node."""
     return KubectlError(
         f'error: unable to drain node "{node}" due to error: {_format_errors(errors)}, continuing '
         f"command...\nThere are pending nodes to be drained:\n {node}\n" + "\n".join(errors)

@@ -91,6 +91,7 @@ async def open_kubectl_session(call: Invocation, options: ParsedOptions) -> Kube
 
 
 def _read_kubeconfig(call: Invocation, explicit_path: str | None) -> dict[str, str]:
+    """Return the server URL and client certificate from the kubeconfig, if there is one."""
     path = explicit_path or call.shell.variables.get("KUBECONFIG")
     try:
         text = call.files.read(call.make_absolute(path), call.user).decode() if path else ""
@@ -105,6 +106,7 @@ def _read_kubeconfig(call: Invocation, explicit_path: str | None) -> dict[str, s
 
 
 def _authenticate(call: Invocation, config: dict[str, str]) -> ClientIdentity:
+    """Return the identity in the kubeconfig's certificate; raise if missing or invalid."""
     if not (data := config.get("client-certificate-data")):
         call.write("Please enter Username: ")
         raise KubectlError("error: EOF")
@@ -114,6 +116,7 @@ def _authenticate(call: Invocation, config: dict[str, str]) -> ClientIdentity:
 
 
 async def _connect_to_server(call: Invocation, server: str) -> Host:
+    """Return the host that serves the API URL, or raise kubectl's connection error."""
     url = urlsplit(server)
     name, port = url.hostname or "localhost", url.port or 443
     address = "127.0.0.1" if name == "localhost" else name

@@ -25,6 +25,7 @@ def format_object_table(session: KubectlSession, items: list[KubeObject], *, wid
 def _build_row_cells(
     session: KubectlSession, item: KubeObject, *, wide: bool
 ) -> Iterator[tuple[str, str]]:
+    """Yield the column title and value of each cell in an object's `kubectl get` row."""
     kind, namespace, name = get_object_key(item)
     if namespace and not session.get_namespace(kind):
         yield "NAMESPACE", namespace
@@ -50,6 +51,7 @@ def _build_row_cells(
 
 
 def _build_node_cells(item: KubeObject, *, wide: bool) -> Iterator[tuple[str, str]]:
+    """Yield the column titles and values that `kubectl get` shows for a node."""
     info = item["status"]["nodeInfo"]
     ready = "Ready" if conditions.get_condition_status(item, "Ready") == "True" else "NotReady"
     yield "STATUS", ready + (",SchedulingDisabled" if item["spec"].get("unschedulable") else "")
@@ -65,6 +67,7 @@ def _build_node_cells(item: KubeObject, *, wide: bool) -> Iterator[tuple[str, st
 
 
 def _format_roles(node: KubeObject) -> str:
+    """Return the node's roles separated by commas, or `<none>` if it has no role."""
     labels = sorted(node["metadata"].get("labels", {}))
     return (
         ",".join(
@@ -77,6 +80,7 @@ def _format_roles(node: KubeObject) -> str:
 
 
 def _build_pod_cells(item: KubeObject, *, wide: bool) -> Iterator[tuple[str, str]]:
+    """Yield the column titles and values that `kubectl get` shows for a pod."""
     status, statuses = item["status"], item["status"].get("containerStatuses", [])
     states = [*(state for container in statuses for state in container["state"].values()), status]
     reason = next((state["reason"] for state in states if state.get("reason")), status["phase"])
@@ -95,6 +99,7 @@ def _build_pod_cells(item: KubeObject, *, wide: bool) -> Iterator[tuple[str, str
 
 
 def _format_age(item: KubeObject) -> str:
+    """Return the object's age in kubectl's short format, such as `5m30s`."""
     created = datetime.fromisoformat(item["metadata"]["creationTimestamp"]).astimezone(UTC)
     seconds = max(0, int((datetime.now(UTC) - created).total_seconds()))
     minutes, rest = divmod(seconds, 60)

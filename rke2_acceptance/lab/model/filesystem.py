@@ -136,6 +136,7 @@ class FileSystem:
             self._entries[target + entry_path.removeprefix(source)] = self._entries.pop(entry_path)
 
     def _list_subtree(self, path: str) -> list[str]:
+        """Return the path itself and the paths of all entries below it."""
         return [
             entry_path for entry_path in self._entries if f"{entry_path}/".startswith(f"{path}/")
         ]

@@ -42,12 +42,15 @@ class SystemdUnit:
     sub: str = "running"
     result: str = "success"
     restarts: int = 0
-    file_state: str = "enabled"  # as it is without a mask
+    # The unit file state that applies while the unit is not masked.
+    file_state: str = "enabled"
     started: datetime | None = None
     pid: int = 0
     load: str = "loaded"
-    status: int = 0  # exit status of the main process
-    masked: bool = False  # `systemctl mask` forbids every start
+    # The exit status of the main process.
+    status: int = 0
+    # Whether `systemctl mask` prevents the unit from starting.
+    masked: bool = False
 
     @property
     def is_transient(self) -> bool:
@@ -74,8 +77,10 @@ class VrrpSettings:
     """The keepalived settings of one control-plane node."""
 
     priority: int
-    weight: int = 0  # the check script's; 0 means that a failing check is a fault of the instance
-    nopreempt: bool = False  # it leaves the VIP with a living master of lower priority
+    # The check script's weight. With 0, a failing check puts the instance in the FAULT state.
+    weight: int = 0
+    # Whether this node leaves the VIP with a running master that has a lower priority.
+    nopreempt: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,12 +115,14 @@ class Host:
     processes: set[str] = field(default_factory=set)
     addresses: list[InterfaceAddress] = field(default_factory=list)
     vrrp: VrrpSettings | None = None
-    has_stale_vip: bool = False  # keepalived died by SIGKILL and left the VIP on the interface
+    # Whether keepalived was killed by SIGKILL and left the VIP on the interface.
+    has_stale_vip: bool = False
     clock_offset: float = 0.0
     sudo: bool = True
     link: LinkState = LinkState.UP
     ssh: SshdState = SshdState.ACCEPTING
-    key_generation: int = 0  # 0 is the host key of the known_hosts file
+    # Identifies the host's current SSH key. Generation 0 is the key listed in known_hosts.
+    key_generation: int = 0
     key_known: bool = True
     api_hangs: bool = False
     # Overrides the names and addresses in the API's serving certificate.
@@ -125,9 +132,11 @@ class Host:
     journal: list[JournalEntry] = field(default_factory=list)
     # The etcd pod's log files, one per container. The last one is in use.
     etcd_logs: list[str] = field(default_factory=list)
-    free_disk_bytes: int = 71_940_702_208  # bytes free on the root file system
+    # The free space on the root file system.
+    free_disk_bytes: int = 71_940_702_208
     encryption: EncryptionState = field(default_factory=EncryptionState)
-    mounts: list[str] = field(default_factory=list)  # lines of `/proc/mounts` beyond the usual ones
+    # Lines to add to the standard contents of `/proc/mounts`.
+    mounts: list[str] = field(default_factory=list)
     # When the kubelet last stopped and started reporting, by the host's clock. None means before
     # the lab started.
     kubelet_stopped_at: datetime | None = None

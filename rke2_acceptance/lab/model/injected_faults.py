@@ -57,13 +57,17 @@ class RejoinOutcome(StrEnum):
 class RebootOutcome(StrEnum):
     """The outcome of rebooting a node."""
 
-    IGNORED = "ignored"  # the command's rc is 0, and nothing happens
-    NEVER_RETURNS = "gone"  # it never comes back
+    # The reboot command exits with status 0, but the node does not reboot.
+    IGNORED = "ignored"
+    # The node never becomes reachable again.
+    NEVER_RETURNS = "gone"
     NOT_READY = "not-ready"
     # The reboot is so fast that the node is never reported NotReady.
     UNNOTICED = "unnoticed"
-    LABEL_LOST = "label-lost"  # its node registers without wetopi.io/role
-    AGENT_DOWN = "agent-down"  # its Cilium agent does not become ready
+    # The node registers without its wetopi.io/role label.
+    LABEL_LOST = "label-lost"
+    # The node's Cilium agent does not become ready.
+    AGENT_DOWN = "agent-down"
     TAINT_STAYS = "taint-stays"
     FLAPS = "flaps"
 
@@ -82,14 +86,15 @@ class InjectedFaults:
     stop_seconds: dict[str, float] = field(default_factory=dict)
     # Nodes whose rke2-server never becomes active again.
     start_failure_nodes: set[str] = field(default_factory=set)
-    rejoin_outcomes: dict[str, RejoinOutcome] = field(default_factory=dict)  # per node
+    # The outcome of rejoining the cluster, by node name.
+    rejoin_outcomes: dict[str, RejoinOutcome] = field(default_factory=dict)
     # Hosts where one byte of a copied snapshot is corrupted.
     corrupt_copy_hosts: set[str] = field(default_factory=set)
     # Hosts where a copy of another snapshot has the name and size of the next one.
     snapshot_name_clash_hosts: set[str] = field(default_factory=set)
     save_outcome: SnapshotSaveOutcome = SnapshotSaveOutcome.SUCCESS
     reset_outcome: ClusterResetOutcome = ClusterResetOutcome.SUCCESS
-    # Per node, a pod that only the container runtime knows.
+    # The name of a pod that exists in the container runtime but not in the API, by node name.
     orphaned_pods: dict[str, str] = field(default_factory=dict)
     # Pods whose containers crash, and pods that stay Terminating forever.
     crashing_pods: list[PodFilter] = field(default_factory=list)
@@ -98,9 +103,9 @@ class InjectedFaults:
     unpullable_images: list[str] = field(default_factory=list)
     # Seconds until each of these nodes becomes Ready.
     ready_delay_seconds: dict[str, float] = field(default_factory=dict)
-    # Nodes that are Ready and NotReady in turn, and for how many seconds each.
+    # Nodes that alternate between Ready and NotReady, with the seconds spent in each state.
     flapping_nodes: dict[str, tuple[float, float]] = field(default_factory=dict)
-    # Per node, what goes wrong when it restarts.
+    # The failure that occurs when a node reboots, by node name.
     reboot_outcomes: dict[str, RebootOutcome] = field(default_factory=dict)
     # Seconds until each of these nodes is reachable after a reboot.
     boot_seconds: dict[str, float] = field(default_factory=dict)
@@ -112,10 +117,11 @@ class InjectedFaults:
     stalled_controllers: set[tuple[str, str, str]] = field(default_factory=set)
     certificate_days: dict[str, int] = field(default_factory=dict)
     waivers: list[dict[str, str]] = field(default_factory=list)
-    policy_delay: float = 0.0  # seconds until NetworkPolicies are enforced; infinity is never
+    # Seconds until NetworkPolicies are enforced. Infinity means that they never are.
+    policy_delay: float = 0.0
     # Nodes whose kubelet no longer renews its Lease, and for how many seconds.
     stale_leases: dict[str, float] = field(default_factory=dict)
-    # Per node, what rke2-server writes after each start: text and how often.
+    # The lines that rke2-server logs repeatedly after each start, by node name.
     repeated_log_lines: dict[str, list[RepeatedLogLine]] = field(default_factory=dict)
 
     def should_crash(self, pod: KubeObject) -> bool:
@@ -146,6 +152,9 @@ class RepeatedLogLine:
     """A line that a unit logs repeatedly."""
 
     text: str
-    times: int = 1  # how often; 0 is for ever
-    interval: float = 0.1  # seconds between two
-    unit: str = "rke2-server"  # `rke2-server` for its journal, `etcd` for the etcd pod's log
+    # The number of times to log the line. Zero means that it repeats forever.
+    times: int = 1
+    # The number of seconds between repetitions.
+    interval: float = 0.1
+    # The log to write to: `rke2-server` for its journal, or `etcd` for the etcd pod's log.
+    unit: str = "rke2-server"

@@ -102,6 +102,7 @@ _CONTROL_PLANES = (
 
 
 def _build_worker(number: int) -> Machine:
+    """Describe the worker VM with this number: its name, address, hypervisor and ID."""
     address = str(IPv4Address("10.72.0.40") + number)
     hypervisor = ("ns31826929", "ns3226931", "ns31826925")[(number - 1) % 3]
     # Skip the gateway's VM ID, which lies in the workers' range.

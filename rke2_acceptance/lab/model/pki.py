@@ -98,11 +98,13 @@ class Pki:
         return self._issue(f"etcd {name}", "etcd-server-ca", f"CN={name}", _CLIENT_AUTH_USAGE)
 
     def _issue_client_certificate(self, user: str, *, expired: bool = False) -> IssuedCertificate:
+        """Issue a system:masters client certificate for the user, optionally an expired one."""
         label, subject = f"client {user} {expired}", f"CN={user},O=system:masters"
         days = 1 / (24 * 60) if expired else 365
         return self._issue(label, "rke2-client-ca", subject, _CLIENT_AUTH_USAGE, days=days)
 
     def _issue_ca_certificate(self, name: str) -> IssuedCertificate:
+        """Issue a self-signed CA certificate that is valid for ten years."""
         constraints = x509.BasicConstraints(ca=True, path_length=None)
         return self._issue(name, name, "", constraints, _CA_KEY_USAGE, days=3650)
 
@@ -151,6 +153,7 @@ def parse_client_identity(certificate: bytes) -> ClientIdentity:
 
 
 def _build_subject_alt_name(name: str) -> x509.GeneralName:
+    """Return an X.509 subject alternative name for an IP address or a DNS name."""
     try:
         return x509.IPAddress(ip_address(name))
     except ValueError:

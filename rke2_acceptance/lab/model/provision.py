@@ -78,6 +78,7 @@ def provision_base_system(host: Host) -> None:
 
 
 def _render_proc_mounts(host: Host) -> bytes:
+    """Return the contents of /proc/mounts for the simulated host."""
     overlay = [_CONTAINER_OVERLAY_MOUNT] if host.processes & {"containerd", "etcd"} else []
     return "".join(f"{line}\n" for line in [*_BASE_MOUNTS, *overlay, *host.mounts]).encode()
 
@@ -143,6 +144,7 @@ def provision_bastion(world: World) -> None:
 
 
 def _render_admin_kubeconfig(world: World, address: str) -> bytes:
+    """Return the contents of an admin kubeconfig for the API server at the address."""
     admin = world.pki.issue_admin_certificate(expired=world.admin_expired)
     pems = (world.pki.server_ca.certificate, admin.certificate, admin.key)
     data = (b64encode(pem).decode() for pem in pems)
@@ -155,11 +157,13 @@ def get_join_secret(world: World) -> str:
 
 
 def _get_server_token(world: World) -> str:
+    """Return the simulated RKE2 server token in its full `K10...` format."""
     authority = world.seed.derive_hex("token ca", digits=64)
     return f"K10{authority}::server:{get_join_secret(world)}"
 
 
 def _install_keepalived(world: World, host: Host) -> None:
+    """Add keepalived's binary, configuration, check script and unit file to the host."""
     files = host.files
     peers = [
         machine.address for machine in world.layout.control_planes if machine is not host.machine
@@ -174,6 +178,7 @@ def _install_keepalived(world: World, host: Host) -> None:
 
 
 def _install_rke2(host: Host, config: str) -> None:
+    """Add RKE2's binaries, configuration file and unit files to the simulated host."""
     files = host.files
     files.add_directory("/etc/rancher/rke2", 0o750)
     files.add_file(RKE2_CONFIG_PATH, config.encode(), 0o600)

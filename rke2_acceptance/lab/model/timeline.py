@@ -73,6 +73,7 @@ class Timeline:
         return task
 
     def _handle_task_done(self, task: asyncio.Task[Any]) -> None:
+        """Stop tracking a finished task and notify the watchers."""
         self._tasks.discard(task)
         self.notify_watchers()
 

@@ -105,10 +105,12 @@ def unload_transient_unit(host: Host, name: str) -> None:
 
 
 def _build_unit(service: TransientService) -> SystemdUnit:
+    """Build the systemd unit for a service that `systemd-run` started."""
     return SystemdUnit(service.name, " ".join(service.argv), file_state="transient")
 
 
 async def _run_service(world: World, host: Host, service: TransientService) -> int:
+    """Run a transient service's command and update its systemd unit when it exits."""
     variables = {"PATH": _DEFAULT_PATH, "LANG": "C.UTF-8", "HOME": "/root", "USER": "root"}
     shell = Shell(world, host, "root", variables, ShellSession(), name="systemd")
     out, err = (ServiceOutputStream(world, host, service, path) for path in service.output_paths)

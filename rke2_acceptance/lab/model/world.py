@@ -108,7 +108,8 @@ class World:
     etcd: list[EtcdCluster]
     objects: ObjectStore
     pki: Pki
-    cluster: ClusterControllers  # scheduler, kubelets and controllers of the Kubernetes objects
+    # The simulated Kubernetes scheduler, kubelets and controllers.
+    cluster: ClusterControllers
     # VIP holders that a fault sets regardless of the election.
     vip_override: tuple[str, ...] | None = None
     # Canned replies, which take precedence over the simulation.
@@ -118,7 +119,8 @@ class World:
     bastion_resets: bool = False
     # Whether the admin certificate in every rke2.yaml has expired.
     admin_expired: bool = False
-    lost_ping_count: int = 0  # how many pings to the VIP are lost, whoever sends them
+    # The number of pings to the VIP that are lost, regardless of the sender.
+    lost_ping_count: int = 0
     # Extra text that commands print on stderr.
     stderr_noises: list[StderrNoise] = field(default_factory=list)
     # Connections that drop after a command has run.
@@ -141,15 +143,17 @@ class World:
     serial: int = 0
     # The traffic between pods, for Hubble.
     flows: FlowState = field(default_factory=FlowState)
-    cilium: CiliumState = field(default_factory=CiliumState)  # what faults have done to Cilium
+    # The changes that injected faults have made to Cilium.
+    cilium: CiliumState = field(default_factory=CiliumState)
     # The bastion's state apart from its files.
     operations: BastionState = field(default_factory=BastionState)
     # The injected results of the next connectivity tests.
     connectivity: ConnectivityFaults = field(default_factory=ConnectivityFaults)
-    ceph_lan: CephLan = field(default_factory=CephLan)  # the network beyond the gateway
+    # The Ceph network, which lies behind the gateway.
+    ceph_lan: CephLan = field(default_factory=CephLan)
     # The Ceph storage, and the format in which etcd stores Secrets.
     storage: StorageState = field(default_factory=StorageState)
-    gitops: ArgoCdState = field(default_factory=ArgoCdState)  # what Argo CD does
+    gitops: ArgoCdState = field(default_factory=ArgoCdState)  # The simulated state of Argo CD.
     # The VMs as their Proxmox nodes report them.
     proxmox: ProxmoxState = field(default_factory=ProxmoxState)
 
@@ -270,6 +274,7 @@ class World:
         )
 
     def _connect_to_ceph_monitor(self, source: Host, address: str, port: int) -> ConnectionAttempt:
+        """Simulate a TCP connection from the host to a Ceph monitor and return the outcome."""
         if not self.ceph_lan.can_reach_monitor(self, source, address):
             on_link = is_gateway(source) and self.ceph_lan.has_interface
             return ConnectionAttempt(TcpOutcome.NO_ROUTE if on_link else TcpOutcome.DROPPED)

@@ -44,6 +44,7 @@ async def _run_state_builtin(call: Invocation) -> None:
 
 
 async def _builtin_set(call: Invocation) -> None:
+    """Simulate the shell's `set`, which changes options or positional arguments."""
     arguments = iter(call.arguments)
     for word in arguments:
         if word == "--":
@@ -57,11 +58,13 @@ async def _builtin_set(call: Invocation) -> None:
 
 
 async def _builtin_exec(call: Invocation) -> None:
+    """Simulate the shell's `exec` by running the command and exiting with its status."""
     if call.arguments:
         raise ShellExitError(await call.shell.execute(call.arguments, call.streams))
 
 
 async def _builtin_cd(call: Invocation) -> None:
+    """Simulate the shell's `cd`, which changes the working directory."""
     directory = call.arguments[0] if call.arguments else call.shell.variables["HOME"]
     path, call.name = posixpath.normpath(call.make_absolute(directory)), call.shell.name
     with call.report_file_errors(f"cd: {directory}"):
@@ -74,6 +77,7 @@ async def _builtin_cd(call: Invocation) -> None:
 
 
 async def _builtin_read(call: Invocation) -> int:
+    """Simulate the shell's `read`, which splits one line of stdin into variables."""
     *names, last = call.parse_options("-r -s", rc=2).positional or ["REPLY"]
     line, separators = await call.streams.stdin.read_line(), call.shell.variables.get("IFS", " \t")
     text, blanks = line.decode(errors="replace").rstrip("\n"), "".join({*separators} & {*" \t"})
@@ -86,6 +90,7 @@ async def _builtin_read(call: Invocation) -> int:
 
 
 async def _builtin_command_or_type(call: Invocation) -> int:
+    """Simulate the shell's `command` and `type`, which run or locate a program."""
     options, rc = call.parse_options("-v", stop_at_first=True), 1
     if call.name == "command" and options.positional and "-v" not in options:
         return await call.shell.execute(options.positional, call.streams)
@@ -99,6 +104,7 @@ async def _builtin_command_or_type(call: Invocation) -> int:
 
 
 async def _builtin_kill(call: Invocation) -> int:
+    """Simulate the shell's `kill` by cancelling the given background jobs."""
     pids = [word for word in call.arguments if not word.startswith("-")]
     for pid in pids:
         task = call.shell.session.background_jobs.get(pid)
@@ -111,6 +117,7 @@ async def _builtin_kill(call: Invocation) -> int:
 
 
 async def _builtin_wait(call: Invocation) -> int:
+    """Simulate the shell's `wait` for background jobs and return its exit code."""
     for pid in call.arguments or list(call.shell.session.background_jobs):
         rc = _NOT_A_CHILD_EXIT_CODE
         if task := call.shell.session.background_jobs.get(pid):

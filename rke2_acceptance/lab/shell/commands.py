@@ -120,6 +120,7 @@ async def run_ssh_command_batch(
 
 
 async def _run_login_scripts(shell: Shell, command_line: str) -> list[OutputChunk]:
+    """Run the simulated shell's startup files and command preamble; return their output."""
     streams, files = Streams(), shell.host.files
     for path in filter(files.exists, ("/etc/default/locale", f"{layout.SSH_USER_HOME}/.bashrc")):
         await shell.run_line(files.read(path).decode(errors="replace"), streams)
@@ -155,6 +156,7 @@ def _drain_streams(streams: Streams) -> list[OutputChunk]:
 
 
 async def _run_line_catching_errors(shell: Shell, line: str, streams: Streams) -> int:
+    """Run a command line, turning any exception into an error message and exit code."""
     # A bug in the lab must not leave the client waiting.
     try:
         return await shell.run_line(line, streams)
@@ -165,6 +167,7 @@ async def _run_line_catching_errors(shell: Shell, line: str, streams: Streams) -
 
 
 async def _stream_canned_reply(reply: CannedReply) -> AsyncIterator[OutputChunk]:
+    """Yield a fixed response's output after its delay, then disconnect if it says so."""
     await reply.consume_and_wait()
     for chunk in [OutputChunk(reply.stdout, False), OutputChunk(reply.stderr, True)] * reply.repeat:
         if chunk.data:

@@ -73,6 +73,7 @@ async def run_command_substitution(command: ShellCommand, shell: Shell, io: Stre
 
 
 async def _evaluate_condition(condition: ShellCommand, shell: Shell, io: Streams) -> bool:
+    """Run a shell condition with `set -e` disabled and return whether it succeeded."""
     errexit, shell.errexit = shell.errexit, False
     rc = await condition(shell, io)
     shell.errexit = errexit
@@ -139,6 +140,7 @@ async def run_simple_command(
 async def _dispatch_command(
     assigned: dict[str, str], argv: list[str], shell: Shell, io: Streams
 ) -> int:
+    """Run an assignment, shell function, builtin or program, and return its exit code."""
     if not argv:
         shell.variables |= assigned
         return shell.substitution_status

@@ -74,6 +74,7 @@ def _expand_glob(shell: Shell, pattern: str) -> list[str]:
 
 
 def _list_matching_names(shell: Shell, folder: str, pattern: str) -> list[str]:
+    """Return the directory's names that match a glob, or the pattern if it is no glob."""
     if not _GLOB_CHARACTERS.search(pattern):
         return [pattern]
     entry, files = shell.find_entry(folder), shell.host.files

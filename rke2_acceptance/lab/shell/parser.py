@@ -50,6 +50,7 @@ class _Parser:
         raise UnsupportedSyntaxError(f"near `{self.text[self.position : self.position + 10]}`")
 
     def parse_script(self, end_pattern: str) -> ShellCommand:
+        """Parse shell commands up to the end pattern and return a callable that runs them."""
         chains: list[ShellCommand] = []
         while not self.accept(_BLOCK_END, _SKIP_BLANK_LINES):
             links = [("", *self.parse_pipeline())]
@@ -62,6 +63,7 @@ class _Parser:
         return partial(compound.run_script, chains)
 
     def parse_pipeline(self) -> tuple[bool, ShellCommand]:
+        """Parse a shell pipeline; return whether `!` negates it and a callable that runs it."""
         negated = bool(self.accept("!" + _WORD_END, _SKIP_BLANK_LINES))
         commands = [self.parse_command()]
         while self.accept(r"\|(?!\|)"):
@@ -69,6 +71,7 @@ class _Parser:
         return negated, partial(compound.run_pipeline, commands) if commands[1:] else commands[0]
 
     def parse_command(self) -> ShellCommand:
+        """Parse one simple or compound shell command and return a callable that runs it."""
         self.expect(
             rf"(?!{_BLOCK_END}|[;&|]|\(\(|(?:case|esac|in|function|\[\[){_WORD_END})",
             _SKIP_BLANK_LINES,
@@ -99,6 +102,7 @@ class _Parser:
         return partial(run_with_redirects, self.parse_redirects(), command)
 
     def parse_if(self) -> ShellCommand:
+        """Parse the rest of a shell `if` statement and return a callable that runs it."""
         condition, body, otherwise = self.parse_script("then"), self.parse_script(""), None
         word = self.expect("(elif|else|fi)")[1]
         if word != "fi":
@@ -106,6 +110,7 @@ class _Parser:
         return partial(compound.run_if, condition, body, otherwise)
 
     def parse_simple_command(self) -> ShellCommand:
+        """Parse a command's assignments, arguments and redirections into a callable."""
         arguments: list[Word] = []
         assignments, redirects = {}, self.parse_redirects()
         while not self.accept(r"(?=[\n;&|()]|\Z)"):
@@ -117,12 +122,14 @@ class _Parser:
         return partial(compound.run_simple_command, assignments, arguments, redirects)
 
     def parse_redirects(self) -> list[Redirect]:
+        """Parse shell redirections into (file descriptor, operator, target) tuples."""
         redirects = []
         while match := self.accept(r"(\d*|&)(<<<|>>|>&|>|<)"):
             redirects.append((match[1] or "1", match[2], self.parse_word()))
         return redirects
 
     def parse_word(self, skip: str = _SKIP_BLANKS) -> Word:
+        """Parse one shell word into its parts, each paired with whether it is quoted."""
         self.expect(f"(?!{_WORD_END})", skip)
         if self.accept(r'"\$(@|\{@\})"' + _WORD_END, ""):
             return ALL_ARGUMENTS
@@ -142,6 +149,7 @@ class _Parser:
         return pieces
 
     def parse_word_part(self, literal_pattern: str) -> WordPart:
+        """Parse one command substitution, variable reference or literal in a shell word."""
         if match := self.accept("`([^`]*)`", ""):
             return partial(compound.run_command_substitution, parse_shell_script(match[1]))
         if self.accept(r"\$\((?!\()", ""):

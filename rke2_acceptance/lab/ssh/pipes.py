@@ -12,23 +12,28 @@ class _SocketProtocol(asyncio.Protocol):
     channel: asyncssh.SSHTCPChannel[bytes] | None = None
 
     def data_received(self, data: bytes) -> None:
+        """Forward data from the socket to the SSH channel."""
         if self.channel and not self.channel.is_closing():
             self.channel.write(data)
 
     def eof_received(self) -> bool:
+        """Forward end-of-file to the SSH channel and keep the socket open for writing."""
         if self.channel and not self.channel.is_closing():
             self.channel.write_eof()
         return True
 
     def connection_lost(self, _exc: Exception | None) -> None:
+        """Close the SSH channel when the socket closes."""
         if self.channel:
             self.channel.close()
 
     def pause_writing(self) -> None:
+        """Stop reading from the SSH channel while the socket's write buffer is full."""
         if self.channel:
             self.channel.pause_reading()
 
     def resume_writing(self) -> None:
+        """Resume reading from the SSH channel once the socket's write buffer has drained."""
         if self.channel:
             self.channel.resume_reading()
 

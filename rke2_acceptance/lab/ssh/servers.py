@@ -49,22 +49,27 @@ class _HostSshServer(asyncssh.SSHServer):
         self._servers, self._name, self._session_count = servers, name, 0
 
     def connection_made(self, conn: SSHServerConnection) -> None:
+        """Register the new SSH connection under this host's name."""
         self._conn = conn
         self._servers.connections[conn] = self._name
 
     def connection_lost(self, _exc: Exception | None) -> None:
+        """Remove the closed SSH connection from the registered connections."""
         self._servers.connections.pop(self._conn, None)
 
     def public_key_auth_supported(self) -> bool:
+        """Return True to offer public key authentication to SSH clients."""
         return True
 
     def validate_public_key(self, username: str, key: asyncssh.SSHKey) -> bool:
+        """Return whether the simulated host accepts this user name and public key."""
         world = self._servers.world_provider.world
         if username != layout.SSH_USER or world.hosts[self._name].ssh is SshdState.NO_KEY_ACCEPTED:
             return False
         return key.public_data == self._servers.user_key.public_data
 
     def session_requested(self) -> asyncssh.SSHServerProcess[bytes]:
+        """Open an SSH session, or refuse it if the session limit has been reached."""
         if self._session_count >= _MAX_SESSIONS:
             raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, "open failed")
         self._session_count += 1
@@ -73,9 +78,11 @@ class _HostSshServer(asyncssh.SSHServer):
     def connection_requested(
         self, dest_host: str, dest_port: int, *_origin: object
     ) -> Awaitable[asyncssh.SSHTCPSession[bytes]]:
+        """Open a forwarded TCP channel from this host to a simulated destination."""
         return self._servers.open_tcp_channel(self._name, dest_host, dest_port)
 
     async def _handle_session(self, process: SSHServerProcess[bytes]) -> None:
+        """Run an SSH session's command until it finishes or the client disconnects."""
         command_task = asyncio.create_task(self._execute(process))
         disconnect_task = asyncio.create_task(process.wait_closed())
         try:
@@ -87,6 +94,7 @@ class _HostSshServer(asyncssh.SSHServer):
             await asyncio.gather(command_task, disconnect_task, return_exceptions=True)
 
     async def _execute(self, process: SSHServerProcess[bytes]) -> None:
+        """Run the SSH client's command in the simulated shell and stream its output back."""
         if (line := process.command) is None:
             process.stdout.write(_NO_INTERACTIVE_SHELL_MESSAGE.encode())
             process.exit(1)
@@ -157,12 +165,14 @@ class SshServers:
         self.log.close()
 
     async def _accept_connections(self) -> None:
+        """Accept TCP connections forever and serve each one as the simulated bastion."""
         while True:
             client, _ = await asyncio.get_running_loop().sock_accept(self._listener)
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._start_task(self._serve_bastion(client))
 
     async def _serve_bastion(self, client: socket.socket) -> None:
+        """Serve a connection to the bastion, or reset or ignore it if a fault requires that."""
         world, bastion = self.world_provider.world, self.world_provider.world.bastion
         reset = bastion.link is LinkState.DOWN or bastion.ssh is SshdState.REFUSED
         silent = bastion.link is LinkState.DROPPED or bastion.ssh is SshdState.SILENT
@@ -189,11 +199,13 @@ class SshServers:
             await self._serve(bastion, client)
 
     async def _serve(self, host: Host, sock: socket.socket) -> None:
+        """Run the simulated host's SSH server on a connected socket."""
         options = await self._get_server_options(host)
         with contextlib.suppress(asyncssh.Error, OSError):
             await asyncssh.run_server(sock, options=options)
 
     async def _get_server_options(self, host: Host) -> asyncssh.SSHServerConnectionOptions:
+        """Return the cached SSH server options for the host and its current host key."""
         key = (host.name, host.key_generation)
         if key not in self._options:
             private, _ = derive_ssh_key_pair(self.world_provider.world.seed, *key)
@@ -261,10 +273,12 @@ class SshServers:
                 pipe.reset()
 
     def _start_task(self, coroutine: Coroutine[None, None, None]) -> None:
+        """Run the coroutine in the background and keep a reference until it finishes."""
         self._tasks.add(task := asyncio.create_task(coroutine))
         task.add_done_callback(self._tasks.discard)
 
 
 async def _read_stdin_chunks(process: SSHServerProcess[bytes]) -> AsyncIterator[bytes]:
+    """Yield the bytes that the SSH client sends on stdin until end-of-file."""
     while chunk := await process.stdin.read(_READ_CHUNK_BYTES):
         yield chunk

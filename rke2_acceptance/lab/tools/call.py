@@ -197,6 +197,7 @@ def parse_arguments(
 
 
 def _map_flag_aliases(flags: Collection[str]) -> dict[str, str]:
+    """Map every spelling of a flag, as in `-n|--namespace`, to its first spelling."""
     return {
         name: spellings.partition("|")[0] for spellings in flags for name in spellings.split("|")
     }

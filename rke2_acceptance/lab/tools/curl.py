@@ -57,6 +57,7 @@ async def curl(call: Invocation) -> int:
 
 
 def _write_response(call: Invocation, options: ParsedOptions, response: ApiResponse) -> None:
+    """Write the HTTP response to stdout or a file, as curl's options require."""
     fails = response.status >= 400 and options.get("-f", "--fail-with-body") is not None
     body = "" if "-I" in options or (fails and "-f" in options) else response.body
     if "-I" in options or "-i" in options:
@@ -73,6 +74,7 @@ def _write_response(call: Invocation, options: ParsedOptions, response: ApiRespo
 
 
 async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiResponse:
+    """Simulate curl's request to the URL and return the response, or raise curl's error."""
     parsed = urlsplit(url if "://" in url else f"http://{url}")
     address, port = parsed.hostname or "", parsed.port or (443 if parsed.scheme == "https" else 80)
     timeout = float(options.get("-m", "--connect-timeout") or SYN_TIMEOUT_SECONDS)
@@ -120,6 +122,7 @@ async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiRespo
 
 
 async def _connect(call: Invocation, address: str, port: int, timeout: float) -> Host:
+    """Return the simulated host at the address and port, or raise curl's connection error."""
     attempt = call.world.connect(call.host, address, port)
     if attempt.outcome is TcpOutcome.OPEN and attempt.host is not None:
         return attempt.host
@@ -150,6 +153,7 @@ def _read_pem(
 def _verify_server_certificate(
     call: Invocation, host: Host, address: str, ca_certificate: bytes | None
 ) -> None:
+    """Raise curl error 60 unless the host's certificate matches the CA and the address."""
     if ca_certificate != call.world.pki.server_ca.certificate or host.has_foreign_certificate:
         raise _CurlError(60, "SSL certificate problem: unable to get local issuer certificate")
     if address not in (host.certificate_names or list_default_certificate_names(host)):

@@ -22,6 +22,7 @@ async def read_inputs(call: Invocation, paths: list[str], rc: int = 1) -> list[t
 
 
 async def _read_concatenated(call: Invocation, paths: list[str]) -> bytes:
+    """Read the input files and return their concatenated contents."""
     return b"".join(content for _, content in await read_inputs(call, paths))
 
 

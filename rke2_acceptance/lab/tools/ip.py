@@ -67,6 +67,7 @@ async def ip(call: Invocation) -> None:
 
 
 def _list_interfaces(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
+    """Return the network interfaces that `ip addr` lists for these arguments."""
     requested_name = next(
         (word for word in arguments if word not in ("show", "list", "ls", "s", "dev")), None
     )
@@ -102,6 +103,7 @@ def _build_address_info(addresses: list[InterfaceAddress]) -> list[dict[str, Any
 
 
 def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[str]:
+    """Return the lines that `ip addr` prints for one network interface."""
     name, state = link["ifname"], link["operstate"]
     if "-br" in options:
         listed = "".join(
@@ -124,6 +126,7 @@ def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[s
 
 
 def _list_routes(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
+    """Return the routes that `ip route show` or `ip route get` reports."""
     verb, *destinations = arguments or ["show"]
     if verb == "get" and destinations:
         return [
@@ -138,6 +141,7 @@ def _list_routes(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]
 
 
 def _format_route(route: dict[str, Any], _options: ParsedOptions, /) -> list[str]:
+    """Return the lines that `ip route` prints for one route."""
     names = {"gateway": "via", "dev": "dev", "protocol": "proto", "scope": "scope"}
     names |= {"prefsrc": "src", "uid": "uid"}
     words = [f"{word} {route[key]}" for key, word in names.items() if key in route]

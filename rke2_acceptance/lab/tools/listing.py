@@ -32,6 +32,7 @@ async def stat(call: Invocation) -> None:
 
 
 def _format_stat(call: Invocation, template: str, path: str, entry: FileEntry) -> str:
+    """Fill in a `stat -c` format string with the file's attributes."""
     kind = str(entry.kind)
     if entry.kind is FileType.FILE and not entry.length:
         kind = "regular empty file"
@@ -145,6 +146,7 @@ async def test(call: Invocation) -> int:
 
 
 def _evaluate_test_expression(call: Invocation, arguments: list[str]) -> bool:
+    """Return whether the arguments of the shell's `test` command evaluate to true."""
     match arguments:
         case ["!", *rest]:
             return not _evaluate_test_expression(call, rest)
@@ -166,6 +168,7 @@ def _evaluate_test_expression(call: Invocation, arguments: list[str]) -> bool:
 
 
 def _evaluate_file_test(call: Invocation, entry: FileEntry, flag: str) -> bool:
+    """Return whether the file passes a `test` operator such as `-f` or `-r`."""
     if kind := {
         "-f": FileType.FILE,
         "-d": FileType.DIRECTORY,

@@ -62,6 +62,7 @@ async def env(call: Invocation) -> int:
 
 
 def _pop_assignments(arguments: list[str]) -> dict[str, str]:
+    """Remove the leading KEY=VALUE arguments from the list and return them as a dictionary."""
     assignments = {}
     while arguments and "=" in arguments[0]:
         key, _, value = arguments.pop(0).partition("=")

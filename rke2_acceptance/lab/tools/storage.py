@@ -42,6 +42,7 @@ async def dd(call: Invocation) -> None:
 
 
 def _write_dd_output(call: Invocation, target: str | None, content: bytes) -> None:
+    """Append dd's output to the file or stdout; a fault may corrupt one byte of a file."""
     if target is None:
         call.write(content)
         return

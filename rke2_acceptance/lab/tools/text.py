@@ -29,14 +29,17 @@ _SED_COMMAND_PATTERN = re.compile(
 
 
 def _expand_escapes(text: str) -> str:
+    """Replace known backslash escapes with the characters that they represent."""
     return re.sub(r"\\(.)", lambda match: _ESCAPES.get(match[1], match[0]), text)
 
 
 def _decode_lines(data: bytes, *, keep_ends: bool = False) -> list[str]:
+    """Decode bytes into lines, preserving any bytes that are not valid UTF-8."""
     return data.decode(errors="surrogateescape").splitlines(keep_ends)
 
 
 async def _read_input_lines(call: Invocation, options: ParsedOptions) -> list[str]:
+    """Return the lines of all the command's input files, or of stdin."""
     return [
         line
         for _, data in await read_inputs(call, options.positional)
@@ -180,6 +183,7 @@ def _apply_sed_commands(
     line_number: int,
     line: str,
 ) -> None:
+    """Apply the parsed sed commands to one input line and write the resulting output."""
     line, end, _ = line.partition("\n")
     for edit in edits:
         chosen = bool(re.search(_translate_posix_regex(edit["where"] or "", options), line))

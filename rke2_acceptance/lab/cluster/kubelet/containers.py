@@ -105,6 +105,7 @@ def build_pod_environment(pod: KubeObject) -> dict[str, str]:
 
 
 def _build_container_host(world: World, pod: KubeObject, name: str) -> Host:
+    """Build a simulated host with the files and programs visible inside a container."""
     metadata, spec = pod["metadata"], pod["spec"]
     node = world.hosts.get(spec.get("nodeName", ""))
     address = pod["status"].get("podIP", "")

@@ -108,11 +108,13 @@ def launch_pod(world: World, pod: KubeObject) -> None:
 
 
 def _get_pod_cidr(world: World, node: str) -> str:
+    """Return the node's pod CIDR, or an empty string if Cilium has not assigned one."""
     cidrs = get_nested_field(world.objects.peek("CiliumNode", "", node), "spec.ipam.podCIDRs")
     return str(cidrs[0]) if cidrs and world.phase.has_reached(Phase.E) else ""
 
 
 def _find_free_pod_address(world: World, node: str, network: IPv4Network) -> str:
+    """Return an IP address in the network that no pod on the node is using."""
     taken = {pod["status"].get("podIP") for pod in world.cluster.pod_index.list_pods(node)}
     # The lower addresses belong to the Cilium agent. Addresses are not reused immediately.
     size = network.num_addresses - 130
@@ -146,6 +148,7 @@ def _schedule_pod_step(
 
 
 def _record_kubelet_event(world: World, pod: KubeObject, reason: str, message: str) -> None:
+    """Record a Kubernetes Event about the pod, with its node's kubelet as the source."""
     source = f"kubelet, {pod['spec']['nodeName']}"
     events.record_event(world, world.objects, pod, reason, message, source=source)
 
@@ -160,6 +163,7 @@ def _accept_pod(world: World, pod: KubeObject) -> None:
 
 
 def _pull_images(world: World, pod: KubeObject) -> None:
+    """Simulate pulling the pod's images, then schedule its start or report the failure."""
     for image in (container["image"] for container in pod["spec"]["containers"]):
         is_pullable = image in world.cluster.pullable_images or find_image(image)
         if not is_pullable or any(part in image for part in world.faults.unpullable_images):
@@ -230,6 +234,7 @@ def _start_container(world: World, pod: KubeObject, name: str) -> None:
 
 
 async def _run_container_process(world: World, pod: KubeObject, name: str, log: bytearray) -> int:
+    """Run a container's command, append its output to the log and return its exit code."""
     node, argv = (
         world.hosts[pod["spec"]["nodeName"]],
         list(containers.get_container_command(pod, name)),
@@ -247,12 +252,14 @@ async def _run_container_process(world: World, pod: KubeObject, name: str, log: 
 
 
 def _restart_container(world: World, pod: KubeObject, name: str) -> None:
+    """Record a restart in the pod's status and start the container again."""
     pod_status.mark_container_restarted(pod, name, world.now())
     world.objects.put(pod)
     _start_container(world, pod, name)
 
 
 def _terminate_pod(world: World, pod: KubeObject) -> None:
+    """Remove the pod's volumes and containers, and delete it unless it has finalizers."""
     if any(pods.matches(pod) for pods in world.faults.stuck_terminating_pods):
         return
     volumes.unmount_volumes(world, world.objects, pod)

@@ -123,10 +123,12 @@ def mark_container_restarted(pod: KubeObject, name: str, now: datetime) -> None:
 
 
 def _build_container_state(kind: str, **details: object) -> KubeObject:
+    """Build the ready, started and state fields of a container status."""
     return {"ready": kind == "running", "started": kind == "running", "state": {kind: details}}
 
 
 def _build_terminated_state(status: KubeObject, rc: int, reason: str, now: datetime) -> KubeObject:
+    """Build the `terminated` state of a container that exited with the given code."""
     started = status["state"].get("running", {}).get("startedAt", format_timestamp(now))
     return {
         "exitCode": rc,
@@ -137,6 +139,7 @@ def _build_terminated_state(status: KubeObject, rc: int, reason: str, now: datet
 
 
 def _mark_pod_finished(pod: KubeObject, now: datetime) -> None:
+    """Set the pod's phase to Failed if any container failed, and to Succeeded otherwise."""
     failed = any(
         container["state"]["terminated"]["exitCode"] for container in get_container_statuses(pod)
     )
@@ -145,6 +148,7 @@ def _mark_pod_finished(pod: KubeObject, now: datetime) -> None:
 
 
 def _mark_pod_not_ready(pod: KubeObject, now: datetime) -> None:
+    """Set the pod's readiness conditions to False with the reason ContainersNotReady."""
     names = " ".join(container["name"] for container in pod["spec"]["containers"])
     text = f"containers with unready status: [{names}]"
     _set_ready_conditions(pod, now, reason="ContainersNotReady", message=text)

@@ -36,6 +36,7 @@ def start_reboot_recovery(world: World, host: Host) -> None:
 
 
 def _list_active_pods(world: World, node_name: str) -> list[KubeObject]:
+    """Return the node's pods that have containers and are not finished or terminating."""
     pods = world.objects.select("Pod", node_name=node_name)
     return [
         pod

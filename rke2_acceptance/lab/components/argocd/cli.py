@@ -117,6 +117,7 @@ def _build_repository_row(
 
 
 def _has_running_pod(store: ObjectStore, namespace: str, labels: dict[str, str]) -> bool:
+    """Return whether a pod with these labels is running in the namespace."""
     pods = store.select("Pod", namespace, labels)
     return any(pod["status"].get("phase") == "Running" for pod in pods)
 

@@ -214,6 +214,7 @@ def set_status(world: World, **status: object) -> None:
 
 
 def _patch_application(world: World, patch: KubeObject) -> None:
+    """Merge the patch into Argo CD's root Application, if that exists."""
     if world.objects.peek("Application", NAMESPACE, ROOT_APPLICATION) is not None:
         world.objects.merge("Application", NAMESPACE, ROOT_APPLICATION, patch)
         world.timeline.notify_watchers()
@@ -252,6 +253,7 @@ def get_pod_time(world: World, name_prefix: str) -> datetime:
 
 
 def _build_application(world: World) -> KubeObject:
+    """Build the initial Kubernetes object for Argo CD's root Application."""
     created_at, uid = world.seed.created_at, world.seed.derive_uuid("application", ROOT_APPLICATION)
     revision = {"revision": build_infrastructure_history().commits[-1]}
     first = {

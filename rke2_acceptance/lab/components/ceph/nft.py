@@ -72,6 +72,7 @@ def build_gateway_ruleset(lan: CephLan) -> list[KubeObject]:
 
 
 def _build_chain(table: KubeObject, hook: str, kind: str, **extra_fields: object) -> KubeObject:
+    """Build an nftables chain in the JSON format of `nft -j`."""
     return {
         "chain": {**table, "name": hook, "handle": 1, "type": kind, "hook": hook, **extra_fields}
     }
@@ -80,6 +81,7 @@ def _build_chain(table: KubeObject, hook: str, kind: str, **extra_fields: object
 def _build_rule(
     table: KubeObject, chain: str, matches: list[KubeObject], verdict: str
 ) -> KubeObject:
+    """Build an nftables rule in the JSON format of `nft -j`."""
     return {"rule": {**table, "chain": chain, "handle": 4, "expr": [*matches, {verdict: None}]}}
 
 

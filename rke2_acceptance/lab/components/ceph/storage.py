@@ -106,6 +106,7 @@ def encode_secret_for_etcd(world: World, secret: KubeObject) -> bytes:
 
 
 def _build_storage_class(world: World) -> KubeObject:
+    """Build the Kubernetes StorageClass object for Ceph RBD volumes."""
     parameters = {"clusterID": CEPH_FSID, "pool": CEPH_POOL, "imageFeatures": "layering"}
     for step in ("provisioner", "controller-expand", "node-stage"):
         key = f"csi.storage.k8s.io/{step}-secret"

@@ -137,6 +137,7 @@ def _build_resource_changes(before: KubeObject, password: str, variant: str) -> 
 
 
 def _build_vm(name: str, vm_id: int, nics: list[KubeObject], password: str) -> KubeObject:
+    """Build the attributes of a Proxmox VM as they appear in an OpenTofu plan."""
     address = {"ipv4": [{"address": "10.72.0.2/23", "gateway": ""}]}
     account = {"password": password, "username": "ubuntu"}
     return {
@@ -154,12 +155,14 @@ def _build_vm(name: str, vm_id: int, nics: list[KubeObject], password: str) -> K
 
 
 def _build_nic(bridge: str, mac_suffix: str) -> KubeObject:
+    """Build the attributes of a VM's network device as they appear in an OpenTofu plan."""
     plugged = {"bridge": bridge, "disconnected": False, "enabled": True, "firewall": False}
     unset = dict.fromkeys(("mtu", "queues", "rate_limit", "vlan_id"), 0)
     return {**plugged, "mac_address": f"BC:24:11:00:{mac_suffix}", "model": "virtio", **unset}
 
 
 def _build_resource_change(address: str, action: str, before: object, after: object) -> KubeObject:
+    """Build the entry for one VM in the resource changes of an OpenTofu plan."""
     identity = {
         "address": address,
         "module_address": address.partition(".proxmox")[0],

@@ -94,6 +94,7 @@ def _provision_volume(world: World, store: ObjectStore, namespace: str, name: st
 def _build_volume(
     world: World, claim: KubeObject, storage_class: KubeObject, image: str, handle: str
 ) -> KubeObject:
+    """Build the Ceph RBD PersistentVolume that is bound to the given claim."""
     reference = {key: claim["metadata"][key] for key in ("name", "namespace", "uid")}
     uid = world.seed.derive_uuid("volume", reference["uid"])
     annotations = {"pv.kubernetes.io/provisioned-by": CSI_DRIVER}

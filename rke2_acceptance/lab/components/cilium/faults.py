@@ -21,6 +21,7 @@ _AGENT_SUBSYSTEMS = ("cilium", "controller", "hubble", "kubernetes", "kvstore")
 
 
 def _get_namespace_and_name(item: KubeObject) -> tuple[str, str]:
+    """Return the namespace and name of a Kubernetes object."""
     return item["metadata"].get("namespace", ""), item["metadata"]["name"]
 
 
@@ -33,6 +34,7 @@ def _delete_workloads(store: ObjectStore, *prefixes: str) -> None:
 
 
 def _mark_pod_not_ready(store: ObjectStore, pod: KubeObject, **container_status: object) -> None:
+    """Mark the pod and all its containers as not ready in the object store."""
     not_ready = {"status": "False", "reason": "ContainersNotReady"}
     conditions = [{"type": kind, **not_ready} for kind in ("Ready", "ContainersReady")]
     rows = [

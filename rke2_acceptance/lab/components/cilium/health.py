@@ -57,6 +57,7 @@ def _build_node_health(call: Invocation, cilium_node: KubeObject) -> KubeObject:
 
 
 def _build_probe_result(call: Invocation, address: str, *, reachable: bool) -> KubeObject:
+    """Build the HTTP and ICMP probe results that cilium-health reports for an address."""
     probed: KubeObject = {
         "lastProbed": format_timestamp(call.world.now(call.host) - timedelta(seconds=len(address)))
     }

@@ -67,6 +67,7 @@ def _get_connection_error(world: World, server: str) -> str:
 
 
 def _find_nodes_with_ready_pod(world: World, component: str) -> set[str]:
+    """Return the names of the nodes that run a ready pod of the Cilium component."""
     pods = iterate_cilium_pods(world.objects, component)
     return {
         pod["spec"].get("nodeName") for pod in pods if is_pod_running(pod) and is_pod_ready(pod)
@@ -86,6 +87,7 @@ def _split_peers_by_availability(world: World) -> tuple[list[str], list[str]]:
 
 
 def _print_status(call: Invocation, server: str, *, as_json: bool) -> None:
+    """Print the output of `hubble status` as text or JSON."""
     flows, (connected, missing) = call.world.flows, _split_peers_by_availability(call.world)
     uptime = (
         (flows.frozen_since or datetime.now(UTC)) - call.world.seed.created_at + _INITIAL_UPTIME
@@ -124,6 +126,7 @@ def _print_status(call: Invocation, server: str, *, as_json: bool) -> None:
 
 
 def _print_flows(call: Invocation, options: ParsedOptions) -> None:
+    """Print the network flows that match the options of `hubble observe`."""
     world, now, (connected, missing) = (
         call.world,
         datetime.now(UTC),
@@ -182,10 +185,12 @@ def _generate_probe_events(
 
 
 def _get_node_name(pod: KubeObject) -> str:
+    """Return the name of the pod's node, or an empty string if it is not scheduled."""
     return str(pod["spec"].get("nodeName", ""))
 
 
 def _involves_namespace(event: FlowEvent, namespace: str) -> bool:
+    """Return whether the flow's source or destination pod is in the namespace."""
     return any(
         pod and pod["metadata"]["namespace"] == namespace
         for pod in (event.source, event.destination)
@@ -193,6 +198,7 @@ def _involves_namespace(event: FlowEvent, namespace: str) -> bool:
 
 
 def _build_flow_endpoint(world: World, pod: KubeObject | None) -> KubeObject:
+    """Build a Hubble flow's source or destination for a pod, or for the host if None."""
     if pod is None:
         return {"identity": 1, "labels": ["reserved:host"]}
     namespace, labels = pod["metadata"]["namespace"], pod["metadata"].get("labels", {})
@@ -206,6 +212,7 @@ def _build_flow_endpoint(world: World, pod: KubeObject | None) -> KubeObject:
 
 
 def _build_flow(world: World, event: FlowEvent) -> KubeObject:
+    """Build the JSON object that Hubble prints for one network flow."""
     time, reason, node = (
         _format_timestamp(event.timestamp),
         event.reason,
@@ -234,4 +241,5 @@ def _build_flow(world: World, event: FlowEvent) -> KubeObject:
 
 
 def _format_timestamp(timestamp: datetime) -> str:
+    """Format a UTC time with nanosecond digits, as Hubble does."""
     return f"{timestamp:%Y-%m-%dT%H:%M:%S.%f}137Z"

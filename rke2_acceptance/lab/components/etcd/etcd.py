@@ -53,6 +53,7 @@ class EtcdCluster:
     quota_used_percent: int = 0
 
     def _list_live_voters(self) -> list[EtcdMember]:
+        """Return the voting etcd members that have started and are still running."""
         return [
             member
             for member in self.members

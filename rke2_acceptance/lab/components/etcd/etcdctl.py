@@ -55,6 +55,7 @@ def _run_subcommand(
     endpoint: str,
     output_format: str,
 ) -> int:
+    """Run the requested etcdctl subcommand and return its exit code."""
     local_member = cluster.list_members_on(call.host.name)[0]
     # Members that never started have no client URL and are silently left out.
     all_endpoints = [(member.client_url, member) for member in cluster.members if member.started]
@@ -122,6 +123,8 @@ def _print_member_list(
     *,
     hexadecimal: bool,
 ) -> int:
+    """Print the output of `etcdctl member list` and return the exit code."""
+
     def format_id(number: int) -> int | str:
         return f"{number:x}" if hexadecimal else number
 
@@ -152,6 +155,7 @@ def _print_endpoint_health(
     endpoints: list[tuple[str, EtcdMember]],
     output_format: str,
 ) -> int:
+    """Print the output of `etcdctl endpoint health` and return the exit code."""
     rows: list[KubeObject] = []
     for endpoint, member in endpoints:
         error = cluster.alarm and f"Active Alarm(s): {cluster.alarm} "
@@ -183,6 +187,7 @@ def _print_endpoint_status(
     endpoints: list[tuple[str, EtcdMember]],
     output_format: str,
 ) -> int:
+    """Print the output of `etcdctl endpoint status` and return the exit code."""
     rows = []
     leader, index, size = (
         cluster.leader,

@@ -73,6 +73,7 @@ async def _start_without_database(world: World, host: Host) -> bool:
 
 
 def _find_member_by_address(cluster: EtcdCluster, host: Host) -> EtcdMember | None:
+    """Return the etcd member that has the host's IP address, or None."""
     address = host.machine.address
     return next((member for member in cluster.members if member.address == address), None)
 
@@ -155,6 +156,7 @@ def generate_member_name(world: World, host: Host) -> str:
 
 
 async def _promote_learner(world: World, host: Host, member: EtcdMember) -> None:
+    """Promote an etcd learner to a voting member after a delay, unless a fault blocks it."""
     stays = world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.STAYS_LEARNER
     await world.timeline.sleep(math.inf if stays else world.delays.learner_promotion)
     member.learner = False

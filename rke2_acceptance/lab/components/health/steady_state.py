@@ -75,6 +75,7 @@ def populate_unlisted_node(world: World, name: str) -> None:
 
 
 def _add_scheduled_snapshots(world: World) -> None:
+    """Add a recent scheduled etcd snapshot to each server, with a copy on the bastion."""
     created_at = world.now().replace(minute=0, second=0, microsecond=0)
     created_at -= timedelta(hours=created_at.hour % 12)
     copies = f"{layout.SSH_USER_HOME}/rke2-snapshots"
@@ -96,6 +97,7 @@ def _add_scheduled_snapshots(world: World) -> None:
 
 
 def _build_condition_status(kind: str, status: str) -> dict[str, Any]:
+    """Build a Kubernetes status that contains a single condition."""
     return {"conditions": [{"type": kind, "status": status}]}
 
 

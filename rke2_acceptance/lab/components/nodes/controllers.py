@@ -105,6 +105,7 @@ class NodeControllers:
         world.timeline.call_later(delay, fire)
 
     def _update_voter_condition(self, world: World, cluster: EtcdCluster, host: Host) -> None:
+        """Update the node's EtcdIsVoter condition and its etcd member name annotation."""
         store = world.get_cluster_store(cluster)
         member, reason = self._member_statuses[cluster.key, host.name] = _get_member_status(
             cluster, host
@@ -124,6 +125,7 @@ class NodeControllers:
             store.merge("Node", "", host.name, patch)
 
     def _update_ready_condition(self, world: World, cluster: EtcdCluster, host: Host) -> None:
+        """Update the node's Ready condition when its kubelet stops or resumes reporting."""
         store, key = world.get_cluster_store(cluster), (cluster.key, host.name)
         node = store.get("Node", "", host.name)
         if node is None or self._reported_kubelet_up.get(key, True) == host.is_kubelet_reporting:

@@ -38,6 +38,7 @@ async def crictl(call: Invocation) -> int:
 
 
 def _iterate_pod_sandboxes(call: Invocation) -> Iterator[dict[str, Any]]:
+    """Yield the pod sandboxes that `crictl pods` lists on the host."""
     for pod in call.world.get_host_store(call.host).select("Pod", node_name=call.host.name):
         metadata, phase = pod["metadata"], pod["status"].get("phase")
         # The kubelet knows a static pod by the hash of its manifest, not by its mirror's UID.
@@ -59,6 +60,7 @@ def _iterate_pod_sandboxes(call: Invocation) -> Iterator[dict[str, Any]]:
 def _build_pod_sandbox(
     call: Invocation, namespace: str, name: str, uid: str, *, ready: bool
 ) -> dict[str, Any]:
+    """Build one pod sandbox entry for the JSON output of `crictl pods`."""
     return {
         "id": call.world.seed.derive_hex("sandbox", call.host.name, uid, digits=64),
         "metadata": {"name": name, "uid": uid, "namespace": namespace, "attempt": 0},

@@ -78,6 +78,7 @@ def _add_workload_pod(
     owner_kind: str = "ReplicaSet",
     **changes: Any,
 ) -> None:
+    """Add an application pod to the node, creating its namespace if necessary."""
     host = require_host(world, node)
     if world.objects.get("Node", "", host.name) is None:
         return

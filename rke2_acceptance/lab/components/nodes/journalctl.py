@@ -52,6 +52,7 @@ async def journalctl(call: Invocation) -> None:
 
 
 def _parse_timestamp(call: Invocation, text: str) -> datetime:
+    """Parse a journalctl time argument: epoch seconds, a relative time or a UTC date."""
     if re.fullmatch(r"@\d+(\.\d+)?", text):
         return datetime.fromtimestamp(float(text[1:]), UTC)
     if (match := re.fullmatch(r"-(\d+) ?(\w+?)s?", text)) and match[2] in _SECONDS_PER_UNIT:
@@ -65,6 +66,7 @@ def _parse_timestamp(call: Invocation, text: str) -> datetime:
 
 
 def _format_json_entry(call: Invocation, line: JournalEntry, output_fields: str | None) -> str:
+    """Format a journal entry as one line of `journalctl -o json` output."""
     host, by_systemd = call.host, line.program == "systemd"
     invocation = call.world.seed.derive_hex("invocation", host.name, line.unit, digits=32)
     fields = {

@@ -40,6 +40,7 @@ def get_last_heartbeat_time(world: World, host: Host, interval: timedelta) -> da
 
 
 def _set_lease_renew_time(world: World, lease: KubeObject) -> None:
+    """Set a node Lease's renewTime to the last heartbeat, unless a scenario has set it."""
     metadata = lease["metadata"]
     host = world.hosts.get(metadata["name"])
     created_at = metadata.get("creationTimestamp")
@@ -55,6 +56,7 @@ def _set_lease_renew_time(world: World, lease: KubeObject) -> None:
 
 
 def _set_heartbeat_times(world: World, node: KubeObject) -> None:
+    """Set lastHeartbeatTime on the node conditions that the kubelet reports."""
     host = world.hosts.get(node["metadata"]["name"])
     if host is None:
         return

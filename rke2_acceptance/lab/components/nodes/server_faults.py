@@ -126,4 +126,5 @@ def inject_config_missing(world: World, node: str) -> None:
 
 
 def _is_server_enabled(host: Host) -> bool:
+    """Return whether the rke2-server unit is installed and enabled on the host."""
     return SERVER_UNIT in host.units and host.units[SERVER_UNIT].file_state == "enabled"

@@ -50,6 +50,7 @@ def stop_rke2_server(world: World, host: Host) -> None:
 
 
 async def _restart_until_started(world: World, host: Host) -> int:
+    """Start rke2-server, retrying until it succeeds; return 1 if a precondition fails."""
     if not await run_start_preconditions(world, host, SERVER_UNIT):
         host.units[SERVER_UNIT] = host.units[SERVER_UNIT].as_stopped()
         return 1
@@ -109,6 +110,7 @@ async def _start_once(world: World, host: Host) -> bool:
 
 
 async def _repeat_log_line(world: World, host: Host, line: RepeatedLogLine) -> int:
+    """Write the line repeatedly to the etcd log or the rke2-server journal."""
     written = 0
     while not line.times or written < line.times:
         if line.unit == "etcd":

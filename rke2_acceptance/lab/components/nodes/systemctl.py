@@ -56,6 +56,7 @@ async def systemctl(call: Invocation) -> int:
 
 
 def _build_missing_unit(name: str) -> SystemdUnit:
+    """Build the stopped, not-found unit that systemd reports for an unknown name."""
     return SystemdUnit(name, name, file_state="", load="not-found").as_stopped()
 
 
@@ -97,10 +98,12 @@ def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptio
 
 
 def _format_start_time(unit: SystemdUnit) -> str:
+    """Format the unit's start time as systemctl does, or return an empty string."""
     return f"{unit.started:%a %Y-%m-%d %H:%M:%S UTC}" if unit.started else ""
 
 
 def _get_fragment_path(unit: SystemdUnit) -> str:
+    """Return the path of the systemd unit file, or an empty string if there is none."""
     if unit.load == "not-found":
         return ""
     if unit.masked:
@@ -125,6 +128,7 @@ def _run_state_query(call: Invocation, verb: str, unit: SystemdUnit, options: Pa
 
 
 def _print_unit_status(call: Invocation, unit: SystemdUnit) -> None:
+    """Print the output of `systemctl status` for the unit and set the exit code."""
     if unit.load == "not-found":
         call.fail(f"Unit {unit.name} could not be found.", 4)
         return
@@ -142,6 +146,7 @@ def _print_unit_status(call: Invocation, unit: SystemdUnit) -> None:
 
 
 def _print_unit_list(call: Invocation, patterns: list[str], options: ParsedOptions) -> None:
+    """Print the output of `systemctl list-units` for the matching units."""
     states = "failed" if "--failed" in options else options.get("--state")
     rows = [] if "--no-legend" in options else [("UNIT", "LOAD", "ACTIVE", "SUB", "DESCRIPTION")]
     for name, unit in sorted(call.host.units.items()):
@@ -157,6 +162,7 @@ def _print_unit_list(call: Invocation, patterns: list[str], options: ParsedOptio
 
 
 def _print_unit_files(call: Invocation, unit: SystemdUnit) -> None:
+    """Print the unit file and its drop-ins, as `systemctl cat` does."""
     if unit.masked:
         call.print_lines(f"# Unit {unit.name} is masked.")
         return

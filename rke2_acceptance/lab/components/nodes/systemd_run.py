@@ -70,6 +70,7 @@ async def systemd_run(call: Invocation) -> int:
 def _build_service(
     call: Invocation, options: ParsedOptions, name: str, path: str
 ) -> TransientService:
+    """Build the definition of a transient service from the arguments of `systemd-run`."""
     properties = {"StandardOutput": "", "StandardError": "", "RestartSec": "100ms"}
     for setting in (value for flag, value in options.flags_in_order if flag == "-p"):
         if not _SUPPORTED_PROPERTY_PATTERN.fullmatch(setting):
@@ -88,6 +89,7 @@ def _build_service(
 
 
 def _parse_seconds(text: str) -> float:
+    """Convert a systemd time span, such as `100ms`, to seconds."""
     match = re.fullmatch(r"(\d+(?:\.\d+)?)\s*([a-z]*)", text)
     if not match or match.group(2) not in _SECONDS_PER_UNIT:
         raise UsageError(f"Failed to parse timer value: {text}")

@@ -51,6 +51,7 @@ async def change_units(
 
 
 async def _apply_verb(call: Invocation, verb: str, name: str, options: ParsedOptions) -> int:
+    """Apply a systemctl command, such as start or mask, and return its exit code."""
     units, link = call.host.units, f"/etc/systemd/system/{name}"
     unit = units[name]
     match verb:
@@ -83,6 +84,7 @@ async def _apply_verb(call: Invocation, verb: str, name: str, options: ParsedOpt
 
 
 async def _stop_unit(call: Invocation, name: str) -> int:
+    """Simulate `systemctl stop` with any injected faults, and return its exit code."""
     world, host = call.world, call.host
     if name == SERVER_UNIT and host.name in world.faults.stop_seconds:
         await world.timeline.sleep(world.faults.stop_seconds[host.name])
@@ -96,6 +98,7 @@ async def _stop_unit(call: Invocation, name: str) -> int:
 
 
 async def _start_unit(call: Invocation, name: str, options: ParsedOptions) -> int:
+    """Simulate `systemctl start` for the unit and return its exit code."""
     world, host = call.world, call.host
     if host.units[name].active == "active":
         return 0

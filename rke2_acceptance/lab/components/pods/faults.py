@@ -163,6 +163,7 @@ def inject_emptydir_pod(
 def _add_running_pod(
     world: World, node: str, name: str, namespace: str, empty_dirs: tuple[str, ...] = ()
 ) -> None:
+    """Add a running pod to the node, if the node exists and Cilium is installed."""
     host, store, seed = require_host(world, node), world.objects, world.seed
     if store.peek("Node", "", node) is None or not world.phase.has_reached(Phase.E):
         return
@@ -184,6 +185,7 @@ def _add_running_pod(
 
 
 def _parse_pod_selector(label: str, namespace: str, node: str) -> PodFilter:
+    """Build a pod filter from a KEY=VALUE label, a namespace and a node name."""
     key, equals, value = label.partition("=")
     if not equals:
         raise FaultError(f"`label` is KEY=VALUE, not `{label}`")
@@ -191,4 +193,5 @@ def _parse_pod_selector(label: str, namespace: str, node: str) -> PodFilter:
 
 
 def _select_pods(world: World, selector: PodFilter) -> Iterator[KubeObject]:
+    """Return an iterator over the pods that match the filter."""
     return filter(selector.matches, world.objects.select("Pod", selector.namespace))

@@ -139,6 +139,7 @@ async def run_kubectl_exec(
 
 
 def _executable_not_found_error(program: str) -> ExecStartError:
+    """Return the error that `kubectl exec` reports when a container lacks the program."""
     return ExecStartError(
         "Internal error occurred: Internal error occurred: error executing command in "
         "container: failed to exec in container: failed to start exec: OCI runtime exec failed: "

@@ -88,6 +88,8 @@ def build_owner_references(kind: str, name: str, uid: str, **flags: bool) -> lis
 
 
 def _build_pod_status(template: PodTemplate, since: str) -> KubeObject:
+    """Build the conditions and container statuses that match the pod's phase."""
+
     def condition(kind: str, is_true: bool, **extra_fields: str) -> KubeObject:
         return {"lastTransitionTime": since, "status": str(is_true), "type": kind, **extra_fields}
 

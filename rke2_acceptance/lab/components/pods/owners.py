@@ -41,6 +41,7 @@ def build_pod_owners(
 def _build_owner(
     seed: Seed, kind: str, name: str, pods: list[PodTemplate], created: datetime
 ) -> KubeObject:
+    """Build the controller object, such as a DaemonSet, that owns the given pods."""
     added = () if kind == "ReplicaSet" else CONTROLLER_ADDED_LABELS
     labels = {key: value for key, value in pods[0].labels.items() if key not in added}
     uid, namespace = seed.derive_uuid(kind.lower(), name), pods[0].namespace

@@ -123,6 +123,7 @@ def build_endpoint_slice(
 def _assemble_endpoint_slice(
     metadata: KubeObject, service_spec: KubeObject, endpoints: list[Any]
 ) -> KubeObject:
+    """Build an EndpointSlice from its metadata, the Service's ports and the endpoints."""
     ports = [
         {
             "name": port.get("name", ""),
@@ -136,6 +137,7 @@ def _assemble_endpoint_slice(
 
 
 def _build_endpoint(pod: KubeObject) -> KubeObject:
+    """Build the EndpointSlice entry that gives the pod's address and readiness."""
     ready, is_terminating = is_pod_ready(pod), "deletionTimestamp" in pod["metadata"]
     reference = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
     return {

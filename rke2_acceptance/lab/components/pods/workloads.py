@@ -76,6 +76,7 @@ class Workloads:
             yield from self._build_replicas(pod, self._hosts[placement], replicas)
 
     def _build_helm_install_pod(self, chart: str) -> PodTemplate:
+        """Describe the completed pod of the Job that installed the Helm chart."""
         job, image = (
             f"helm-install-{chart}",
             f"{RANCHER_REGISTRY}klipper-helm:v0.9.10-build20260701",
@@ -126,18 +127,21 @@ class Workloads:
 def _build_template(
     name: str, labels: dict[str, str], image: str, main: str = "", **extra_fields: Any
 ) -> PodTemplate:
+    """Describe a kube-system pod that is not yet assigned to a node."""
     return PodTemplate(
         name, SYSTEM_NAMESPACE, None, labels, None, main or name, image, **extra_fields
     )
 
 
 def _build_cilium_template(name: str, **extra_fields: Any) -> PodTemplate:
+    """Describe the pod of a Cilium component, with its label and image."""
     return _build_template(
         name, {"k8s-app": name}, f"quay.io/cilium/{name}:v{layout.CILIUM_VERSION}", **extra_fields
     )
 
 
 def _build_ceph_csi_template(component: str, main_container: str, *sidecars: str) -> PodTemplate:
+    """Describe the pod of a Ceph CSI component, with its labels and containers."""
     labels = {"app": "ceph-csi-rbd", "release": "ceph-csi-rbd", "component": component}
     image = f"quay.io/cephcsi/cephcsi:v{layout.CEPH_CSI_VERSION}"
     return _build_template(

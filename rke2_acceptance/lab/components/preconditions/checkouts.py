@@ -39,10 +39,12 @@ _DIRECTORY_TASK = "- name: Create the folder\n  ansible.builtin.file:\n    mode:
 
 
 def _build_role_files(content: str) -> dict[str, str]:
+    """Map the task files of the RKE2 server and agent Ansible roles to the content."""
     return {f"ansible/roles/rke2-{role}/tasks/main.yml": content for role in ("server", "agent")}
 
 
 def _build_ceph_csi_files(cluster_id: str, monitor: str) -> dict[str, str]:
+    """Return the contents of the Ceph CSI Helm values and StorageClass files, by path."""
     values = f"csiConfig:\n  - clusterID: {cluster_id}\n    monitors:\n      - {monitor}\n"
     storage_class = (
         "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata:\n  name: ceph-rbd\n"

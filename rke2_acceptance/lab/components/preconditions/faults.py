@@ -127,6 +127,7 @@ def inject_proxmox_access_missing(world: World, hypervisor: str) -> None:
 
 
 def _get_vm(world: World, name: str) -> Vm:
+    """Return the Proxmox VM of the named host, or raise FaultError for a hypervisor."""
     machine = require_host(world, name).machine
     if machine.role is MachineRole.HYPERVISOR:
         raise FaultError(f"`{name}` is a Proxmox node, not a VM")

@@ -45,6 +45,7 @@ async def git(call: Invocation) -> int:
 
 
 def _run_rev_parse(call: Invocation, repository: GitRepository, name: str) -> int:
+    """Simulate `git rev-parse` for one revision and return its exit code."""
     commit = repository.resolve_revision(name.removesuffix("^{commit}"))
     call.print_lines(commit or name)
     unknown = (

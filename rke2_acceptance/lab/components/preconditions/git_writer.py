@@ -81,6 +81,7 @@ class GitHistory:
         return digest
 
     def _build_index(self, files: dict[str, bytes]) -> bytes:
+        """Store the files as Git blobs and return the bytes of an index that lists them."""
         body = struct.pack(">4sII", b"DIRC", 2, len(files))
         for path, content in sorted(files.items()):
             # Timestamps of 0 make Git compare the file's content instead of trusting the index.

@@ -82,6 +82,7 @@ def _render_hosts_json(world: World, bastion_port: int) -> str:
 
 
 def _write_file(path: Path, content: str, mode: int = 0o600) -> None:
+    """Write a text file, creating it with the given mode and creating its directories."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     path.touch(mode)
     path.write_text(content, encoding="utf-8")

@@ -145,6 +145,7 @@ def _print_snapshot_list(call: Invocation, *, as_json: bool) -> None:
 def _build_snapshot_file_object(
     host: str, name: str, location: str, size: str, created: str
 ) -> KubeObject:
+    """Build the ETCDSnapshotFile object that describes a snapshot stored on the host."""
     labels = {"etcd.rke2.cattle.io/snapshot-storage-node": host}
     return {
         "kind": "ETCDSnapshotFile",

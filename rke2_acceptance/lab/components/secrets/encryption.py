@@ -52,6 +52,7 @@ def _find_hash_mismatch(call: Invocation) -> str:
 
 
 def _build_status_document(encryption: EncryptionState, hash_error: str) -> dict[str, object]:
+    """Build the JSON output of `rke2 secrets-encrypt status`."""
     key = f"{encryption.kind} {encryption.key}"
     document = {"stage": encryption.stage, "activekey": key, "enable": encryption.enabled}
     document |= {"hasherror": hash_error} if hash_error else {"hashmatch": True}
@@ -59,6 +60,7 @@ def _build_status_document(encryption: EncryptionState, hash_error: str) -> dict
 
 
 def _format_status(encryption: EncryptionState, hash_error: str) -> str:
+    """Return the text output of `rke2 secrets-encrypt status`."""
     mark = " *" if encryption.enabled else "  "
     return (
         f"Encryption Status: {'Enabled' if encryption.enabled else 'Disabled'}\n"

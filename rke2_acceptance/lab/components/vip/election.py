@@ -87,6 +87,7 @@ class VipElection:
             )
 
     def _complete_election(self, world: World) -> None:
+        """Recompute which nodes hold the virtual IP once the failover delay has passed."""
         self._failover_timer, self._masters = None, self._compute_masters(world)
 
     def _compute_masters(self, world: World) -> tuple[str, ...]:
@@ -125,5 +126,6 @@ class VipElection:
             )
 
     def _accept_check_result(self, world: World, host: Host) -> None:
+        """Record the current result of the host's keepalived check and clear its timer."""
         self._check_timers.pop(host.name, None)
         self._check_results[host.name] = world.is_vip_check_passing(host)

@@ -80,6 +80,7 @@ timeout 2 bash -c '</dev/tcp/127.0.0.1/9345' 2>/dev/null || exit 1
 def _rewrite_keepalived_conf(
     world: World, node: str, peers: Sequence[str] = (), **changes: Any
 ) -> None:
+    """Rewrite the node's keepalived.conf with the given peers and changed settings."""
     host = require_host(world, node)
     if host.vrrp:
         others = [
@@ -94,6 +95,7 @@ def _rewrite_keepalived_conf(
 
 
 def _change_check_script(world: World, node: str, **changes: Any) -> None:
+    """Change the content or attributes of the node's keepalived check script."""
     if (host := require_host(world, node)).vrrp:
         host.files.update_entry(CHECK_SCRIPT_PATH, **changes)
 

@@ -123,9 +123,11 @@ def inject_slow_boot(world: World, seconds: float, node: str = "rke-platform02")
 
 
 def _set_role_label(world: World, node: str, value: str | None) -> None:
+    """Set the node's wetopi.io/role label, or remove it if the value is None."""
     _patch_if_exists(world, "Node", node, {"metadata": {"labels": {"wetopi.io/role": value}}})
 
 
 def _patch_if_exists(world: World, kind: str, node: str, patch: KubeObject) -> None:
+    """Merge the patch into the object of this kind named after the node, if it exists."""
     if world.objects.peek(kind, "", require_host(world, node).name):
         world.objects.merge(kind, "", node, patch)

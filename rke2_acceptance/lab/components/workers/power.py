@@ -99,6 +99,7 @@ def _boot(world: World, host: Host) -> None:
 
 
 def _start_agent(world: World, host: Host) -> None:
+    """Mark rke2-agent as activating, and schedule it to become active after a delay."""
     host.units[AGENT_UNIT] = replace(
         host.units[AGENT_UNIT], active="activating", sub="start", started=world.now(host), pid=2510
     )

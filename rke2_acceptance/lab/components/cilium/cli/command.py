@@ -30,6 +30,7 @@ async def cilium(call: Invocation) -> int:
 
 
 async def _print_version(call: Invocation) -> None:
+    """Print the output of `cilium version`."""
     operations = call.world.operations
     version = operations.versions["cilium-cli"]
     call.print_lines(f"cilium-cli: {version} compiled with go1.25.5 on linux/amd64")

@@ -115,6 +115,7 @@ class _ConnectivityTestRun:
     def _create_object(
         self, kind: str, name: str, labels: dict[str, str], **extra_fields: object
     ) -> None:
+        """Create a Kubernetes object for the connectivity test, unless it already exists."""
         world, resource = self._call.world, find_resource_type(kind)
         assert resource is not None
         target = RequestTarget(resource, _TEST_NAMESPACE if resource.namespaced else "")
@@ -167,6 +168,7 @@ class _ConnectivityTestRun:
         return 0
 
     async def _run_test(self, name: str) -> None:
+        """Simulate one Cilium connectivity test, printing its progress and recording failure."""
         self._test_count += 1
         for scenario in CONNECTIVITY_TESTS[name]:
             if scenario in self._faults.skipped_scenarios:
@@ -210,6 +212,7 @@ class _ConnectivityTestRun:
         return [f"curl-ipv4-{n}: {' -> '.join(pair)}" for n, pair in pairs] or [f"{scenario}-0"]
 
     def _print_report(self) -> None:
+        """Print the summary of the connectivity tests, and raise an error if any failed."""
         tests, actions, failed = self._test_count, self._action_count, len(self._failures)
         skipped = (
             f"{len(CONNECTIVITY_TESTS) - tests} tests skipped, {self._skipped_scenario_count} "
@@ -232,9 +235,11 @@ class _ConnectivityTestRun:
             raise _ConnectivityTestError(f"[{_TEST_NAMESPACE}] {failed} tests failed")
 
     def _print_verbose(self, text: str) -> None:
+        """Print the text only if verbose output is enabled."""
         if self._verbose_output:
             self._print(text)
 
     def _print(self, text: str) -> None:
+        """Print the text to the command's stdout and flush it."""
         self._call.print_lines(text)
         self._call.streams.flush()

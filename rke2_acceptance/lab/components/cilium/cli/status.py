@@ -74,6 +74,7 @@ async def run(call: Invocation, arguments: Sequence[str]) -> int:
 
 
 def _build_error_entry(*, disabled: bool = False) -> KubeObject:
+    """Build an empty errors-and-warnings entry for the JSON output of `cilium status`."""
     return {"Errors": [], "Warnings": [], "Disabled": disabled}
 
 
@@ -134,6 +135,7 @@ class _CiliumStatus:
         return self
 
     def _count_component_pods(self, name: str, status: KubeObject, pods: list[KubeObject]) -> None:
+        """Count a Cilium component's pods, and record problems for unready or pending ones."""
         kind, ready = _COMPONENT_KINDS[name], sum(map(is_pod_ready, pods))
         desired = status["desiredNumberScheduled" if kind == "DaemonSet" else "replicas"]
         self.pod_states[name] = {

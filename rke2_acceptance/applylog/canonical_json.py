@@ -72,12 +72,14 @@ def parse_canonical_object(raw: bytes) -> dict[str, JSON]:
 
 
 def _parse_integer(digits: str) -> int:
+    """Parse a JSON integer, and raise RecordError if it has too many digits."""
     if len(digits) > _MAX_DIGITS:
         raise RecordError(f"it contains a number of {len(digits)} digits")
     return int(digits)
 
 
 def _reject_non_finite(name: str) -> NoReturn:
+    """Raise RecordError for a NaN or an infinity in a JSON document."""
     raise RecordError(f"it contains the number {name}")
 
 

@@ -133,6 +133,7 @@ class PrivateDirectory:
 
     @contextmanager
     def _open_directory(self) -> Iterator[int]:
+        """Yield a file descriptor for the directory after verifying its type and owner."""
         try:
             directory = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | _SAFE_OPEN_FLAGS)
         except NotADirectoryError:

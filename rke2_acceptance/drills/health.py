@@ -19,15 +19,22 @@ class _Context(Protocol):
     """The part of a drill's context that `require_healthy` uses."""
 
     @property
-    def clear_cache(self) -> Callable[[], None]: ...
+    def clear_cache(self) -> Callable[[], None]:
+        """Return the function that discards cached query results."""
+        ...
 
     @property
-    def log(self) -> Callable[..., bool]: ...
+    def log(self) -> Callable[..., bool]:
+        """Return the function that writes a drill step to the apply log."""
+        ...
 
-    def evaluate(self, check: Callable[[], Findings]) -> Findings: ...
+    def evaluate(self, check: Callable[[], Findings]) -> Findings:
+        """Run the check once and return its findings."""
+        ...
 
 
 def _raise_not_configured(_cluster: Cluster, _client: Client) -> Findings:
+    """Raise InconclusiveError because the drill has no health check."""
     raise InconclusiveError("no health check is configured for this drill")
 
 

@@ -112,6 +112,7 @@ class _InventoryReader:
         return cluster
 
     def _read_node(self, value: YamlValue) -> Node:
+        """Read a cluster node's name, address, role, VM and VIP priority from the inventory."""
         table = value.as_table(("name", "address", "role", "vip_priority", *tables.VM_KEYS))
         name, address = self._read_name_and_address(table)
         role, vm = (
@@ -124,10 +125,12 @@ class _InventoryReader:
         return Node(name, address, role, vm, priority)
 
     def _read_gateway(self, value: YamlValue) -> Gateway:
+        """Read the gateway's name, address and VM from the inventory."""
         table = value.as_table(("name", "address", *tables.VM_KEYS))
         return Gateway(*self._read_name_and_address(table), tables.read_vm(table))
 
     def _read_name_and_address(self, table: YamlTable) -> tuple[str, IPv4Address]:
+        """Read and validate a host's name and IP address from its inventory entry."""
         return values.read_name(table.require("name")), self._read_address(
             table, values.read_address
         )
@@ -145,6 +148,7 @@ class _InventoryReader:
         return self.hosts.read_address(table, read, *alternatives)
 
     def _read_bastion(self, table: YamlTable) -> Bastion:
+        """Read the bastion's addresses and SSH settings from the inventory."""
         name, lan = (
             values.read_name(table.require("name")),
             values.read_address(table.require("lan_address")),
@@ -162,6 +166,7 @@ class _InventoryReader:
         )
 
     def _read_tofu(self, value: YamlValue) -> Tofu:
+        """Read from the inventory where and how to run OpenTofu."""
         table = value.as_table(_TOFU_KEYS)
         on_workstation = (
             values.read_choice(table.require("host"), ("bastion", "controller")) == "controller"
@@ -202,6 +207,7 @@ class _InventoryReader:
 
 
 def _expand_home(path: Path) -> Path:
+    """Expand `~` in the path, or raise InventoryError if there is no such home directory."""
     try:
         return path.expanduser()
     except RuntimeError:

@@ -21,6 +21,7 @@ class Deadline:
         self._cancelled.set()
 
     def _watch(self) -> None:
+        """Send SIGTERM to the main thread at the deadline, and abort after a grace period."""
         if self._cancelled.wait(min(self.seconds, threading.TIMEOUT_MAX)):
             return
         self.expired = True

@@ -134,6 +134,7 @@ def _list_findings(key: str, record: GateRecord) -> list[results.Finding]:
 
 
 def _build_check(key: str, record: GateRecord | None, findings: list[results.Finding]) -> Check:
+    """Summarize a health check for monitoring output; one that did not run is UNKNOWN."""
     name = check.name if (check := find_check(key)) else key
     if record is None:
         return Check(key, name, "UNKNOWN", "the run ended before this check", [])
@@ -147,6 +148,7 @@ def _build_check(key: str, record: GateRecord | None, findings: list[results.Fin
 
 
 def _build_finding(finding: results.Finding, check: str, cause: str) -> Finding:
+    """Convert a health finding to the form that monitoring output uses."""
     return Finding(
         id=finding.id.strip(),
         check=check,

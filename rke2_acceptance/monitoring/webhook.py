@@ -107,6 +107,7 @@ def notify_changes(url: str, result: Result, state: MonitoringState) -> None:
 
 
 def _format_section(title: str, findings: Sequence[OpenFinding]) -> list[str]:
+    """Format a title and the first few findings as lines of a webhook message."""
     lines = [
         f"• {finding.level} {_quote(f'{finding.code}: {finding.message}')}"
         for finding in findings[:_MAX_LINES]

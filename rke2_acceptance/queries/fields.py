@@ -90,6 +90,7 @@ def parse_optional_time(value: object) -> datetime | None:
 
 
 def _require_type(value: object, expected: type[T], description: str) -> T:
+    """Return the JSON value, or raise ParseError if it is not of the expected type."""
     if not isinstance(value, expected):
         raise ParseError(f"{description} is not {_JSON_TYPE_NAMES[expected]}")
     return value

@@ -163,6 +163,7 @@ def build_problem_cards(records: Sequence[GateRecord], log: LogState) -> list[Ca
 
 
 def _drop_empty_rows(rows: dict[str, list[str]]) -> dict[str, list[str]]:
+    """Return the labeled rows without empty lines, omitting rows that have no text."""
     return {label: list(filter(None, lines)) for label, lines in rows.items() if any(lines)}
 
 

@@ -73,6 +73,7 @@ class DryRunSandbox(Sandbox):
         return uids
 
     def _read_created_uid(self, _item: Manifest, _result: Result, /) -> str:
+        """Return a placeholder UID, because a dry run creates no object."""
         return make_placeholder("uid")
 
     def value_or_placeholder(self, value: str, placeholder: str) -> str:
@@ -110,6 +111,7 @@ class DryRunSandbox(Sandbox):
     def _remove_namespaces(
         self, adoption: NamespaceAdoption | None, remover: NamespaceRemover
     ) -> None:
+        """Plan the removal of the test namespaces, including any that a tool may create."""
         super()._remove_namespaces(adoption, remover)
         if adoption:
             with self.planner.only_if(f"there is a new namespace {adoption.prefix}*"):
@@ -137,6 +139,7 @@ class _DryRunNamespaceRemover(NamespaceRemover):
     """A remover for which a namespace exists until its deletion is requested."""
 
     def _get_namespace(self, target: NamespaceToRemove) -> Namespace | None:
+        """Plan the lookup, and return a placeholder namespace until its deletion is requested."""
         super()._get_namespace(target)
         return (
             None

@@ -142,6 +142,7 @@ def build_default_deny_policy(namespace: str, name: str, run: str) -> Manifest:
 def _build_manifest(
     kind: str, path: str, name: str, object_labels: dict[str, str], extra_fields: dict[str, Any]
 ) -> Manifest:
+    """Build the JSON manifest of a core v1 Kubernetes object."""
     header = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": object_labels}}
     return Manifest(kind, name, path, json.dumps(header | extra_fields))
 

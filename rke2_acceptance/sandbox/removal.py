@@ -116,6 +116,7 @@ class NamespaceRemover:
             )
 
     def _get_namespace(self, target: NamespaceToRemove) -> Namespace | None:
+        """Fetch the namespace's current state, or return None if it does not exist."""
         return self.namespaces.by_name.refresh(target.name)
 
     def _advance_deletion(self, target: NamespaceToRemove) -> str:
@@ -167,6 +168,7 @@ class NamespaceRemover:
         )
 
     def _log_step(self, target: NamespaceToRemove, **fields: str) -> None:
+        """Write a step of a namespace's removal to the apply log."""
         self.log(format_removal_title(target.name), host=KUBERNETES, of=target.run, **fields)
 
 

@@ -91,6 +91,7 @@ class Sandbox:
 
     @property
     def _namespaces(self) -> Namespaces:
+        """Return the object that queries the cluster's namespaces."""
         return Namespaces(self.cluster, self.client)
 
     def build_server_pod_spec(self, name: str, image_key: str) -> PodSpec:
@@ -343,6 +344,7 @@ class Sandbox:
         remover.remove(self._list_adopted_namespaces(adoption) if adoption else created)
 
     def _list_adopted_namespaces(self, adoption: NamespaceAdoption) -> list[NamespaceToRemove]:
+        """List the namespaces that an external tool created and that this run must remove."""
         description = f"the API lists the namespaces {adoption.prefix}*"
         list_namespaces, limit = (
             self._namespaces.all_namespaces.refresh,

@@ -97,6 +97,7 @@ def _explain_pod_state(pod: Pod | None, image: str) -> str:
 
 
 def _describe_termination(pod: Pod) -> str:
+    """Describe why a pod ended, with its phase, reason and container exit codes."""
     reasons = [excerpt(text) for text in (pod.status_reason, pod.message) if text]
     codes = [
         f"its container exited with status {container.exit_code} ({excerpt(container.reason)})"

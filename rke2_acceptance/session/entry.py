@@ -133,6 +133,7 @@ def _is_missing_target(item: pytest.Item) -> bool:
 
 
 def _list_fixture_names(plugin: object) -> set[str]:
+    """Return the names of the pytest fixtures that a plugin defines."""
     fixture_type = type(pytest.fixture(_list_fixture_names))
     return {
         name

@@ -98,6 +98,7 @@ def _serialize_finding(finding: Finding) -> dict[str, Any]:
 
 
 def _drop_empty_fields(**fields: Any) -> dict[str, Any]:
+    """Return the keyword arguments whose values are not empty, zero or None."""
     return {name: part for name, part in fields.items() if part}
 
 
@@ -113,6 +114,7 @@ def keep_first_and_last_results(results: Sequence[Result]) -> list[Result]:
 
 
 def _withhold_from_result(result: Result) -> Result:
+    """Return the result with user-supplied fields hidden in its body or output."""
     if isinstance(result, HttpResponse):
         return replace(result, body=withhold_user_fields(result.body))
     if isinstance(result, CommandResult | ExecResult):

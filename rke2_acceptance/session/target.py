@@ -130,6 +130,7 @@ def _reserve_report(folder: Path, name: str) -> Path:
 
 
 def _release_report(path: Path) -> None:
+    """Delete the file that reserves a report's path, ignoring errors."""
     with suppress(OSError):
         _get_reservation_file(path).unlink()
 

@@ -253,4 +253,5 @@ def _is_inconclusive(response: HttpResponse, *, impersonating: bool) -> bool:
 
 
 def _to_text(value: object) -> str:
+    """Decode bytes as UTF-8, or convert any other value to a string."""
     return value.decode() if isinstance(value, bytes) else str(value)

@@ -137,4 +137,5 @@ class FileCopy:
         ]
 
     def _build_target_request(self, command: str) -> HostCommand:
+        """Build a request that runs the command on the host that receives the file."""
         return HostCommand(self.target, command, self.command_timeout)

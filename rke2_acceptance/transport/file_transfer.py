@@ -203,6 +203,7 @@ class FileTransfer:
         return len(digests) == 1
 
     def _report_progress(self, copied_bytes: int) -> None:
+        """Pass the bytes copied, the file size and the elapsed time to the progress callback."""
         self._copier.on_progress(copied_bytes, self._copy.size, time.monotonic() - self._started)
 
     def _run_change(self, request: HostCommand) -> None:
@@ -227,6 +228,7 @@ class FileTransfer:
 
 
 def _require_exit_zero(result: CommandResult) -> CommandResult:
+    """Return the command's result, or raise a copy error if its exit status is not 0."""
     if result.rc != 0:
         raise _build_copy_error(result.request, f"exited with status {result.rc}", result.stderr)
     return result

@@ -104,6 +104,7 @@ def _wrap_with_existence_check(
 
 
 def _build_not_found_error(module: Any, description: str) -> NotFoundError:
+    """Return the error that the described item does not exist on a testinfra host."""
     observed = f"{to_printable_line(description)} does not exist"
     return NotFoundError(Finding(observed, where=module._host.backend.hostname))
 
@@ -164,6 +165,7 @@ class _Service(SystemdService):  # type: ignore[misc]
     """Reports an unreachable systemd as UNKNOWN, and matches unit names exactly."""
 
     def _get_unit_property(self, name: str) -> str:
+        """Return one property of the systemd unit, as `systemctl show` reports it."""
         result = self.run_expect([0], "systemctl show -p %s %s", name, self.name)
         for line in result.stdout.splitlines():
             if line.startswith(f"{name}="):
@@ -172,14 +174,17 @@ class _Service(SystemdService):  # type: ignore[misc]
 
     @property
     def exists(self) -> bool:
+        """Return whether systemd knows the unit."""
         return self._get_unit_property("LoadState") != "not-found"
 
     @property
     def is_running(self) -> bool:
+        """Return whether systemd reports the unit as active."""
         return bool(self.run_expect([0, 3, 4], "systemctl is-active %s", self.name).rc == 0)
 
     @property
     def is_enabled(self) -> bool:
+        """Return whether systemd reports the unit as enabled."""
         result = self.run_expect([0, 1, 4], "systemctl is-enabled %s", self.name)
         if result.rc and not result.stdout.strip() and self.exists:
             raise unexpected_exit_error(result)
@@ -187,6 +192,7 @@ class _Service(SystemdService):  # type: ignore[misc]
 
     @property
     def is_masked(self) -> bool:
+        """Return whether the systemd unit is masked."""
         return self._get_unit_property("LoadState") == "masked"
 
     @property

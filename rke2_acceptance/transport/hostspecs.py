@@ -207,6 +207,7 @@ class HostResolver:
         return str(user) if user and user != self._cluster.bastion.user else None
 
     def _build_unknown_host_error(self, name: str) -> UnknownHostError:
+        """Return the error for a host that is not in the inventory, listing the valid names."""
         groups = [group for group in ("all", *Role) if self._groups[group]]
         return UnknownHostError(
             f"the inventory has no host {to_printable_line(name)!r}; "

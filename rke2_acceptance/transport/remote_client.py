@@ -242,6 +242,7 @@ class RemoteClient:
             )
 
     def _run_command(self, request: HostCommand, interruptions: int) -> CommandResult:
+        """Run a command locally or over SSH, and note hosts whose login prints extra output."""
         if request.host == WORKSTATION:
             return workstation.run_local_command(request, self.cluster.limits.read_cap_bytes)
         result = self.bastion.get_host(request.host).run(request, interruptions)

@@ -118,6 +118,7 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
         self.states = states if complete else self.states | states
 
     def _add_counters(self, record: GateRecord, drills: int) -> None:
+        """Update the stored counter readings from the record of a health check."""
         starts, counters = dict_or_empty(record.facts.get(COUNTER_STARTS)), {}
         for pair in list_or_empty(record.facts.get(COUNTERS)):
             match pair:
@@ -130,6 +131,7 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
         self.counters = counters if complete else self.counters | counters
 
     def _add_samples(self, record: GateRecord) -> None:
+        """Store a health check's numeric samples and drop those no longer needed."""
         now = record.started
         for name, values in dict_or_empty(record.facts.get(SAMPLES)).items():
             samples = self.samples.setdefault(name, [])
@@ -169,6 +171,7 @@ class HealthHistory(msgspec.Struct):
 
 
 def _parse_optional_time(value: Any) -> datetime | None:
+    """Parse a timestamp, or return None if the value is not a valid one."""
     try:
         return parse_timestamp(value) if isinstance(value, str) else None
     except ValueError:

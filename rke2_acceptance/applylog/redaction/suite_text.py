@@ -55,6 +55,7 @@ def is_suite_word(word: str) -> bool:
 
 @lru_cache(maxsize=4096)
 def _occurs_in_literals(text: str, *, whole_words: bool) -> bool:
+    """Return whether the text occurs in a string literal of this package's source."""
     # The set rules out almost every real secret without a search through all the literals.
     tokens = re.findall(r"[A-Za-z]+", text)
     if not all(map(is_suite_word, tokens[1:] if whole_words else tokens[1:-1])):
@@ -69,11 +70,13 @@ def _occurs_in_literals(text: str, *, whole_words: bool) -> bool:
 
 @cache
 def _load_vocabulary() -> frozenset[str]:
+    """Return every word in this package's string literals, in lower case."""
     return frozenset(word.lower() for word in re.findall(r"[A-Za-z]+", _load_literals()))
 
 
 @cache
 def _load_literals() -> str:
+    """Return all string literals of this package, separated by NUL characters."""
     strings: set[str] = set()
     for path in list_source_files():
         try:
@@ -87,6 +90,7 @@ def _load_literals() -> str:
 
 
 def _extract_strings(constant: object) -> Iterator[str]:
+    """Yield every string in a compiled constant, including nested code and tuples."""
     if isinstance(constant, str):
         yield constant
     elif isinstance(constant, CodeType):

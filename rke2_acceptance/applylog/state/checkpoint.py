@@ -41,6 +41,7 @@ class _DataUnpickler(pickle.Unpickler):
     """Builds the log's own data classes only, so that a checkpoint cannot name code to run."""
 
     def find_class(self, module: str, name: str) -> Any:
+        """Return an allowed data class, and refuse to unpickle any other class."""
         if (module, name) in _DATA_CLASSES:
             return super().find_class(module, name)
         if module.startswith(_DATA_MODULES) and name.isidentifier() and module != __name__:
@@ -70,6 +71,7 @@ def load_checkpoint(folder: Path) -> tuple[ChainVerifier, Any] | None:
 
 
 def _compute_digest(payload: bytes) -> bytes:
+    """Return a SHA-256 digest of the payload combined with the hash of the source code."""
     return hashlib.sha256(_hash_sources() + payload).digest()
 
 

@@ -116,6 +116,7 @@ def build_done_progress(
 def _evaluate_criterion(
     criterion: done_criteria.Criterion, by_gate: Mapping[str, Sequence[GateEvidence]]
 ) -> CriterionResult:
+    """Return whether the gate results meet one criterion of the definition of done."""
     # A gate that this suite does not have keeps its row unmet.
     proofs = tuple(
         proof for gate in criterion.gates for proof in by_gate.get(gate, [GateEvidence(gate)])

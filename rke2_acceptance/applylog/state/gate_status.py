@@ -261,6 +261,7 @@ class StatusEvaluator:
         return "does not count: its run could not identify the cluster"
 
     def _explain_predates_restore(self, counts_as_done: bool) -> str:
+        """Return a note that a gate's result is older than the last etcd restore."""
         assert self._current.restore_line is not None
         older = f"older than the restore of {_format_line_time(self._current.restore_line)}"
         return f"{older}; run it again to be sure" if counts_as_done else f"does not count: {older}"
@@ -279,4 +280,5 @@ def _find_caveat(record: GateRecord) -> str | None:
 
 
 def _format_line_time(line: LogLine) -> str:
+    """Format the time of a log line in UTC, to the minute."""
     return f"{parse_timestamp(line.at):%Y-%m-%d %H:%M}Z"

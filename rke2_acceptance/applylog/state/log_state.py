@@ -47,6 +47,7 @@ class LogState:
         self._add_expanded_line(compact.strip_compact_line(line))
 
     def _add_expanded_line(self, line: LogLine) -> None:
+        """Update the gate results, pending undos and health history from one log line."""
         record = history.parse_gate_record(line)
         self.current.add_line(line, record)
         self.historical.add_line(line, record)

@@ -116,6 +116,7 @@ class UndoTracker:
         return any(drill.checks for drill in drills if drill.gate + UNDO_SUFFIX == undo.gate)
 
     def _track_locks(self, line: LogLine) -> None:
+        """Update from one log line which locks an interrupted drill has left behind."""
         get = line.fields.get
         if line.kind is LineKind.STEP and get("step") == INSPECTED_AFTERWARDS:
             locks = LeftoverLocks(
@@ -132,6 +133,7 @@ class UndoTracker:
             self._locks = replace(self._locks, latch=False)
 
     def _add_verdict(self, record: GateRecord, line: LogLine, identity: str | None) -> None:
+        """Record a gate's verdict: a pass clears its failed undo, and a failed undo is stored."""
         # An attested or deferred drill proves no recovery. Neither does one that ran on another
         # cluster or on an unidentified one.
         if record.verdict is Verdict.PASS and record.identity == identity:
@@ -142,9 +144,11 @@ class UndoTracker:
             self._failed[record.gate] = record
 
     def _list_open_drills(self) -> list[UnfinishedDrill]:
+        """Return the unfinished drills of all runs that still need attention."""
         return [drill for run in self._steps for drill in self._list_open_drills_in_run(run)]
 
     def _list_open_drills_in_run(self, run: str) -> list[UnfinishedDrill]:
+        """Return the unfinished drills of one run that still need attention."""
         return [drill for drill in find_unfinished_drills(self._steps[run]) if self._is_open(drill)]
 
     def _is_open(self, drill: UnfinishedDrill) -> bool:

@@ -131,5 +131,6 @@ def find_unfinished_drills(lines: Iterable[LogLine]) -> list[UnfinishedDrill]:
 
 
 def _marks_drill_end(line: LogLine) -> bool:
+    """Return whether the log line records that a drill completed its final step."""
     final_steps = (milestones.RECOVERED, milestones.RESTORED, milestones.SETTLED)
     return line.fields.get("step") in final_steps and line.fields.get("state") == "done"

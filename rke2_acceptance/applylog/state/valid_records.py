@@ -55,6 +55,7 @@ class ValidRecords:
         self._reset_cluster_state()
 
     def _reset_cluster_state(self) -> None:
+        """Clear what the log has shown about the cluster's nodes, etcd and restores."""
         self.applied_servers: set[str] = set()  # every server that a record reported as applied
         self.join_seqs: dict[str, int] = {}  # by node, the first line where a per-node gate passed
         self.has_workers = False  # whether workers were registered at the last check
@@ -141,6 +142,7 @@ class ValidRecords:
         self._revisions = revisions or self._revisions
 
     def _invalidate_records(self, should_keep: Callable[[GateRecord], bool]) -> None:
+        """Mark every gate result that `should_keep` rejects as no longer valid."""
         retained = {key: record for key, record in self.records.items() if should_keep(record)}
         self.invalidated |= {
             key: record for key, record in self.records.items() if key not in retained
@@ -148,6 +150,7 @@ class ValidRecords:
         self.records = retained
 
     def _add_record(self, record: GateRecord) -> None:
+        """Store a gate result as the current one, unless it does not count for this cluster."""
         if not record.verdict.supersedes_earlier or record.identity not in {None, self.identity}:
             return
         # A record from an unidentified cluster may fail a gate, but may not satisfy one.
@@ -177,6 +180,7 @@ def get_line_identity(line: LogLine) -> str | None:
 
 
 def _is_cluster_independent(record: GateRecord) -> bool:
+    """Return whether the result is for a gate that does not examine the cluster itself."""
     return not gates.is_about_cluster(record.gate)
 
 
@@ -194,4 +198,5 @@ def was_measured(record: GateRecord | None) -> bool:
 
 
 def _has_decreased(current: JSON, previous: JSON) -> bool:
+    """Return whether both values are integers and the current one is smaller."""
     return isinstance(current, int) and isinstance(previous, int) and current < previous

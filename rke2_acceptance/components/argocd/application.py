@@ -136,6 +136,7 @@ def check_root_application(
 
 
 def _describe_missing_application(cluster: Cluster) -> str:
+    """Return the finding that the root Argo CD Application does not exist."""
     files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
     name = cluster.names.get("argocd_application", "root")
     return PermanentFinding(
@@ -144,6 +145,7 @@ def _describe_missing_application(cluster: Cluster) -> str:
 
 
 def _check_spec_matches_inventory(application: Application, cluster: Cluster) -> Iterator[str]:
+    """Yield a finding for each Argo CD Application setting that is not as expected."""
     names, spec, automated = cluster.names, application.spec, application.spec.sync_policy.automated
     apply = "kubectl apply -f kubernetes/gitops/app.root.yaml"
     build_finding = partial(PermanentFinding, hint=Fix(apply))
@@ -180,6 +182,7 @@ def _check_spec_matches_inventory(application: Application, cluster: Cluster) ->
 
 
 def _check_synced_and_healthy(application: Application) -> Iterator[str]:
+    """Yield findings unless the Argo CD Application is Synced and Healthy."""
     sync, health = application.status.sync, application.status.health.status
     if sync.status != "Synced":
         state = excerpt(sync.status) if sync.status else "not compared yet"

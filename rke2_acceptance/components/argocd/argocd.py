@@ -97,6 +97,7 @@ class ArgoCd(Observer):
 
 
 def _get_component_label(pod: Pod) -> str:
+    """Return the pod's `app.kubernetes.io/name` label, or an empty string."""
     return next((label.value for label in pod.labels if label.key == "app.kubernetes.io/name"), "")
 
 

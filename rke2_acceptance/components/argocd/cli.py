@@ -128,6 +128,7 @@ class ArgoCdCli(Observer):
         return replace(output, stderr=fatal.encode(errors="replace")) if fatal else output
 
     def _describe_logged_out(self, output: CommandResult) -> Finding:
+        """Return the finding that the argocd CLI on the bastion is not logged in."""
         return Finding(
             "nobody is logged in to argocd",
             where=self.cluster.bastion.name,
@@ -139,6 +140,7 @@ class ArgoCdCli(Observer):
         )
 
     def _describe_unreachable_server(self, output: CommandResult) -> Finding:
+        """Return the finding that the argocd CLI cannot reach the Argo CD server."""
         return Finding(
             "argocd cannot reach its server",
             where=self.cluster.bastion.name,

@@ -96,6 +96,7 @@ class DriftDrill:
         context.or_placeholder(tracker.require_drift_detected, None)
 
     def _fetch_application(self) -> Application:
+        """Fetch the root Argo CD Application, or raise InconclusiveError if it is missing."""
         if (application := self._argocd.application.refresh()) is None:
             raise InconclusiveError(
                 Finding("the root Application does not exist (G.6): nothing can drift")

@@ -106,6 +106,7 @@ class ManagedObjects(Observer):
 
 
 def _sha256(value: str) -> str:
+    """Return the SHA-256 digest of the string in hexadecimal."""
     return hashlib.sha256(value.encode()).hexdigest()
 
 

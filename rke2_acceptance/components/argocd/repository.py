@@ -78,6 +78,7 @@ class _Secret(JsonModel, frozen=True):
     data: dict[str, str] = field(default_factory=dict)
 
     def _decode(self, key: str) -> str:
+        """Return the base64-decoded text that the Secret stores under the key."""
         try:
             return b64decode(self.data.get(key, ""), validate=True).decode("utf-8")
         except ValueError:

@@ -58,6 +58,7 @@ def parse_ciliumnodes(text: str) -> dict[str, CiliumNode]:
 
 
 def _parse_ciliumnode(item: JsonObject) -> CiliumNode:
+    """Parse the name, IPv4 pod CIDRs and IPAM error of a CiliumNode object."""
     cidrs = convert_json(
         kube.read_field(item, "spec.ipam", JsonObject).get("podCIDRs", []), list[str]
     )

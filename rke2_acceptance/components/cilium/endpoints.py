@@ -115,6 +115,7 @@ def _parse_running_pod(item: JsonObject) -> RunningPod | None:
 
 
 def _parse_endpoint(item: JsonObject) -> Endpoint:
+    """Parse the name, owning pod and IP addresses of a CiliumEndpoint object."""
     networking = kube.get_object_field(item, "status").get("networking")
     pairs = (
         []
@@ -128,11 +129,13 @@ def _parse_endpoint(item: JsonObject) -> Endpoint:
 
 
 def _get_namespaced_name(item: JsonObject) -> str:
+    """Return `namespace/name` for a Kubernetes object."""
     metadata = kube.read_field(item, "metadata", kube.NamespacedObjectMeta)
     return f"{metadata.namespace}/{metadata.name}"
 
 
 def _parse_addresses(values: Iterable[object]) -> tuple[str, ...]:
+    """Parse a pod's IP addresses, skipping empty values."""
     return tuple(
         fields.require_address(address, "a pod's address") for address in values if address
     )

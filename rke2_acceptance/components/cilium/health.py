@@ -119,6 +119,7 @@ def _parse_node_name(row: fields.JsonObject) -> str:
 
 
 def _parse_endpoint_probe(row: fields.JsonObject) -> EndpointProbe:
+    """Parse the results of Cilium's probes of one node's health endpoint."""
     path = _get_object(_get_object(row, "health-endpoint"), "primary-address")
     failed, pending, times = [], [], []
     for protocol in _PROBE_PROTOCOLS:
@@ -143,6 +144,7 @@ def _get_object(parent: fields.JsonObject, key: str) -> fields.JsonObject:
 
 
 def _parse_probe_time(text: str) -> datetime:
+    """Parse the `lastProbed` timestamp of a Cilium health probe."""
     try:
         return datetime.fromisoformat(text)
     except ValueError:

@@ -114,6 +114,7 @@ class CiliumLan(Observer):
 
 
 def _is_running_agent(pod: Pod) -> bool:
+    """Return whether the pod is a running Cilium agent that is not being deleted."""
     labelled = pod.namespace == SYSTEM_NAMESPACE and CILIUM_AGENT.label in pod.labels
     return labelled and pod.phase == "Running" and not pod.deleting
 
@@ -149,6 +150,7 @@ def parse_port_probes(text: str, addresses: Sequence[str]) -> dict[str, TcpResul
 
 
 def _parse_tcp_result(match: re.Match[str]) -> TcpResult:
+    """Classify a TCP connection attempt by its exit status and error message."""
     if match["rc"] == "0":
         return TcpResult.OPEN
     if match["rc"] == _TIMEOUT_STATUS:
@@ -254,6 +256,7 @@ def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
 
 
 def _format_node_names(names: list[str]) -> str:
+    """Join the first few node names with commas and say how many are omitted."""
     omitted = len(names) - _MAX_LISTED_NODES
     return ", ".join(names[:_MAX_LISTED_NODES]) + (f" and {omitted} more" if omitted > 0 else "")
 

@@ -134,6 +134,7 @@ def summarize_cilium_installation(installation: CiliumInstallation) -> dict[str,
 
 
 def _filter_cilium_releases(releases: tuple[HelmRelease, ...]) -> tuple[HelmRelease, ...]:
+    """Return the Helm releases that have Cilium's chart or release name."""
     return tuple(
         release
         for release in releases

@@ -88,6 +88,7 @@ class CiliumStatus(Observer):
         return self._parse_report(result)
 
     def _has_timed_out(self, result: Result) -> bool:
+        """Return whether the `cilium status` command timed out."""
         if isinstance(result, NoResponse):
             return result.seconds >= self.cluster.limits.cilium_status_call
         return isinstance(result, CommandResult) and result.rc == _TIMEOUT_STATUS

@@ -58,6 +58,7 @@ def parse_mounts(text: str) -> tuple[Mount, ...]:
 
 
 def _parse_mount_line(line: str) -> Mount:
+    """Parse the source, mount point and file system type from a line of the mount table."""
     parts = line.split(" ")
     if len(parts) != 6 or not all(parts):
         raise ParseError("a line does not have six fields")

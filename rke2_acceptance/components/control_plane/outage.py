@@ -112,6 +112,7 @@ class ControlPlaneOutage(Drill):
         return self.target
 
     def _find_node_without_vip(self) -> Node:
+        """Return the first control-plane node that does not hold the virtual IP."""
         holders = self.vip.status().holders
         nodes = self.context.cluster.control_planes
         return next(node for node in nodes if node.name not in holders)

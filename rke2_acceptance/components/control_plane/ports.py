@@ -58,6 +58,7 @@ class Ports(Observer):
     def _probe_port(
         self, node: Node, port: int
     ) -> Query[TcpConnected | ConnectionRejected | Unknown]:
+        """Test whether a node's TCP port accepts or refuses a connection."""
         result = yield TcpProbe(str(node.address), port, self.cluster.limits.connect)
         if isinstance(result, TcpConnected | ConnectionRejected):
             return result
@@ -121,6 +122,7 @@ def check_server_ports_closed(ports: PortStatus) -> Findings:
 
 
 def _build_port_finding(node: str, observed: str, *details: str) -> Finding:
+    """Return a finding about a node's port, with a hint to list its listening sockets."""
     return Finding(
         observed, where=node, details=details, hint=Diagnose(f"on {node}: sudo ss -ltnp")
     )

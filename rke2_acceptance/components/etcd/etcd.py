@@ -331,4 +331,5 @@ def _find_member_nodes(member: Member, cluster: Cluster) -> list[str]:
 
 
 def _format_member(member: Member) -> str:
+    """Format an etcd member's ID, name and peer URLs for a message."""
     return f"member {member.id:x} {excerpt(' '.join([member.name, *member.peer_urls]))}"

@@ -144,6 +144,7 @@ def parse_member_statuses(text: str) -> tuple[MemberStatus, ...]:
 
 
 def _parse_member_status(row: _EndpointStatusJson) -> MemberStatus:
+    """Parse and validate one etcd member's row of the endpoint status output."""
     header = convert_json(row.status.get("header"), dict[str, Any])
     flat = row.status | {key: header.get(key, 0) for key in ("cluster_id", "member_id", "revision")}
     flat |= {"endpoint": row.endpoint, "leader": flat.get("leader") or 0}

@@ -109,6 +109,7 @@ def build_timestamp_command(cluster: Cluster, host: str) -> HostCommand:
 
 
 def _build_journal_command(cluster: Cluster, node: Node, since: int) -> HostCommand:
+    """Build the command that reads a node's rke2-server journal since a Unix time."""
     # Without --all, messages over 4096 bytes are printed as null, and panics are that long.
     command = f"sudo -n journalctl -u {RKE2_SERVER_UNIT} --since=@{since} -o json --all --no-pager"
     command += " --output-fields=MESSAGE,_SYSTEMD_UNIT,_SYSTEMD_INVOCATION_ID"
@@ -163,6 +164,7 @@ def parse_journal(text: str, unit: str = RKE2_SERVER_UNIT) -> tuple[LogEntry, ..
 
 
 def _parse_journal_line(line: str, unit: str) -> LogEntry:
+    """Parse one line of `journalctl -o json` output into a log entry."""
     row = as_json(_JournalRecord)(line)
     invocation = row.invocation if isinstance(row.invocation, str) else ""
     return LogEntry(
@@ -215,6 +217,7 @@ def parse_pod_log(text: str) -> tuple[LogEntry, ...]:
 
 
 def _parse_iso_timestamp(text: str) -> float | None:
+    """Convert an ISO 8601 timestamp to Unix time, or return None if it is invalid."""
     try:
         return datetime.fromisoformat(text).timestamp()
     except (ValueError, OverflowError):

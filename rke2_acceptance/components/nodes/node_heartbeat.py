@@ -110,6 +110,7 @@ class NodeHeartbeat(Observer):
         return ClusterHeartbeats(tuple(heartbeats), nodes.names)
 
     def _query_clock_skew(self, node: Node) -> Query[Skew]:
+        """Measure how far the node's clock differs from the workstation's."""
         return clocks.read_clock_skew((yield clocks.build_clock_request(self.cluster, node.name)))
 
 
@@ -131,6 +132,7 @@ def parse_lease_renew_time(text: str) -> datetime | None:
 
 
 def _parse_lease_item(item: dict[str, Any]) -> tuple[str, datetime | None]:
+    """Return the name of a node's Lease and the time of its last renewal, if any."""
     renewed = kube.get_object_field(item, "spec").get("renewTime")
     return kube.get_object_name(item), None if renewed is None else fields.require_time(
         renewed, "renewTime"

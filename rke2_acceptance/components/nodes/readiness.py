@@ -114,6 +114,7 @@ class StableReadinessCheck:
     def _is_ready_long_enough(
         self, heartbeat: Heartbeat, ready_since: datetime | None, first_observed: datetime
     ) -> bool:
+        """Return whether the node has been Ready long enough, or True if its clock is unknown."""
         required_seconds = self._limits.ready_holds
         # An unknown clock makes the check inconclusive, and polling longer would not change that.
         if isinstance(
@@ -228,4 +229,5 @@ def _list_inconclusive_reasons(heartbeats: Iterable[Heartbeat], limits: Limits) 
 
 
 def _format_time(moment: datetime | None) -> str:
+    """Format a UTC time in ISO 8601, or say that the time is unknown."""
     return f"{moment:%Y-%m-%dT%H:%M:%SZ}" if moment else "an unknown time"

@@ -171,9 +171,11 @@ class Rke2(Observer):
         return values
 
     def _query_server_unit(self, node: str) -> Query[Unit]:
+        """Query the state of the rke2-server systemd unit on a node."""
         return read_unit((yield build_server_unit_request(self.cluster, node)))
 
     def _query_config_exists(self, node: str) -> Query[bool]:
+        """Query whether RKE2's config.yaml exists on a node."""
         find = self.command_on(node, f"sudo -n find {RKE2_CONFIG} -maxdepth 1 -name config.yaml")
         output = require_executed((yield find))
         paths = output.text.splitlines()
@@ -182,11 +184,13 @@ class Rke2(Observer):
         raise unexpected_result_error(output, "find could not determine whether config.yaml exists")
 
     def _query_node_config(self, node: str) -> Query[Rke2NodeConfig]:
+        """Query the permissions of a node's RKE2 configuration directory and its settings."""
         stat = self.command_on(node, f"sudo -n stat -c '%a %U %G %F' {RKE2_CONFIG}")
         folder, values = yield stat, or_unknown(self._query_config_values(node))
         return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
 
     def _query_config_values(self, node: str) -> Query[ConfigValues]:
+        """Read a node's RKE2 configuration files and merge them in load order."""
         find = f"sudo -n find {RKE2_CONFIG} -maxdepth 2 -name '*.y*ml'"
         find_result = yield self.command_on(node, find)
         paths = self.or_placeholder(
@@ -224,6 +228,7 @@ def check_rke2_config(configuration: Rke2ClusterConfig, cluster: Cluster) -> Fin
 
 
 def _check_node_config(settings: Rke2NodeConfig, cluster: Cluster) -> Iterator[Finding]:
+    """Yield a finding for each unexpected permission or setting in a node's RKE2 config."""
     directory, values, network = settings.folder, settings.values, cluster.network
     if not isinstance(directory, Unknown) and directory != _EXPECTED_CONFIG_DIRECTORY:
         observed = sanitize(str(directory or "missing"), 80)

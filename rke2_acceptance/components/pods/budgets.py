@@ -88,6 +88,7 @@ def parse_budgets(text: str) -> tuple[Budget, ...]:
 
 
 def _parse_budget(item: JsonObject) -> Budget:
+    """Parse a PodDisruptionBudget from the Kubernetes API."""
     metadata, status = (
         kube.read_field(item, "metadata", kube.NamespacedObjectMeta),
         kube.read_field(item, "status", _Status),
@@ -107,6 +108,7 @@ def _parse_budget(item: JsonObject) -> Budget:
 
 
 def _parse_selector(spec: JsonObject) -> tuple[Expression, ...] | None:
+    """Return a spec's label selector as match expressions, or None if it has none."""
     if spec.get("selector") is None:
         return None
     exact = kube.read_labels(spec, "selector.matchLabels")

@@ -28,6 +28,7 @@ class Controllers(Observer):
         return tuple(controller for controllers in by_kind for controller in controllers)
 
     def _query_kind(self, kind: str) -> Query[tuple[Controller, ...]]:
+        """List the workloads of one kind, such as Deployment, in all namespaces."""
         result = yield objects.build_list_request(self.cluster, f"/apis/apps/v1/{kind.lower()}s")
         return objects.parse_response(result, lambda text: parse_controllers(text, kind))
 
@@ -72,6 +73,7 @@ def parse_controllers(text: str, kind: str) -> tuple[Controller, ...]:
 
 
 def _parse_controller(item: JsonObject, kind: str) -> Controller:
+    """Parse the name, owner and replica counts of a workload such as a Deployment."""
     if item.get("kind", kind) != kind:
         raise ParseError(f"an item is not a {kind}")
     metadata, status = (

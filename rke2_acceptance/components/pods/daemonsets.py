@@ -53,6 +53,7 @@ def parse_daemonsets(text: str) -> tuple[DaemonSet, ...]:
 
 
 def _parse_daemonset(item: JsonObject) -> DaemonSet:
+    """Parse the name, images and rollout status of a DaemonSet."""
     metadata, status = (
         kube.read_field(item, "metadata", kube.NamespacedObjectMeta),
         kube.read_field(item, "status", _Status),

@@ -43,6 +43,7 @@ class Dns(Observer):
         return tuple((yield [self._lookup(pod, name) for name in names]))
 
     def _lookup(self, pod: ExecTarget, name: str) -> Query[DnsLookup]:
+        """Resolve a name with nslookup inside a pod and return the result."""
         output = read_exec_output(
             (yield pod.build_request("nslookup", name, timeout=self.cluster.limits.dns_lookup))
         )

@@ -58,6 +58,7 @@ class Rollouts(Observer):
         )
 
     def _query_rollout(self, chart: str, image: str, pods_query: Query[PodList]) -> Query[Rollout]:
+        """Query a Helm chart's DaemonSets and the versions that its pods run."""
         daemonsets, pod_list = yield (
             self.observer_for(DaemonSets).all_daemonsets.subquery(),
             pods_query,

@@ -43,6 +43,7 @@ class Component:
 
 
 def _build_component(name: str, selector: str, owner: str, min_pods: int = 1) -> Component:
+    """Describe a kube-system component by its label selector and owning workload."""
     return Component(name, Label(*selector.split("=")), min_pods, f"{_KUBECTL} describe {owner}")
 
 
@@ -175,6 +176,7 @@ def map_pods_to_nodes(pod_list: PodList, component: Component) -> dict[str, str]
 
 
 def _select_pods(pod_list: PodList, component: Component) -> list[Pod]:
+    """Return the kube-system pods that have the component's label."""
     return [
         pod
         for pod in pod_list.pods
@@ -183,11 +185,13 @@ def _select_pods(pod_list: PodList, component: Component) -> list[Pod]:
 
 
 def _build_no_pods_finding(component: Component) -> Finding:
+    """Return the finding that a kube-system component has no pods."""
     observed = f"{component.name}: no pod in {SYSTEM_NAMESPACE} has the label {component.selector}"
     return Finding(observed, hint=Diagnose(component.hint))
 
 
 def _check_one_ready_pod(pods: Iterable[Pod], component: Component, node: str) -> Iterator[Finding]:
+    """Yield a finding unless the component has exactly one pod on the node, and it is Ready."""
     node_pods = [pod for pod in pods if pod.node == node]
     if not node_pods:
         yield Finding(
@@ -208,6 +212,7 @@ def _check_one_ready_pod(pods: Iterable[Pod], component: Component, node: str) -
 
 
 def _build_not_ready_finding(component: Component, pod: Pod) -> Finding:
+    """Return the finding that a pod of a kube-system component is not Ready."""
     name, node = sanitize(pod.name, _MAX_TEXT_LENGTH), sanitize(pod.node, _MAX_TEXT_LENGTH)
     hint = f"{_KUBECTL} describe pod {name}"
     if pod.phase == "Running" and not pod.deleting:
@@ -218,6 +223,7 @@ def _build_not_ready_finding(component: Component, pod: Pod) -> Finding:
 
 
 def _build_unknown_node_finding(component: Component, pod: Pod) -> Finding:
+    """Return the finding that a pod is not bound to any node of the inventory."""
     location = (
         f"`{sanitize(pod.node, _MAX_TEXT_LENGTH)}`, which is not in the inventory"
         if pod.node

@@ -205,6 +205,7 @@ def _check_vm_host(
 
 
 def _build_host_finding(host: AnsibleHost, observed: str, expected: str) -> Finding:
+    """Return the finding that a host in Ansible's inventory has an unexpected value."""
     return Finding(f"Ansible's {host.name} has {observed}", expected=f"must be {expected}")
 
 

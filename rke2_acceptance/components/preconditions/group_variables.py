@@ -117,6 +117,7 @@ def _get_literal_value(
 
 
 def _as_strings(value: VariableValue) -> tuple[str, ...]:
+    """Return an Ansible variable's value as a tuple, wrapping a single string."""
     return (value,) if isinstance(value, str) else value
 
 
@@ -187,6 +188,7 @@ def check_network_settings_consistent(cluster: Cluster) -> Findings:
 
 
 def _list_network_inconsistencies(cluster: Cluster) -> Iterator[str]:
+    """Yield a message for each conflict among the inventory's addresses and networks."""
     network = cluster.network
     for name, address in (
         ("the VIP", network.vip),

@@ -104,6 +104,7 @@ class Proxmox(Observer):
     def _query_vm_snapshots(
         self, machine: str, vm: Vm, node: ProxmoxNode, snapshot_name: str
     ) -> Query[VmSnapshots]:
+        """Query a Proxmox host for a VM's snapshots and the state and time of the named one."""
         # root needs no sudo, and a Proxmox node has no sudo by default.
         qm = "qm" if node.user == "root" else "sudo -n qm"
         # The rest of the VM's configuration must not leave the Proxmox node.
@@ -288,4 +289,5 @@ def summarize_vm_snapshots(snapshots: ProxmoxSnapshots, cluster: Cluster) -> dic
 
 
 def _format_time(time: datetime) -> str:
+    """Format a UTC time in ISO 8601, to the second."""
     return f"{time:%Y-%m-%dT%H:%M:%SZ}"

@@ -96,6 +96,7 @@ def parse_jump_host(arguments: str) -> JumpHost:
 
 
 def _split_arguments(text: str) -> list[str]:
+    """Split SSH arguments as a shell would, or raise JumpHostError on unbalanced quotes."""
     try:
         return shlex.split(text)
     except ValueError:

@@ -115,6 +115,7 @@ class ResetStep:
         return None
 
     def _wait_until_finished(self) -> ResetVerdict:
+        """Wait until RKE2's cluster reset has ended on the node."""
         limit = self._context.cluster.limits.cluster_reset
         verdict = ResetVerdict(ResetState.RUNNING, "it has not been observed yet")
 
@@ -131,10 +132,12 @@ class ResetStep:
         return verdict
 
     def _fetch_reset_run(self) -> ResetRun:
+        """Fetch the current state and output of the cluster reset, retrying once."""
         resets = ClusterResets(self._context.cluster, self._context.client)
         return self._context.retry_once(
             lambda: resets.reset_run.refresh(self._node, self._context.run)
         )
 
     def _read_output(self) -> list[str]:
+        """Return the last lines that the cluster reset printed."""
         return [line.text for line in self._fetch_reset_run().lines[-_MAX_LOGGED_LINES:]]

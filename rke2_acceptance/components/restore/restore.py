@@ -115,6 +115,7 @@ class RestoreDrill:
         verify_snapshot_copies(self.context, self.snapshot)
 
     def _check_health(self) -> Findings:
+        """Return a finding for each health problem of the control plane."""
         return check_control_plane_health(self.cluster, self.context.client)
 
     def _record_initial_state(self) -> None:
@@ -144,6 +145,7 @@ class RestoreDrill:
         )
 
     def _describe_expected_impact(self) -> list[str]:
+        """Return the lines that tell the operator what the etcd restore will disrupt."""
         until = f"{self.first_server.name} serves the snapshot"
         limit = self.cluster.limits.cluster_reset
         return [
@@ -180,6 +182,7 @@ class RestoreDrill:
             self.seal.seal_peer(peer)
 
     def _wait_for_closed_ports(self) -> str:
+        """Wait until every server's API and etcd ports are closed, and return a summary."""
         ports, nodes = Ports(self.cluster, self.context.client), self.cluster.control_planes
         self.context.wait_until_passes(
             lambda: check_all(
@@ -228,6 +231,7 @@ class RestoreDrill:
             recovery.finish(failure, f"{summary}, the databases untouched, undo timer removed")
 
     def _wait_until_healthy(self) -> None:
+        """Wait until all control-plane nodes are healthy again, and log that they are."""
         self._wait_for(self._check_health, "all three control planes are back", is_first_start=True)
         self.context.log("health after", state="done")
 

@@ -179,6 +179,7 @@ class ServerSeal:
             recovery.remove_step_units(node)
 
     def _build_step(self, title: str, node: Node, subcommand: str, *arguments: str) -> Step:
+        """Build a step that runs `seal.sh`, which guards stopped servers during a restore."""
         limit = self.context.cluster.limits.server_stop
         return Step(
             title,

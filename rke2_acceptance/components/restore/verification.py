@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 
 def _build_stop_finding(observed: str, *details: str, where: str = "") -> Finding:
+    """Return a finding that tells the operator to stop and use the recovery options."""
     hint = "STOP, start nothing more; runbook F6-3, recovery options"
     return Finding(observed, where=where, details=details, hint=hint)
 
@@ -121,6 +122,7 @@ def check_voting_members(
 
 
 def _format_members(members: Sequence[Member]) -> str:
+    """Join the names of etcd members, marking learners and unstarted members."""
     names = (
         f"{member.name or 'unstarted'}{' (learner)' if member.learner else ''}"
         for member in members
@@ -142,6 +144,7 @@ def check_members_rejoined(
 
 
 def _check_member_names_changed(membership: Membership, old_names: frozenset[str]) -> Findings:
+    """Return a finding if any etcd member still has its name from before the restore."""
     old = {
         member.name
         for view in membership.views
@@ -175,6 +178,7 @@ def check_services_unchanged(host: str, before: ServerServices, after: ServerSer
 
 
 def _format_unit_state(unit: Unit) -> str:
+    """Format a systemd unit's load, active and unit file states for a message."""
     return f"{unit.load}, {unit.active} ({unit.sub}), {unit.file_state or 'without a unit file'}"
 
 

@@ -94,12 +94,14 @@ def parse_namespace_names(text: str) -> frozenset[str]:
 
 
 def _format_object_name(item: fields.JsonObject) -> str:
+    """Format a Kubernetes object as its kind followed by its namespace and name."""
     parsed = convert_json(item, _Object)
     prefix = parsed.metadata.namespace and f"{parsed.metadata.namespace}/"
     return f"{parsed.kind} {prefix}{kube.get_object_name(item)}"
 
 
 def _is_cni_daemonset(item: fields.JsonObject) -> bool:
+    """Return whether a DaemonSet's name or host mounts identify it as a CNI plugin."""
     spec = kube.get_object_field(
         kube.get_object_field(kube.get_object_field(item, "spec"), "template"), "spec"
     )

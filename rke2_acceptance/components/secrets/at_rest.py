@@ -326,4 +326,5 @@ def require_encryption_checked_first(
 
 
 def _list_timestamps(checks: Iterable[Mapping[str, Any]], key: str) -> list[int]:
+    """Return the integer timestamps that the recorded checks store under the key."""
     return [check[key] for check in checks if isinstance(check.get(key), int)]

@@ -231,6 +231,7 @@ class SharedStopFile:
         )
 
     def _run_on_bastion(self, command: str, stdin: bytes | None = None) -> Result:
+        """Run a command on the bastion, bypassing the cache, and return its result."""
         timeout = self.cluster.limits.command
         request = HostCommand(self.cluster.bastion.name, command, timeout, stdin=stdin)
         return self.client.refresh([request])[request]
@@ -262,6 +263,7 @@ def build_cleanup_stop_finding(
 
 
 def _format_deletion_instructions(credential: Credential) -> tuple[str, ...]:
+    """Return the lines that explain how to delete a credential and what that affects."""
     return (
         f"delete it: {credential.delete_command}",
         f"or: `{credential.authorize_command}`",

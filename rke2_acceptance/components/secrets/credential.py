@@ -84,6 +84,7 @@ class CredentialCleanup:
         return check_admin_password_encrypted(stored)
 
     def _read_stored_secret(self, secret: SecretRef) -> StoredSecret:
+        """Read how a Secret is stored in etcd, bypassing the cache."""
         return SecretsAtRest(self.cluster, self.client).stored_secret.refresh(secret)
 
     def _check_and_stop_if_exposed(self, credential: Credential) -> Findings:

@@ -65,6 +65,7 @@ class DryRunCredentialCleanup(CredentialCleanup):
     def _write_shared_event(
         self, credential: Credential, event: CleanupStopEvent, reason: str, uid: str
     ) -> None:
+        """Add the command that records a CLEANUP STOP event on the bastion to the plan."""
         command = SharedStopFile(self.cluster, self.client, credential.gate).write_command
         self.dry_run_client.announce_change(
             f"record on the bastion that CLEANUP STOP is {event}", command

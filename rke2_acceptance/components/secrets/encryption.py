@@ -134,6 +134,7 @@ class Encryption(Observer):
         )
 
     def _build_server_commands(self, command: str) -> dict[str, HostCommand]:
+        """Return a request to run the command on each control-plane node, by node name."""
         return {
             node.name: self.command_on(node.name, command) for node in self.cluster.control_planes
         }
@@ -163,6 +164,7 @@ def parse_encryption_status(text: str) -> EncryptionStatus:
 
 
 def _parse_text_status(text: str) -> EncryptionStatus:
+    """Parse the plain text output of `rke2 secrets-encrypt status`."""
     if text.strip() == "Encryption Status: Disabled, no configuration file found":
         return EncryptionStatus(stage="", active="")
     if (match := _STATUS_TEXT_PATTERN.fullmatch(text)) is None:

@@ -118,6 +118,7 @@ class ProbeSecret:
         return "it still exists" if version else ""
 
     def _build_kubectl_command(self, arguments: str, stdin: bytes | None = None) -> HostCommand:
+        """Build a kubectl command for the test Secret's namespace, to run on the first server."""
         timeout = self.cluster.limits.kubectl
         node = self.cluster.first_control_plane.name
         return HostCommand(

@@ -70,6 +70,7 @@ def _normalize_script(text: str) -> str:
 
 
 def _expand_variables(text: str, values: dict[str, str]) -> str:
+    """Replace the known shell variables in the text, and leave the others unchanged."""
     return _VARIABLE_REFERENCE.sub(
         lambda name: values.get(name["bare"] or name["braced"], name[0]), text
     )

@@ -171,6 +171,7 @@ def _check_values_match(*comparisons: tuple[str, object, object]) -> Iterator[st
 
 
 def _format_value(value: object) -> str:
+    """Format a keepalived setting for a message, or return "not set" if it is empty."""
     if value is None or value == "":
         return "not set"
     return f"{value:g}" if isinstance(value, float) else sanitize(str(value), 80)

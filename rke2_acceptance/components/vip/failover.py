@@ -57,6 +57,7 @@ class VipFailover(Drill):
         return self.owner
 
     def _find_owner_and_successor(self) -> tuple[Node, Node]:
+        """Return the node that holds the virtual IP and the node that should take it over."""
         status = self.vip.status()
         if not status.holders:
             raise InconclusiveError("no control plane is known to hold the VIP")
@@ -86,6 +87,7 @@ class VipFailover(Drill):
         return [self._build_keepalived_step("start")]
 
     def _build_keepalived_step(self, verb: str) -> Step:
+        """Build the drill step that starts or stops keepalived on the VIP's original holder."""
         limit = self.context.cluster.limits.command
         return Step(f"{verb} keepalived", self.owner, f"systemctl {verb} {KEEPALIVED_UNIT}", limit)
 
@@ -99,11 +101,13 @@ class VipFailover(Drill):
         return f"keepalived is stopped and {vip} is gone from {self.owner.name}"
 
     def _check_keepalived_stopped(self) -> Findings:
+        """Return a finding unless keepalived has stopped on the VIP's original holder."""
         unit = self.units.keepalived(self.owner)
         finding = Finding(f"keepalived is {unit.active} after its stop", where=self.owner.name)
         return () if unit.active in {"inactive", "failed"} else (finding,)
 
     def _check_vip_released(self) -> Findings:
+        """Return a finding if the virtual IP is still on its original holder."""
         status = self.vip.status()
         if self.owner.name not in status.holders:
             return ()
@@ -121,6 +125,7 @@ class VipFailover(Drill):
         )
 
     def _check_vip_on_successor(self) -> Findings:
+        """Return a finding unless only the node that should take over holds the virtual IP."""
         status = self.vip.status()
         if status.holders == (self.successor.name,):
             return ()
@@ -144,12 +149,14 @@ class VipFailover(Drill):
         self.messages.undone = f"keepalived runs on {count} of {count}, VIP on {', '.join(holders)}"
 
     def _wait_until_passes(self, check: Callable[[], Findings], description: str) -> None:
+        """Repeat the check until it passes or the time limit for a VIP failover expires."""
         self.context.wait_until_passes(
             check, description, within=self.context.cluster.limits.vip_failover
         )
 
 
 def _build_misplaced_vip_finding(status: VipStatus, expectation: str, node: Node) -> Finding:
+    """Return the finding that the virtual IP is not where it is expected."""
     holders = ", ".join(status.holders)
     return Finding(
         f"the VIP is on {holders or 'no node'}",

@@ -211,6 +211,7 @@ class Keepalived(Observer):
         return tuple(path for path in paths if path in texts)
 
     def _expand_glob(self, node: str, pattern: str) -> Query[list[str]]:
+        """List the files on a node that match a keepalived `include` pattern."""
         directory, name = posixpath.split(pattern)
         if _GLOB_CHARACTERS & set(directory) or "{" in name:
             raise ParseError(

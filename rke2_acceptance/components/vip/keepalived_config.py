@@ -88,6 +88,7 @@ def parse_keepalived_config(statements: tuple[ConfigStatement, ...]) -> Keepaliv
 
 
 def _parse_vrrp_script(block: ConfigStatement, default_user: str) -> CheckScript:
+    """Parse a `vrrp_script` block of keepalived.conf, applying keepalived's defaults."""
     body = list(block.body or ())
     if (command := _get_value(body, "script", str, None)) is None:
         raise ParseError("a vrrp_script names no script")
@@ -108,6 +109,7 @@ def _parse_vrrp_script(block: ConfigStatement, default_user: str) -> CheckScript
 
 
 def _parse_vrrp_instance(block: ConfigStatement) -> VrrpInstance:
+    """Parse a `vrrp_instance` block of keepalived.conf, applying keepalived's defaults."""
     body = list(block.body or ())
     # keepalived clears nopreempt and preempt_delay of an instance that begins as master.
     backup = _get_value(body, "state", str, "") != "MASTER"
@@ -136,6 +138,7 @@ def _parse_vrrp_instance(block: ConfigStatement) -> VrrpInstance:
 
 
 def _parse_tracked_script(statement: ConfigStatement) -> TrackedScript:
+    """Parse the script name and optional weight of a `track_script` entry."""
     match statement.tokens:
         case [name]:
             return TrackedScript(name)
@@ -145,6 +148,7 @@ def _parse_tracked_script(statement: ConfigStatement) -> TrackedScript:
 
 
 def _get_block_name(block: ConfigStatement) -> str:
+    """Return the name of a keepalived.conf block, which must have exactly one."""
     if len(block.tokens) != 2:
         raise ParseError(f"a {block.key} block does not have exactly one name")
     return block.tokens[1]
@@ -172,18 +176,21 @@ def _get_value(
 
 
 def _parse_integer(text: str) -> int:
+    """Parse a signed integer of at most six digits, or raise ParseError."""
     if not re.fullmatch("[-+]?[0-9]{1,6}", text):
         raise ParseError("a number is invalid")
     return int(text)
 
 
 def _parse_seconds(text: str) -> float:
+    """Parse a finite, non-negative number of seconds, or raise ParseError."""
     if not 0 <= (value := _convert_value(float, text)) < math.inf:
         raise ParseError("a duration is invalid")
     return value
 
 
 def _parse_address(text: str) -> str:
+    """Validate an IP address and return it in its canonical form."""
     return str(_convert_value(ip_address, text))
 
 

@@ -173,6 +173,7 @@ def _build_statement_tree(lines: Iterable[list[Token]]) -> tuple[ConfigStatement
 
 
 def _build_line_statements(line_tokens: list[str]) -> list[ConfigStatement]:
+    """Return a list with one statement for the line's tokens, or none for an empty line."""
     return [ConfigStatement(tuple(line_tokens))] if line_tokens else []
 
 

@@ -107,6 +107,7 @@ class Vip(Observer):
         )
 
     def _query_node_status(self, node: str) -> Query[NodeVipStatus]:
+        """Query whether a node holds the virtual IP and whether its API server is ready."""
         addresses, readyz = yield (
             or_unknown(self._query_vip_addresses(node)),
             build_local_readyz_command(self.cluster, node),
@@ -114,6 +115,7 @@ class Vip(Observer):
         return NodeVipStatus(node, addresses, value_or_unknown(lambda: read_local_readyz(readyz)))
 
     def _query_vip_addresses(self, node: str) -> Query[tuple[InterfaceAddress, ...]]:
+        """List the interface addresses of a node that equal the virtual IP."""
         result = yield self.command_on(node, "ip -j -4 addr show")
         addresses = parse_stdout(require_success(result), parse_interface_addresses)
         return tuple(entry for entry in addresses if entry.address == self.cluster.network.vip)
@@ -199,6 +201,7 @@ def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findin
 def _build_multiple_holders_finding(
     status: VipStatus, preferred_node: str, cluster: Cluster
 ) -> Finding:
+    """Return the finding that several nodes hold the virtual IP, with a line per node."""
     details = []
     for node_status in status.nodes:
         priority = cluster.node(node_status.node).vip_priority

@@ -189,5 +189,6 @@ def check_node_untainted(
 
 
 def _format_taint(taint: Taint) -> str:
+    """Format a node taint as `key=value:effect`."""
     value = f"={taint.value}" if taint.value else ""
     return sanitize(f"{taint.key}{value}:{taint.effect}", _MAX_TEXT_LENGTH)

@@ -127,6 +127,7 @@ class WorkerDrain(WorkerDrill):
         return target
 
     def _check_other_workers_available(self) -> Findings:
+        """Return findings unless the other workers can take the drained node's pods."""
         heartbeats = self.heartbeats.for_all_nodes().heartbeats
         others = {
             worker.name: worker
@@ -171,6 +172,7 @@ class WorkerDrain(WorkerDrill):
         return [self.drain_step]
 
     def _get_drain_run(self) -> DrainRun:
+        """Return the state and output of the `kubectl drain` command that this drill started."""
         return self.drains.for_unit(self.first_server, self.context.get_step_unit(self.drain_step))
 
     def confirm_fault(self) -> str:
@@ -180,6 +182,7 @@ class WorkerDrain(WorkerDrill):
         return f"{name} is cordoned and tainted {UNSCHEDULABLE_TAINT}"
 
     def _check_cordoned(self) -> Findings:
+        """Return a finding unless the worker that is being drained is cordoned."""
         run, findings = (
             self._get_drain_run(),
             check_node_cordoned(self.nodes.node_object(self.target), self.target),
@@ -231,6 +234,7 @@ class WorkerDrain(WorkerDrill):
         return ()
 
     def _check_and_log_drain(self) -> Findings:
+        """Return findings unless the drain succeeded, and log its outcome and output."""
         run, uids = self._get_drain_run(), {pod.uid for pod in self.pods_to_evict}
         remaining = [pod for pod in self.pods.on_node(self.target) if pod.uid in uids]
         findings = check_drain_succeeded(run, self.target, remaining, self.budgets.all_budgets())

@@ -25,6 +25,7 @@ def list_evictable_pods(pods: Iterable[Pod]) -> tuple[Pod, ...]:
 
 
 def _is_daemonset_pod(pod: Pod) -> bool:
+    """Return whether a DaemonSet controls the pod."""
     return pod.controller is not None and pod.controller.kind == "DaemonSet"
 
 
@@ -136,6 +137,7 @@ def require_all_replicas_ready(pods: Iterable[Pod], controllers: Sequence[Contro
 
 
 def _build_missing_replicas_finding(controller: Controller, ready: int, qualifier: str) -> Finding:
+    """Return the finding that a workload has fewer ready replicas than it wants."""
     observed = f"{controller} has {ready} of {controller.desired} replicas ready {qualifier}"
     return Finding(
         observed,

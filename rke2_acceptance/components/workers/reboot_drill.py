@@ -72,6 +72,7 @@ class WorkerReboot(WorkerDrill):
         return target
 
     def _read_boot_identity(self) -> reboot.BootIdentity:
+        """Read the worker's boot ID, machine ID and Kubernetes Node UID."""
         registered_node, machine = (
             self.nodes.node_object(self.target),
             self.machines.identity(self.target),
@@ -99,6 +100,7 @@ class WorkerReboot(WorkerDrill):
         return [self.reboot_step]
 
     def _get_reboot_run(self) -> reboot.RebootRun:
+        """Return the state of the reboot command that this drill started on the worker."""
         assert self.reboot_step is not None
         return self.reboots.for_unit(self.target, self.context.get_step_unit(self.reboot_step))
 
@@ -126,6 +128,7 @@ class WorkerReboot(WorkerDrill):
         return f"{name} is up again: node and API have a new boot id"
 
     def _check_rebooted(self, get_run: Callable[[], reboot.RebootRun]) -> Findings:
+        """Return findings unless both the machine and its Node object report a new boot."""
         return check_all(
             lambda: reboot.check_machine_rebooted(get_run(), self.previous_boot, self.target),
             lambda: reboot.check_node_reports_new_boot(
@@ -134,6 +137,7 @@ class WorkerReboot(WorkerDrill):
         )
 
     def _check_cilium_agent_ready(self) -> Findings:
+        """Return findings unless the rebooted worker has exactly one Ready Cilium agent."""
         return check_one_ready_pod_per_node(self.pods.via_api(), CILIUM_AGENT, [self.target])
 
     def check_during_fault(self) -> Findings:
@@ -211,6 +215,7 @@ class WorkerReboot(WorkerDrill):
         )
 
     def _check_no_reboot_in_progress(self) -> Findings:
+        """Return findings if a reboot of the worker was requested and has not completed."""
         if self.reboot_step is None or not self.context.was_attempted(self.reboot_step):
             return ()
         run = self._get_reboot_run()

@@ -84,6 +84,7 @@ class AvailabilityMonitor:
         return self._sampler.stop()
 
     def _record_results(self, availability: Availability) -> None:
+        """Log the API availability totals and store them with an SVG timeline for the report."""
         totals = availability.to_log_fields()
         self.log(file=self.samples.name, sha256=self.samples.sha256, totals=totals)
         self.record("availability", totals)

@@ -201,6 +201,7 @@ def _check_renewable(
 
 
 def _find_first_to_expire(pem: str) -> x509.Certificate:
+    """Return the certificate in a PEM chain that expires first."""
     chain = x509.load_pem_x509_certificates(pem.encode())
     return min(chain, key=lambda certificate: certificate.not_valid_after_utc)
 
@@ -211,10 +212,12 @@ def _count_days(ctx: HealthContext, expiry: datetime) -> int:
 
 
 def _describe_expiry(ctx: HealthContext, expiry: datetime) -> str:
+    """Return a phrase that says when a certificate expires or expired."""
     if expiry <= ctx.now:
         return f"expired on {expiry:%Y-%m-%d}"
     return f"expires in {format_count(_count_days(ctx, expiry), 'day')}, on {expiry:%Y-%m-%d}"
 
 
 def _record_days_remaining(ctx: HealthContext, host: str, days: int, minimum: float) -> None:
+    """Record the days until a host's certificate expires as a measurement."""
     ctx.record(Measurement("certificate_lifetime", days, "days", host, minimum, trend=True))

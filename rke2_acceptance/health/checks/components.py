@@ -67,14 +67,17 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
 
 
 def _request_vip_readiness(cluster: Cluster) -> KubeGet:
+    """Build the request for the API server's /readyz through the virtual IP."""
     return KubeGet("/readyz", cluster.limits.api_request)
 
 
 def _request_readiness(cluster: Cluster, node: Node) -> Request:
+    """Build the command that requests /readyz from a node's own API server."""
     return localize_request(cluster, build_local_readyz_command(cluster, node.name))
 
 
 def _request_metrics(cluster: Cluster, node: Node) -> Request:
+    """Build the command that reads selected metrics from a node's own API server."""
     request = build_local_readyz_command(cluster, node.name)
     command = f"{request.command.removesuffix('/readyz')}/metrics | grep -E '^({_API_SERIES})'"
     return localize_request(cluster, replace(request, command=command))
@@ -227,6 +230,7 @@ def _check_share(
 
 
 def _parse_metrics(text: str) -> _Series:
+    """Parse Prometheus metrics into tuples of name, labels and value."""
     series = [(name, labels, float(value)) for name, labels, value in _SAMPLE.findall(text)]
     if not series:
         raise ParseError("the response has no metrics")
@@ -259,4 +263,5 @@ def _warn(code: str, name: str, message: str, symptom_of: tuple[str, ...] = ()) 
 
 
 def _format_journal_command(name: str) -> str:
+    """Return the hint that shows how to read the RKE2 journal on the named node."""
     return f"on {name}: sudo journalctl -u 'rke2-*' -n 100"

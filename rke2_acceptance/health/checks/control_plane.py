@@ -108,6 +108,7 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _shorten_host_name(host: str) -> str:
+    """Return the host name in lower case and without its domain."""
     return host.lower().partition(".")[0]
 
 

@@ -213,6 +213,7 @@ def _check_database(
 
 
 def _describe_size(member: Member) -> str:
+    """Format an etcd member's database size, the part in use and its quota."""
     size, in_use, quota = map(format_size, (member.size, member.in_use, member.quota))
     return f"{member.node.name}: {size} on disk, {in_use} in use, quota {quota}"
 

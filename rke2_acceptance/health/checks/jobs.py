@@ -60,18 +60,22 @@ class _Job(Object, frozen=True):
 
     @property
     def started(self) -> datetime:
+        """Return when the Job started, or when it was created if it has not started."""
         return self.status.start_time or self.metadata.creation_timestamp
 
     @property
     def failed(self) -> bool:
+        """Return whether the Job's Failed condition is true."""
         return self.status.find("Failed", "True") is not None
 
     @property
     def complete(self) -> bool:
+        """Return whether the Job's Complete condition is true."""
         return self.status.find("Complete", "True") is not None
 
     @property
     def installs_chart(self) -> bool:
+        """Return whether this is one of RKE2's Helm install Jobs in kube-system."""
         return str(self.metadata).startswith(f"kube-system/{_HELM_JOB_PREFIX}")
 
 

@@ -173,6 +173,7 @@ def _check_raid(node: Node, mdstat: str) -> Iterator[Finding]:
 
 
 def _get_boot_time(files: dict[str, str]) -> float:
+    """Return a node's boot time as Unix time, from the contents of its /proc/stat."""
     return float(re.findall(r"btime (\d+)", files["/proc/stat"])[0])
 
 

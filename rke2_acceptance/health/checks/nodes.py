@@ -148,6 +148,7 @@ def check_heartbeats(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _build_node_down_finding(code: str, name: str, message: str, **fields: Any) -> Finding:
+    """Return a finding that a node is down, with commands to diagnose it."""
     describe = Reference(name).kubectl("describe", "node")
     return Finding(
         code,

@@ -54,6 +54,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
 
 
 def _request_oom_kills(cluster: Cluster, node: Node) -> HostCommand:
+    """Build the command that reads a node's OOM kill counter from /proc/vmstat."""
     return HostCommand(node.name, "grep oom_kill /proc/vmstat", cluster.limits.command)
 
 
@@ -138,6 +139,7 @@ def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
 
 
 def _is_crash_looping(ctx: HealthContext, container: Container) -> bool:
+    """Return whether a container is in CrashLoopBackOff or keeps failing soon after starting."""
     if container.state.waiting and container.state.waiting.reason == "CrashLoopBackOff":
         return True
     # Between two back-offs, the container is briefly running or terminated.

@@ -132,6 +132,7 @@ def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Itera
 
 
 def _build_finding(code: str, subject: str, message: str, fix: str) -> Finding:
+    """Return a finding about node versions that marks the cluster as at risk."""
     return Finding(
         code,
         subject,

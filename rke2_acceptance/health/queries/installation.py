@@ -95,9 +95,11 @@ class _LocalizingClient:
     client: Client
 
     def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
+        """Send the requests, adapted to this RKE2 installation, and allow cached results."""
         return self._send_localized(self.client.send, requests)
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
+        """Send the requests, adapted to this RKE2 installation, and bypass the cache."""
         return self._send_localized(self.client.refresh, requests)
 
     def _send_localized(
@@ -105,6 +107,7 @@ class _LocalizingClient:
         send: Callable[[Sequence[Request]], Mapping[Request, Result]],
         requests: Sequence[Request],
     ) -> Mapping[Request, Result]:
+        """Adapt and send the requests, and key the results by the original requests."""
         localized = {request: localize_request(self.cluster, request) for request in requests}
         results = send(list(localized.values()))
         return {request: results[sent] for request, sent in localized.items()}

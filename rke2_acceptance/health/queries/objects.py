@@ -201,6 +201,7 @@ def decode(text: str, kind: type[StructT]) -> StructT:
 
 
 def _drop_nulls(value: object) -> object:
+    """Return a copy of a JSON value without the object keys whose value is null."""
     if isinstance(value, dict):
         return {key: _drop_nulls(item) for key, item in value.items() if item is not None}
     return list(map(_drop_nulls, value)) if isinstance(value, list) else value

@@ -159,6 +159,7 @@ def get_pods(ctx: HealthContext) -> list[Pod]:
 
 @lru_cache(maxsize=1)
 def _read_pods(client: Pager, first_page: Result) -> list[Pod]:
+    """Read all pages of the pod list, and raise ParseError if it is empty."""
     pods = list(map(_summarize, read_pages(client, first_page, _Pod)))
     if not pods:
         raise ParseError("the list has no pod, although kube-system always has some")

@@ -30,6 +30,7 @@ def read_platform_namespaces(value: YamlValue) -> tuple[str, ...] | None:
 
 
 def _read_namespace(value: YamlValue) -> str:
+    """Read and validate a namespace name or wildcard pattern from the inventory."""
     name = values.read_text(value)
     if not _NAMESPACE_PATTERN.fullmatch(name):
         raise value.location.error(
@@ -40,6 +41,7 @@ def _read_namespace(value: YamlValue) -> str:
 
 
 def _read_waiver(value: YamlValue) -> Waiver:
+    """Read a waiver, which accepts a health finding until a date, from the inventory."""
     row = value.as_table(("check", "object", "who", "until"))
     check = _read_check_or_code(row.require("check"))
     object_pattern, who = (values.read_text(row.require(key)) for key in ("object", "who"))

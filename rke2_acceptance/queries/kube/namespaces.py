@@ -85,6 +85,7 @@ def parse_namespaces(text: str) -> tuple[Namespace, ...]:
 
 
 def _convert_namespace(item: JsonObject) -> Namespace:
+    """Convert a Namespace's JSON from the Kubernetes API to a Namespace object."""
     metadata, terminating = (
         kube.read_field(item, "metadata", _Metadata),
         kube.is_being_deleted(item),

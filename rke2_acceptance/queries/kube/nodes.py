@@ -178,6 +178,7 @@ def parse_node(text: str) -> RegisteredNode:
 
 
 def _convert_node(item: JsonObject) -> RegisteredNode:
+    """Convert a Node's JSON from the Kubernetes API to a RegisteredNode."""
     spec, info = (
         kube.read_field(item, "spec", _Spec),
         kube.read_field(item, "status.nodeInfo", _NodeInfo),

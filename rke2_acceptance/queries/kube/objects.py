@@ -140,4 +140,5 @@ def _describe_failure(result: Result) -> str:
 
 
 def _decode_body(response: HttpResponse) -> str:
+    """Decode the response body as UTF-8, replacing invalid bytes."""
     return response.body.decode(errors="replace")

@@ -265,6 +265,7 @@ def _list_state_reasons(container: JsonObject) -> list[str]:
 
 
 def _convert_container(status: JsonObject) -> Container:
+    """Convert one entry of a pod's container statuses to a Container."""
     waiting, terminated = _get_container_states(status)
     container, state = (
         convert_json(status, _ContainerStatus),

@@ -135,6 +135,7 @@ def parse_container_log(container: str, text: str) -> tuple[LogEntry, ...]:
 
 
 def _parse_entry(container: str, line: str) -> LogEntry:
+    """Parse a line of a container's log, which must start with a timestamp."""
     if match := _TIMESTAMPED_LINE_PATTERN.fullmatch(line):
         with suppress(ValueError):
             return LogEntry(container, datetime.fromisoformat(match[1]), parse_log_line(match[2]))

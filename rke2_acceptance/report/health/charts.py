@@ -64,6 +64,7 @@ def build_charts(records: Sequence[GateRecord], history: HealthHistory) -> Itera
 
 
 def _build_chart(record: GateRecord, group: Sequence[Measurement], history: CheckHistory) -> Chart:
+    """Build a chart of how a group of health measurements changed over time."""
     drawn = group[:_MAX_SERIES]
     readings = [
         trend.points

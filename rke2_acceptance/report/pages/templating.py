@@ -159,6 +159,7 @@ def _render_page(
     cards: Sequence[Card],
     **context: Any,
 ) -> str:
+    """Render an HTML report template with the gate results and the cluster diagram."""
     boxes = list(
         cluster_diagram.build_node_boxes(
             history.get_nodes_by_role(log.lines, log.latest_records), records, cards

@@ -142,6 +142,7 @@ def _read_details_file(path: Path, gate_ids: Sequence[str]) -> dict[str, dict[st
 
 
 def _parse_detail(key: str, value: document.YamlValue) -> str:
+    """Validate one field of an operator's record of earlier work, and return it as text."""
     if key == "stopped":
         return values.read_choice(value, ("killall", "unit"))
     if key == "result":

@@ -81,6 +81,7 @@ def list_custom_paths(config: pytest.Config) -> list[Path]:
 
 
 def _resolve_path_arguments(config: pytest.Config) -> list[Path]:
+    """Return pytest's path arguments as absolute paths, without any `::` suffix."""
     return [Path(config.invocation_params.dir, arg.split("::")[0]).resolve() for arg in config.args]
 
 

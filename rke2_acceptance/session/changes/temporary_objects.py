@@ -42,6 +42,7 @@ def open_test_secret(run: Run) -> AbstractContextManager[ProbeSecret]:
 
 
 def _create_sandbox(run: Run, wait: Wait, gate_id: str) -> Sandbox:
+    """Create the sandbox that manages a gate's temporary Kubernetes objects."""
     log = partial(_log_step, run, gate_id)
     return Sandbox(
         run.cluster, run.client, run.ledger.run, gate_id, run.client.clear_cache, log, wait

@@ -126,6 +126,7 @@ def register_custom_checks(session: pytest.Session) -> list[pytest.Item]:
 
 
 def _treats_all_tests_as_checks(config: pytest.Config) -> bool:
+    """Return whether this pytest run has cluster options and runs the acceptance suite."""
     return invocation.has_cluster_options(config) and invocation.is_suite_run(config)
 
 

@@ -57,6 +57,7 @@ def _is_inconclusive(error: BaseException) -> bool:
 
 
 def _format_skip_reason(error: BaseException, xfail_reason: str | None) -> str:
+    """Describe why a custom check was skipped or was an expected failure."""
     if xfail_reason is None:
         return f"skipped: {error}".removesuffix(": ")
     if isinstance(error, pytest.xfail.Exception):

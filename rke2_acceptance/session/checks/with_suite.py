@@ -31,6 +31,7 @@ class SuiteModule(pytest.Module):
     """A file of the suite in a run whose rootdir and import mode are another project's."""
 
     def _getobj(self) -> ModuleType:
+        """Import a built-in test module under a private name, with assertion rewriting."""
         # Many of the suite's files share a base name, which pytest's default import mode refuses.
         name = ".".join(
             ["rke2_suite", *self.path.relative_to(_SUITE_TESTS_DIR).with_suffix("").parts]

@@ -187,6 +187,7 @@ class _PlanBuilder:
         return batches
 
     def _plan_gate(self, gate: Gate, item: pytest.Item, batch: list[Request]) -> PlanSection:
+        """Dry-run one gate's test and add the requests that it would send to the plan."""
         requests = list_gate_requests(gate, get_node(item), self._cluster)
         reused = [
             request
@@ -290,6 +291,7 @@ class _PlanBuilder:
 
 
 def _reject_deferral(_reason: str) -> NoReturn:
+    """Raise InconclusiveError, because a gate cannot be deferred in a dry run."""
     raise InconclusiveError("a dry run defers nothing")
 
 

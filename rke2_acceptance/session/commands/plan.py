@@ -74,6 +74,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
 
 
 def _format_section(section: PlanSection) -> Iterator[str]:
+    """Yield the lines of `--plan` output for one gate or other section."""
     gate = section.gate
     yield f"{section.key}  {gate.title}" if gate else section.key
     if gate and gate.needs_authorization:
@@ -112,6 +113,7 @@ def _format_conditions(entry: PlanEntry) -> str:
 
 
 def _format_entry(entry: PlanEntry, indent: str) -> Iterator[str]:
+    """Yield the lines of `--plan` output for a note, a change or a batch of reads."""
     if isinstance(entry, PlanNote):
         yield render_placeholders(f"{indent}({entry.text})")
     elif entry.change:
@@ -133,6 +135,7 @@ def _format_batch(prefix: str, requests: Sequence[Request], indent: str) -> Iter
 
 
 def _format_request(request: Request) -> str:
+    """Format a command, API call or TCP probe as one line of `--plan` output."""
     if isinstance(request, ApiGet):
         return (
             f"-> https://{request.address} GET {request.path} (with the administrator's "

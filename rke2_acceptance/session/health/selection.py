@@ -38,6 +38,7 @@ def resolve_checks(values: Iterable[str] | None) -> set[str]:
 
 
 def _resolve_check(name: str) -> str:
+    """Return the ID of the named health check, or raise a usage error with a suggestion."""
     if check := find_check(name):
         return check.id
     similar = get_close_matches(name.lower()[:60], [check.name for check in CHECKS], n=1)

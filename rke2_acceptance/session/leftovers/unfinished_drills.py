@@ -176,6 +176,7 @@ def _find_target_worker(drill: UnfinishedDrill, cluster: Cluster) -> Node | None
 
 
 def _format_recovered_message(workers: Sequence[Node]) -> str:
+    """Return the message that the cluster and the given workers recovered from a drill."""
     names = " and ".join(node.name for node in workers)
     return f"{names} schedulable and Ready, {_RECOVERED_MESSAGE}" if workers else _RECOVERED_MESSAGE
 

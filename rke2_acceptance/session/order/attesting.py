@@ -38,6 +38,7 @@ _MIN_REFERENCE_LENGTH = 6
 
 
 def _usage_error(gate_id: str, reason: str) -> pytest.UsageError:
+    """Return a usage error that says why `--attest` is refused for the gate."""
     return pytest.UsageError(f"--attest: {gate_id} {reason}")
 
 

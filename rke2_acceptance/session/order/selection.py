@@ -81,6 +81,7 @@ def sort_gate_items(items: list[pytest.Item]) -> list[pytest.Item]:
 
 
 def _get_sort_key(item: pytest.Item) -> tuple[int, int]:
+    """Return a key that sorts tests by the order of their gates and then by node."""
     callspec = getattr(item, "callspec", None)
     return _GATE_POSITIONS[lookup_gate_by_key(get_gate_key(item)).id], callspec.indices.get(
         "node", 0

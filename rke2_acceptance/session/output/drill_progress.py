@@ -64,6 +64,7 @@ class DrillProgress:
         )
 
     def _format_footer(self) -> str:
+        """Format the status line with the API's availability and the effect of Ctrl-C."""
         states = set(self._connection_states.values())
         state = "DOWN" if "down" in states else "up" if states == {"up"} else "unknown"
         api = (

@@ -79,6 +79,7 @@ def _format_row(record: GateRecord) -> str:
 
 
 def _format_totals(records: Sequence[GateRecord]) -> Iterator[str]:
+    """Yield one line that counts the health checks by status."""
     statuses = [values.get_status(record) for record in records]
     order = dict.fromkeys((*_STATUSES, *statuses))
     yield "  " + ", ".join(f"{statuses.count(name)} {name}" for name in order if name in statuses)

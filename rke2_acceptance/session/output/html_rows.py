@@ -117,7 +117,7 @@ def _choose_row_report(reports: list[pytest.TestReport]) -> pytest.TestReport:
 
 
 def _format_cells(report: Any) -> list[str]:
-
+    """Return the HTML table cells for one test's row in the pytest-html report."""
     record: GateRecord | None = getattr(report, _ROW_ATTRIBUTE, None)
     if record is None:
         texts = (report.nodeid, str(report.outcome), "", "", "", "")

@@ -52,11 +52,13 @@ class _RedactionPlugin:
 
     @pytest.hookimpl(wrapper=True)
     def pytest_make_collect_report(self) -> Generator[None, Any, Any]:
+        """Disable pytest's truncation of assertion messages during collection."""
         with _disable_assertion_truncation(self._config):
             return (yield)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, Any, Any]:
+        """Disable pytest's truncation of assertion messages for tests that are not gates."""
         if get_gate(item):
             return (yield)
         with _disable_assertion_truncation(self._config):
@@ -64,10 +66,12 @@ class _RedactionPlugin:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        """Redact secrets from a collection report before other plugins see it."""
         _redact_report(report)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> Generator[None]:
+        """Redact secrets from a test report, its properties and its HTML extras."""
         _redact_report(report)
         report.user_properties = [_redact_property(*pair) for pair in report.user_properties]
         for extra in getattr(report, "extras", ()):
@@ -76,6 +80,7 @@ class _RedactionPlugin:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_warning_recorded(self, warning_message: warnings.WarningMessage) -> None:
+        """Redact secrets from a warning before pytest displays it."""
         text = str(warning_message.message)
         if (cleaned := sanitize_output(text)) != text:
             warning_message.message = cleaned
@@ -112,6 +117,7 @@ def _redact_console(config: pytest.Config) -> None:
 
 
 def _redact_log_handler(handler: logging.Handler) -> None:
+    """Make the logging handler redact secrets from every record that it formats."""
     vars(handler)["format"] = lambda record: sanitize_output(type(handler).format(handler, record))
 
 
@@ -127,6 +133,7 @@ def _redact_cache(cache: pytest.Cache) -> None:
 
 
 def _redact_report(report: pytest.TestReport | pytest.CollectReport) -> None:
+    """Redact secrets from a pytest report's failure text, reasons and captured output."""
     if isinstance(report.longrepr, tuple):
         path, line, reason = report.longrepr
         report.longrepr = (path, line, sanitize_output(reason))

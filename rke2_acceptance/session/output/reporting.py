@@ -118,6 +118,7 @@ def report_failed_undo(item: pytest.Item, run: Run) -> None:
 
 
 def _build_junit_properties(record: GateRecord) -> list[tuple[str, object]]:
+    """Return a gate's ID, node, verdict, summary and sign-off as JUnit XML properties."""
     return [
         ("gate", record.gate),
         ("node", record.node or ""),

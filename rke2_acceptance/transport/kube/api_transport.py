@@ -272,6 +272,7 @@ class KubeTransport:
         )
 
     def _fetch_rke2_yaml(self) -> CommandResult:
+        """Read the admin kubeconfig from the first server, treating the output as secret."""
         host, limit = self._cluster.first_control_plane.name, self._cluster.limits.command
         return self._bastion.get_host(host).run(
             HostCommand(host, kubeconfig.READ_RKE2_YAML_COMMAND, limit, secret=True)

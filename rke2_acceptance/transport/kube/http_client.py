@@ -187,6 +187,7 @@ class KubeHttpClient:
             connection.close()
 
     def _connect(self, deadline: Deadline) -> TlsConnection:
+        """Open a TLS connection to the API server through an SSH tunnel on the bastion."""
         channel = self._bastion.open_tunnel(self._address, self._port, deadline.remaining)
         return TlsConnection(channel, self._ssl_context, self._address, deadline)
 

@@ -104,6 +104,7 @@ class AdminCertificate:
 
 
 def _compute_fingerprint(pem: str) -> str:
+    """Return the SHA-256 fingerprint of a PEM certificate in hexadecimal."""
     return x509.load_pem_x509_certificate(pem.encode()).fingerprint(hashes.SHA256()).hex()
 
 

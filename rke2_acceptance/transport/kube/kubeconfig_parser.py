@@ -68,6 +68,7 @@ def extract_credentials(content: bytes) -> KubeconfigCredentials:
 
 
 def _load_yaml(content: bytes) -> dict[str, Any]:
+    """Parse a kubeconfig as a YAML mapping, without quoting its content in errors."""
     try:
         config = yaml.safe_load(content)
     except (yaml.YAMLError, ValueError, RecursionError) as error:
@@ -132,4 +133,5 @@ def _read_embedded_data(fields: dict[str, Any], name: str) -> str:
 
 
 def _build_malformed_error(reason: str) -> UnsupportedKubeconfigError:
+    """Return the error that a file is not a kubeconfig as RKE2 writes it."""
     return UnsupportedKubeconfigError(f"is not the kubeconfig that RKE2 writes: {reason}")

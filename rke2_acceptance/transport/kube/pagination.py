@@ -97,5 +97,6 @@ def _drop_unused_fields(item: dict[str, Any]) -> dict[str, Any]:
 
 
 def _get_continue_token(page: dict[str, Any]) -> str:
+    """Return the token for the next page of a Kubernetes list, or "" on the last page."""
     token = page["metadata"].get("continue")
     return token if isinstance(token, str) else ""

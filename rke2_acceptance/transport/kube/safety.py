@@ -74,4 +74,5 @@ def _is_flag_set(path: str, flag: str) -> bool:
 
 
 def _parse_query(path: str) -> dict[str, list[str]]:
+    """Return the query parameters of a URL path, including those with empty values."""
     return parse_qs(urlsplit(path).query, keep_blank_values=True)

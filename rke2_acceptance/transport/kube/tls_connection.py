@@ -158,9 +158,11 @@ class _RawReader(io.RawIOBase):
         self._connection = connection
 
     def readable(self) -> bool:
+        """Return True, because the stream supports reading."""
         return True
 
     def readinto(self, buffer: WriteableBuffer) -> int:
+        """Read from the TLS connection into the buffer and return the number of bytes read."""
         view = memoryview(buffer).cast("B")
         data = self._connection.recv(len(view))
         view[: len(data)] = data

@@ -139,9 +139,11 @@ class BastionTransport:
             yield
 
     def _report_progress(self, text: str) -> None:
+        """Pass a message to the current progress callback."""
         self.show_progress(text)
 
     def _open_stream(self, address: str, port: int, deadline: Deadline) -> Channel:
+        """Open a TCP stream through the bastion, reconnecting to the bastion if needed."""
         return self._call_with_reconnect(
             deadline, lambda connection: connection.open_stream(address, port, deadline)
         )
@@ -171,6 +173,7 @@ class BastionTransport:
         )
 
     def _open_socket(self, peer: Peer, deadline: Deadline) -> socket.socket:
+        """Open a direct TCP connection to an SSH server, and explain any failure."""
         try:
             stream = socket.create_connection((peer.address, peer.port), deadline.timeout)
         except socket.gaierror as error:
@@ -190,6 +193,7 @@ class BastionTransport:
         return stream
 
     def _open_tunnel_to_peer(self, peer: Peer, deadline: Deadline) -> Channel:
+        """Open a tunnel through the bastion to a host's SSH port, and explain any failure."""
         try:
             return self._open_stream(peer.address, peer.port, deadline)
         except ChannelRefusedError as refusal:
@@ -252,6 +256,7 @@ class HostRunner:
         return self._get_connection(deadline).open_session(deadline)
 
     def _get_connection(self, deadline: Deadline) -> SshConnection:
+        """Return the SSH connection to the host, connecting to its jump host first."""
         if self._via is not None:
             # Connect to the bastion first, so that its backoff is not mistaken for a node timeout.
             self._via.get_connection(deadline)

@@ -87,6 +87,7 @@ class _SendGuard:
         self._closed = False
 
     def _send_user_message(self, message: Message) -> None:
+        """Send an SSH message, unless this channel's close message has already been sent."""
         with self._send_lock:
             if self._closed:
                 return
@@ -206,6 +207,7 @@ class Channel(paramiko.Channel):
         self.close()
 
     def _send_channel_request(self, kind: str, argument: str, *, want_reply: bool) -> None:
+        """Send an SSH channel request of the given type with one string argument."""
         message = build_ssh_message(
             cMSG_CHANNEL_REQUEST, self.remote_chanid, kind, want_reply, argument
         )

@@ -162,6 +162,7 @@ class SshAgent(AgentSSH):
         stream.settimeout(_AGENT_SIGN_TIMEOUT_SECONDS)
 
     def _send_message(self, message: Message | bytes) -> tuple[int, Message]:
+        """Send a request to the SSH agent and return its reply, one thread at a time."""
         with self._request_lock:
             return super()._send_message(message)  # type: ignore[misc,no-any-return]
 

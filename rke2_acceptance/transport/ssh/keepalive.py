@@ -30,6 +30,7 @@ class _Packetizer(Packetizer):
     last_received_at = 0.0
 
     def read_message(self) -> tuple[int, Message]:
+        """Read the next SSH message and record when it arrived."""
         message = super().read_message()
         self.last_received_at = time.monotonic()
         return message
@@ -109,10 +110,12 @@ class KeepaliveTransport(paramiko.Transport):
         self.send_keepalive()
 
     def _parse_request_success(self, message: Message) -> None:
+        """Handle a successful SSH global request and count it as a keepalive reply."""
         super()._parse_request_success(message)  # type: ignore[misc]
         self._on_keepalive_reply()
 
     def _parse_request_failure(self, message: Message) -> None:
+        """Handle a refused SSH global request and count it as a keepalive reply."""
         super()._parse_request_failure(message)  # type: ignore[misc]
         self._on_keepalive_reply()
 

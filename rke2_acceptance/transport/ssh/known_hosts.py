@@ -113,6 +113,7 @@ def format_fingerprint(blob: bytes) -> str:
 
 
 def _strip_port(name: str) -> str:
+    """Return the host of a known_hosts name, which may have the form `[host]:port`."""
     return name.removeprefix("[").partition("]:")[0]
 
 

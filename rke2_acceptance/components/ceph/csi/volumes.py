@@ -165,6 +165,7 @@ def parse_volumes(text: str) -> tuple[Volume, ...]:
 
 
 def _to_volume(item: _Object) -> Volume:
+    """Convert a PersistentVolume from the Kubernetes API to a Volume."""
     spec, annotations = item.spec, convert_json(item.metadata.annotations, dict[str, str])
     return Volume(
         name=item.metadata.name,

@@ -88,6 +88,7 @@ class ArpProbes(Observer):
         return ArpReplies(address, *parse_stdout(result, parse_arping))
 
     def _build_arping_request(self, tool: str, address: object) -> HostCommand:
+        """Build the arping command that detects from the gateway whether an address is in use."""
         # Duplicate address detection (-D) sends no source address. Another owner of the address
         # replies, but this host does not.
         options = (

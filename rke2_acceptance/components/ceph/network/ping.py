@@ -71,6 +71,7 @@ class Pings(Observer):
         )
 
     def _ping(self, node: str, monitor: IPv4Address, options: str = "") -> Query[MonitorPing]:
+        """Ping a Ceph monitor from a node and return the result."""
         command = f"ping -n -c {_PING_COUNT} -W 2 {options}{monitor}"
         request = HostCommand(node, command, self.cluster.limits.ping)
         results = yield {request: request}

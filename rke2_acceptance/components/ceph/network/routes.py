@@ -120,6 +120,7 @@ class Routes(Observer):
         return parse_stdout(require_success(result), parse_interfaces)
 
     def _query_host_routes(self, host: str, targets: Iterable[IPv4Address]) -> Query[HostRoutes]:
+        """Query a host's IPv4 routing table and the route that it uses to each target."""
         requests = {
             target: self.command_on(host, f"ip -j route get {target}") for target in targets
         }
@@ -204,6 +205,7 @@ def parse_interfaces(text: str) -> tuple[Interface, ...]:
 
 
 def _to_interface(link: _Link) -> Interface:
+    """Convert a link from the JSON output of `ip` to an Interface."""
     addresses = tuple(address.local for address in link.addr_info)
     return Interface(link.ifname, "UP" in link.flags, addresses, "NO-CARRIER" not in link.flags)
 

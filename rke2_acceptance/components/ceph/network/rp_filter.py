@@ -107,6 +107,7 @@ def _get_forwarding_interfaces(cluster: Cluster) -> tuple[str, str]:
 
 
 def _read_drop_count(result: Result) -> int:
+    """Parse the number of packets that reverse path filtering dropped from a result."""
     return parse_stdout(require_success(result), parse_drop_counter)
 
 

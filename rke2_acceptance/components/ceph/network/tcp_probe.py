@@ -133,6 +133,7 @@ def check_monitor_ports_open(probes: Sequence[PortProbe], cluster: Cluster) -> F
 
 
 def _check_port_open(probe: PortProbe) -> Problems:
+    """Yield a finding unless the node could connect to the Ceph monitor's port."""
     if isinstance(probe.result, Unknown):
         yield probe.result
     elif probe.result is not TcpResult.OPEN:

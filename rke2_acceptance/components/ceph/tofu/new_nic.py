@@ -261,4 +261,5 @@ def _unknown_until_apply(description: str) -> Unknown:
 
 
 def _format_names(names: Iterable[str]) -> str:
+    """Join the names with commas, each shortened for display."""
     return ", ".join(map(excerpt, names))

@@ -232,8 +232,10 @@ def _check_required_scenarios_ran(report: ConnectivityReport) -> Iterator[str]:
 
 
 def _describe_last_line(report: ConnectivityReport) -> str:
+    """Return a phrase that quotes the last output line of Cilium's connectivity test."""
     return f"its last line is {excerpt(report.last_line)}"
 
 
 def _format_names(names: Iterable[str]) -> str:
+    """Format the first few names as a list, each shortened for display."""
     return format_first_names([*map(excerpt, names)], _MAX_LISTED_NAMES)

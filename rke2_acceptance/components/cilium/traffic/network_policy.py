@@ -150,4 +150,5 @@ def require_policy_drop(flows: Flows, pod: ExecTarget) -> None:
 
 
 def _filter_by_destination(flows: Flows, pod: ExecTarget) -> list[Flow]:
+    """Return the network flows whose destination is the pod."""
     return [flow for flow in flows.flows if str(flow.destination) == str(pod)]

@@ -98,6 +98,7 @@ def query_server_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary]:
 def _summarize_kubeconfig(
     admin: kubeconfig.AdminCertificate, mode: str = "", owner: str = ""
 ) -> KubeconfigSummary:
+    """Return a kubeconfig's server, certificate digests, mode and owner, without its key."""
     digests = {"CA": admin.authority_digest, "client certificate": admin.certificate_digest}
     return KubeconfigSummary(admin.server, digests, mode, owner, admin.where)
 

@@ -67,6 +67,7 @@ class Provisioning(Observer):
         )
 
     def _query_registered_nodes(self) -> Query[NodeList]:
+        """List the nodes that are registered with the Kubernetes API."""
         return objects.parse_response((yield build_node_list_request(self.cluster)), parse_nodes)
 
 

@@ -97,6 +97,7 @@ def parse_marker(text: str) -> Marker:
 
 
 def _parse_timestamp(text: str) -> datetime:
+    """Parse a Kubernetes `creationTimestamp` as a UTC time."""
     try:
         return datetime.strptime(text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC)
     except ValueError:
@@ -104,6 +105,7 @@ def _parse_timestamp(text: str) -> datetime:
 
 
 def _build_kubectl_command(cluster: Cluster, node: Node, arguments: str) -> HostCommand:
+    """Build a command that runs kubectl with the given arguments on a node."""
     return HostCommand(node.name, f"{_KUBECTL} {arguments}", cluster.limits.kubectl)
 
 

@@ -166,6 +166,7 @@ def parse_snapshot_list(text: str) -> tuple[ListedSnapshot, ...]:
 
 
 def _parse_snapshot_object(item: fields.JsonObject) -> ListedSnapshot:
+    """Parse an ETCDSnapshotFile object from RKE2's list of etcd snapshots."""
     spec, status = (
         convert_json(item.get("spec"), _Spec),
         convert_json(item.get("status", {}), _Status),
@@ -175,6 +176,7 @@ def _parse_snapshot_object(item: fields.JsonObject) -> ListedSnapshot:
 
 
 def _parse_legacy_entry(item: fields.JsonObject) -> ListedSnapshot:
+    """Parse an entry of RKE2's list of etcd snapshots in the older format."""
     entry = convert_json(item, _LegacyEntry)
     ready = entry.status == "successful"
     error = "" if ready else convert_json(item.get("message", entry.status), str)

@@ -174,6 +174,7 @@ def _save_snapshot(context: DrillContext, marker: Marker) -> tuple[str, str, int
 
 
 def _run_save(context: DrillContext, request: HostCommand) -> SnapshotName:
+    """Run the command that saves an etcd snapshot, require success and return the snapshot."""
     save = snapshots.get_save_result(context.cluster, context.client.send([request]))
     require_no_findings(snapshots.check_snapshot_saved(save))
     assert save.snapshot is not None
@@ -193,6 +194,7 @@ def _find_snapshot_path(context: DrillContext, snapshot: SnapshotName, marker: M
 
 
 def _verify_and_get_size(context: DrillContext, path: str) -> int:
+    """Require the snapshot file on the first server to be intact, and return its size."""
     host = context.cluster.first_control_plane.name
     measured = SnapshotFiles(context.cluster, context.client).file_details.refresh(host, path)
     require_no_findings(files.check_snapshot_intact(measured, host, path))
@@ -201,6 +203,7 @@ def _verify_and_get_size(context: DrillContext, path: str) -> int:
 
 
 def _require_space_on_bastion(context: DrillContext, size_bytes: int) -> None:
+    """Fail unless the bastion has enough free disk space for a copy of the snapshot."""
     bastion = context.cluster.bastion.name
     snapshot_files = SnapshotFiles(context.cluster, context.client)
     # The directory itself may not exist yet, so its parent is measured.
@@ -213,6 +216,7 @@ def _require_space_on_bastion(context: DrillContext, size_bytes: int) -> None:
 
 
 def _create_marker(context: DrillContext, number: Literal[1, 2]) -> Marker:
+    """Create a marker ConfigMap, which later shows what state the restore brought back."""
     cluster = context.cluster
     node = cluster.first_control_plane
     request = markers.build_create_marker_command(cluster, node, context.run, number)
@@ -250,6 +254,7 @@ def remove_markers(context: DrillContext) -> None:
 
 
 def _check_marker_removed(context: DrillContext, number: Literal[1, 2]) -> Findings:
+    """Return a finding if the restore drill's marker ConfigMap still exists."""
     node = context.cluster.first_control_plane
     if Markers(context.cluster, context.client).marker(node, context.run, number) is None:
         return ()

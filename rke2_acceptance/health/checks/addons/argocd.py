@@ -257,6 +257,7 @@ def _check_out_of_sync(
 
 
 def _awaits_first_manual_sync(application: Application) -> bool:
+    """Return whether a manually synced Application is OutOfSync and was never synced."""
     manual = not application.spec.sync_policy.automated.enabled
     never_synced = application.operation is None and not application.status.history
     return manual and never_synced and application.status.sync.status == "OutOfSync"
@@ -291,4 +292,5 @@ def _is_recent(ctx: HealthContext, moment: datetime | None) -> bool:
 
 
 def _get_age_seconds(ctx: HealthContext, moment: datetime) -> float:
+    """Return how many seconds have passed since the given time."""
     return (ctx.now - moment).total_seconds()

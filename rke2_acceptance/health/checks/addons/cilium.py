@@ -298,6 +298,7 @@ def _get_pods(ctx: HealthContext) -> Mapping[str, Pod]:
 
 
 def _list_node_causes(pods: Iterable[Pod]) -> tuple[str, ...]:
+    """Return the root-cause key of each pod's node, for grouping related findings."""
     return tuple(node_cause(pod.node) for pod in pods if pod.node)
 
 

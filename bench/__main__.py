@@ -76,7 +76,7 @@ def main() -> int:
 
 
 def _report_goals(missed_goals: list[str]) -> int:
-    """Print the missed goals, and return the exit status."""
+    """Print the performance goals that were missed, and return 1 if there are any."""
     for goal in missed_goals:
         print(f"goal missed: {goal}")
     if not missed_goals:
@@ -85,7 +85,7 @@ def _report_goals(missed_goals: list[str]) -> int:
 
 
 def _measure_pages() -> list[str]:
-    """Measure the pages of a short and a long log, and return the goals that are missed."""
+    """Time the HTML page of a short and a long apply log, and return the missed goals."""
     pages = page_load.measure_pages()
     if pages is None:
         print("apply-log.html is not measured: chromium is not installed")
@@ -96,7 +96,7 @@ def _measure_pages() -> list[str]:
 
 
 def _print_growth(sizes: dict[int, list[Measurements]]) -> None:
-    """Print how much slower each contestant is on the largest cluster than on the smallest."""
+    """Print how much slower each tool is on the largest cluster than on the smallest."""
     if len(sizes) < 2:
         return
     smallest, largest = sizes[min(sizes)], sizes[max(sizes)]
@@ -110,7 +110,7 @@ def _print_growth(sizes: dict[int, list[Measurements]]) -> None:
 
 
 def _list_contestants(*, only_suite: bool) -> list[str]:
-    """Return the names of the selected contestants that are installed, the suite first."""
+    """Return the names of the installed tools to benchmark, with this suite first."""
     names = [SUITE_NAME]
     if only_suite:
         return names
@@ -126,9 +126,9 @@ def _list_contestants(*, only_suite: bool) -> list[str]:
 
 
 def _measure(nodes: int, rounds: int, *, only_suite: bool) -> list[Measurements]:
-    """Measure every contestant on a cluster of that size, with and without added latency.
+    """Benchmark each tool on a cluster of that size, with and without added latency.
 
-    The contestants take turns, so that load on the machine affects all of them alike.
+    The tools take turns, so that load on the machine affects all of them alike.
     """
     with start_bench_lab(nodes, 0.0) as near, start_bench_lab(nodes, ROUND_TRIP_SECONDS) as far:
         print(f"{nodes} nodes")
@@ -147,7 +147,10 @@ def _measure(nodes: int, rounds: int, *, only_suite: bool) -> list[Measurements]
 
 
 def _count_round_trips(testbed: BenchLab, relay: RelayProcess, measurements: Measurements) -> None:
-    """Record the round trips of each action, over connections that are already open."""
+    """Count the network round trips of each benchmarked action, and add them to the results.
+
+    The connections are opened first, so logging in is not counted.
+    """
     contestant = CONTESTANTS[measurements.name](testbed)
     try:
         contestant.connect()
@@ -163,7 +166,7 @@ def _count_round_trips(testbed: BenchLab, relay: RelayProcess, measurements: Mea
 def _record_turn(
     testbed: BenchLab, relay: RelayProcess, measurements: Measurements, round_trip: float
 ) -> None:
-    """Run the contestant's actions once, and add its times, memory and connections."""
+    """Run one tool's actions once, and record its times, memory use and connection count."""
     actions = [*["command"] * _COMMAND_REPETITIONS, "quorum", "state", "every_node"]
     if measurements.name == SUITE_NAME:
         actions.append("all_d2_queries")

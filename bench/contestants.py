@@ -23,11 +23,11 @@ _KUBECTL_RESOURCES = ("nodes", "pods -A", "leases -n kube-node-lease", "ciliumno
 
 
 class BenchError(Exception):
-    """A contestant's request failed, so its timing would be meaningless."""
+    """A request failed during a benchmark, so its timing would be meaningless."""
 
 
 class Contestant(Protocol):
-    """A client to measure. Each instance is connected, used and closed once."""
+    """A tool to benchmark. Each instance is connected, used and closed once."""
 
     def connect(self) -> None:
         """Open the connections that can be opened before the first query."""
@@ -36,13 +36,13 @@ class Contestant(Protocol):
         """Run one command on the first control-plane node."""
 
     def quorum(self) -> None:
-        """Send the queries of the read-only gates of phase C."""
+        """Send the read-only queries that check the servers and etcd's quorum (phase C)."""
 
     def state(self) -> None:
-        """Send the API queries of the read-only gates of phase D2."""
+        """List the cluster's nodes, pods, node Leases and CiliumNodes (phase D2)."""
 
     def every_node(self) -> None:
-        """Log in to every node, and query the systemd unit that phase D2 checks."""
+        """Log in to every node, and query the state of its RKE2 systemd unit."""
 
     def close(self) -> None:
         """Close all connections."""
@@ -76,11 +76,14 @@ class SuiteContestant:
         )
 
     def quorum(self) -> None:
-        """Send the queries of phase C in one batch, including `/readyz` through the VIP."""
+        """Send the queries that check the servers and etcd's quorum (phase C) in one batch.
+
+        They include a request for `/readyz` through the VIP.
+        """
         self._send(self._testbed.quorum_requests)
 
     def state(self) -> None:
-        """Request all lists of phase D2 concurrently, page by page."""
+        """List the nodes, pods, node Leases and CiliumNodes through the API, concurrently."""
         self._send(
             [
                 request
@@ -90,7 +93,7 @@ class SuiteContestant:
         )
 
     def every_node(self) -> None:
-        """Send the commands for all nodes in one batch, of which eight run at a time."""
+        """Query the RKE2 systemd unit on every node over SSH, eight nodes at a time."""
         self._send(
             [
                 request
@@ -100,7 +103,7 @@ class SuiteContestant:
         )
 
     def all_d2_queries(self) -> None:
-        """Send all queries of D2's read-only gates in one batch."""
+        """Send all API requests and SSH commands that validate the cluster (phase D2) at once."""
         self._send(self._testbed.validation_requests)
 
     def close(self) -> None:
@@ -108,6 +111,7 @@ class SuiteContestant:
         self._client.close()
 
     def _send(self, requests: Iterable[Request]) -> None:
+        """Send the requests, bypassing the cache, and raise `BenchError` if one fails."""
         _require_all_succeeded(self._client.refresh(list(requests)))
 
 
@@ -147,13 +151,13 @@ class TestinfraContestant:
         self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:
-        """Run the commands of phase C's read-only gates one by one."""
+        """Run the commands that check the servers and etcd's quorum (phase C) one by one."""
         for request in self._testbed.quorum_requests:
             if isinstance(request, HostCommand):
                 self._run(request.host, request.command)
 
     def state(self) -> None:
-        """Run `kubectl get` on the first control-plane node, once for each resource."""
+        """List the nodes, pods, node Leases and CiliumNodes with one `kubectl get` each."""
         for resource in _KUBECTL_RESOURCES:
             self._run(
                 self._testbed.cluster.first_control_plane.name,
@@ -161,7 +165,7 @@ class TestinfraContestant:
             )
 
     def every_node(self) -> None:
-        """Log in to one node after the other."""
+        """Query the RKE2 systemd unit on every node over SSH, one node at a time."""
         for request in self._testbed.validation_requests:
             if isinstance(request, HostCommand):
                 self._run(request.host, request.command)
@@ -175,6 +179,7 @@ class TestinfraContestant:
             _close_control_masters(self._sockets)
 
     def _run(self, host: str, command: str) -> None:
+        """Run a command on the host with testinfra, and raise `BenchError` if it fails."""
         with warnings.catch_warnings():
             # By default, the paramiko backend loads no host keys and warns about each host.
             warnings.simplefilter("ignore")
@@ -198,11 +203,14 @@ class AnsibleContestant:
         self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:
-        """Run the commands of phase C one by one, each on all the hosts that need it."""
+        """Run the commands that check the servers and etcd's quorum (phase C) with Ansible.
+
+        Each command runs once, on all the hosts that need it.
+        """
         self._run_grouped_by_command(self._testbed.quorum_requests)
 
     def state(self) -> None:
-        """Run `kubectl get` on the first control-plane node, once for each resource."""
+        """List the nodes, pods, node Leases and CiliumNodes with one `kubectl get` each."""
         for resource in _KUBECTL_RESOURCES:
             self._run(
                 self._testbed.cluster.first_control_plane.name,
@@ -210,10 +218,11 @@ class AnsibleContestant:
             )
 
     def every_node(self) -> None:
-        """Run one command on all servers, and one on all workers."""
+        """Query the RKE2 systemd unit with one Ansible call for servers and one for workers."""
         self._run_grouped_by_command(self._testbed.validation_requests)
 
     def _run_grouped_by_command(self, requests: Iterable[Request]) -> None:
+        """Call Ansible once for each distinct command, on all the hosts that it is meant for."""
         hosts: dict[str, list[str]] = {}
         for request in requests:
             if isinstance(request, HostCommand):
@@ -226,6 +235,7 @@ class AnsibleContestant:
         _close_control_masters(self._testbed.socket_directory)
 
     def _run(self, pattern: str, command: str) -> None:
+        """Run a command with Ansible on the matching hosts, and raise `BenchError` if it fails."""
         process = subprocess.run(
             [
                 *(Path(sys.executable).with_name("ansible"), pattern, "-m", "raw", "-a", command),
@@ -250,10 +260,11 @@ CONTESTANTS: dict[str, Callable[[BenchLab], Contestant]] = {
     "testinfra paramiko": lambda testbed: TestinfraContestant(testbed, "paramiko"),
     "ansible": AnsibleContestant,
 }
-"""The factory of each contestant, by its name in the table of results."""
+"""The factory for each benchmarked tool, by its name in the table of results."""
 
 
 def _close_control_masters(directory: Path) -> None:
+    """Stop the SSH control master behind each socket in the directory."""
     for socket in directory.iterdir():
         with contextlib.suppress(OSError):
             subprocess.run(
@@ -264,6 +275,7 @@ def _close_control_masters(directory: Path) -> None:
 
 
 def _require_all_succeeded(results: Mapping[Request, Result]) -> None:
+    """Raise `BenchError` unless every result has HTTP status 200 or exit status 0."""
     for result in results.values():
         if isinstance(result, HttpResponse) and result.status == 200:
             continue

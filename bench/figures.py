@@ -77,7 +77,7 @@ class Measurements:
 
 
 def format_table(nodes: int, figures: list[Measurements]) -> str:
-    """Return a table of the medians, each with its ratio to the first contestant's."""
+    """Return a table of each tool's median results and their ratios to the first tool's."""
     rows = [_format_row(f"{nodes} nodes", [contestant.name for contestant in figures])]
     for action, label in ACTION_LABELS.items():
         for name in ("near", "far"):
@@ -154,7 +154,7 @@ def compute_growth(smallest: Measurements, largest: Measurements, action: str) -
 def compute_growth_range(
     smallest: Measurements, largest: Measurements, action: str
 ) -> tuple[float, float]:
-    """Return the lowest and the highest growth that the measurements allow."""
+    """Return the lowest and highest ratio of the largest cluster's time to the smallest's."""
     small, large = smallest.get_samples(action).far, largest.get_samples(action).far
     return min(large) / max(small), max(large) / min(small)
 
@@ -167,10 +167,12 @@ def _format_range(values: Sequence[float], scale: float = 1) -> str:
 
 
 def _format_with_ratio(value: float | None, baseline: float | None, scale: float = 1000) -> str:
+    """Return the scaled value and its ratio to the baseline, or a dash if either is None."""
     if value is None or baseline is None:
         return "-"
     return f"{value * scale:.0f} ({value / baseline:.1f}x)"
 
 
 def _format_row(label: str, cells: list[str]) -> str:
+    """Return a table row with the label on the left and the cells right-aligned."""
     return f"{label:<42}" + "".join(f"{cell:>23}" for cell in cells)

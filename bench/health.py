@@ -35,7 +35,7 @@ _COMMAND: Final = (sys.executable, "-c", "import rke2_acceptance.cli as c; exit(
 
 
 def main() -> int:
-    """Print the figures, and return 1 if one of them misses its target."""
+    """Benchmark the health checks, print the results, and return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=35_000, help="scheduled runs in the long log")
     parser.add_argument("--history-only", action="store_true", help="skip the other figures")
@@ -49,7 +49,7 @@ def main() -> int:
 
 
 def _count_round_trips(lab: BenchLab, relay: RelayProcess) -> bool:
-    """Print the round trips of the health checks' batch, and return whether they meet the goal."""
+    """Print how many round trips the health checks need, and return whether that is in limits."""
     client = RemoteClient(lab.cluster, BastionTransport(lab.cluster))
 
     def send_batch() -> None:
@@ -76,7 +76,10 @@ def _measure_duration() -> None:
 
 
 def _measure_history(lab: BenchLab, runs: int) -> bool:
-    """Print the disk and CPU cost of a log with that many runs, and return whether it is OK."""
+    """Measure the disk and CPU cost of a log of that many health runs, and print it.
+
+    Return whether both are within their limits.
+    """
     new, old, name = lab.folder / "new", lab.folder / "old", lab.cluster.name
     _time_command(_build_health_arguments(lab, new))
     lines = list(read_log_lines(new / name))
@@ -110,11 +113,12 @@ def _measure_history(lab: BenchLab, runs: int) -> bool:
 
 
 def _build_health_arguments(lab: BenchLab, reports: Path) -> list[str]:
+    """Return the command-line arguments that run the health checks against the lab."""
     return ["health", f"--inventory={lab.inventory}", f"--reports={reports}"]
 
 
 def _time_command(arguments: list[str]) -> tuple[float, float]:
-    """Run the command, and return its duration and its CPU time in seconds."""
+    """Run `rke2-acceptance` with the arguments, and return its elapsed and CPU seconds."""
     started, before = time.perf_counter(), sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
     subprocess.check_output([*_COMMAND, *arguments])
     cpu = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before

@@ -73,7 +73,7 @@ class BenchLab:
 
     @classmethod
     def from_inventory(cls, inventory: Path) -> BenchLab:
-        """Return the testbed that another process has started."""
+        """Load the inventory of a simulated cluster that another process has started."""
         return cls(inventory, load_inventory(inventory), inventory.parent)
 
     @property
@@ -109,14 +109,14 @@ class BenchLab:
 
     @cached_property
     def quorum_requests(self) -> tuple[Request, ...]:
-        """Return the distinct requests of phase C's read-only gates."""
+        """Return the read-only requests that check the servers and etcd's quorum (phase C)."""
         return self._collect_requests(
             [gate for gate in list_phase_gates(Phase.C) if not gate.needs_authorization]
         )
 
     @cached_property
     def validation_requests(self) -> tuple[Request, ...]:
-        """Return the distinct requests of D2's read-only gates about nodes and components."""
+        """Return the read-only requests that check the nodes and their components (phase D2)."""
         return self._collect_requests(phase_d2.GATES)
 
     def build_list_command(self, resource: str) -> str:
@@ -124,6 +124,7 @@ class BenchLab:
         return f"{KUBECTL} get {resource} -o json"
 
     def _collect_requests(self, gates: Iterable[Gate]) -> tuple[Request, ...]:
+        """Return the requests that the gates send for all their nodes, without duplicates."""
         requests: dict[Request, None] = {}
         for gate in gates:
             for node in get_gate_nodes(gate, self.cluster) or (None,):
@@ -165,7 +166,7 @@ def start_bench_lab(
 
 
 def _route_through_relay(inventory: Path, port: int) -> BenchLab:
-    """Point the inventory and known_hosts at the relay's port, and return the testbed."""
+    """Rewrite the inventory and known_hosts to use the TCP relay's port; return the lab."""
     cluster = load_inventory(inventory)
     bastion = cluster.bastion
     host_prefix = f"[{bastion.address}]:"
@@ -198,6 +199,7 @@ def _write_tool_configs(testbed: BenchLab) -> None:
 
 
 def _send_lab_command(lab: subprocess.Popen[str], command: dict[str, str]) -> None:
+    """Send a JSON command to the lab's process, and raise `BenchLabError` if it is rejected."""
     assert lab.stdin is not None
     lab.stdin.write(json.dumps(command) + "\n")
     lab.stdin.flush()
@@ -207,6 +209,7 @@ def _send_lab_command(lab: subprocess.Popen[str], command: dict[str, str]) -> No
 
 
 def _read_lab_reply(lab: subprocess.Popen[str]) -> dict[str, str]:
+    """Return the next JSON line from the lab's process; raise `BenchLabError` if it exited."""
     assert lab.stdout is not None
     line = lab.stdout.readline()
     if not line:

@@ -67,7 +67,7 @@ class PageTimings:
 
 
 def measure_pages() -> list[PageTimings] | None:
-    """Return the timings for the short and the long log, or None if Chromium is missing."""
+    """Time the HTML page of a short and a long apply log; return None without Chromium."""
     if find_chromium() is None:
         return None
     with tempfile.TemporaryDirectory(prefix="rke2-bench-") as directory, start_browser() as tab:
@@ -93,6 +93,7 @@ def format_comparison(short_log: PageTimings, long_log: PageTimings) -> list[str
 
 
 def _format_timings(timings: PageTimings) -> str:
+    """Return one line with the load time, search time and size of the apply log's page."""
     return (
         f"apply-log.html of {timings.entries:,} entries: usable after "
         f"{timings.seconds_until_usable * 1000:.0f} ms "

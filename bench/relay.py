@@ -43,7 +43,7 @@ class Relay:
     _timer: asyncio.TimerHandle | None = None
 
     async def serve(self) -> asyncio.Server:
-        """Start on a free port of the loopback interface."""
+        """Start listening on a free loopback port, and return the server."""
         return await asyncio.start_server(self._accept, "127.0.0.1", 0)
 
     def take_round_trips(self, silence: float) -> int:
@@ -54,6 +54,7 @@ class Relay:
         return counted
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Count a new connection, and forward it to the target port in both directions."""
         self.connections += 1
         try:
             server_reader, server_writer = await asyncio.open_connection("127.0.0.1", self.target)
@@ -162,10 +163,12 @@ class RelayProcess:
         return self._read_number()
 
     def _read_number(self) -> int:
+        """Read one line from the relay's process, and return it as an integer."""
         return int(_require_pipe(self._process.stdout).readline())
 
 
 def _require_pipe(pipe: IO[str] | None) -> IO[str]:
+    """Return a child process's pipe, after asserting that it is not None."""
     assert pipe is not None
     return pipe
 

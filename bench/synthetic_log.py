@@ -51,6 +51,7 @@ class _LogBuilder:
     verdict_count: int = 0
 
     def add_line(self, run: str, kind: LineKind, **fields: Any) -> None:
+        """Append a line to the log's hash chain, dated seven seconds after the previous one."""
         self.at += timedelta(seconds=7)
         line = LogLine.from_previous(self.head, at=self.at, run=run, kind=kind, fields=fields)
         self.head = line.head
@@ -136,12 +137,14 @@ def write_synthetic_log(folder: Path, entries: int) -> int:
 
 
 def _list_gates_and_nodes() -> Iterator[tuple[Gate, str | None]]:
+    """Yield each gate with each sample node that it runs on, or with None if it has none."""
     for gate in GATES:
         for node in NODES.get(gate.scope.value, (None,)):
             yield gate, node
 
 
 def _build_evidence(node: str | None) -> Iterator[dict[str, Any]]:
+    """Yield four sample command results, of the kind that the log stores with a verdict."""
     for host in (node or "rke-cp01", "rke-cp02", "rke-cp03", "wetopi-ops01"):
         yield {
             "host": host,

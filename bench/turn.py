@@ -24,7 +24,7 @@ _KIB_PER_MIB = 1024
 
 
 def main() -> int:
-    """Run the actions on the command line, and return 1 if a request failed."""
+    """Time the actions named on the command line, print JSON, and return 1 on failure."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("contestant", choices=CONTESTANTS)
     parser.add_argument("inventory", type=Path)
@@ -50,7 +50,7 @@ def main() -> int:
 
 
 def run_turn(testbed: BenchLab, name: str, arguments: list[str]) -> dict[str, Any]:
-    """Run this module in a child process for that contestant, and return its JSON output."""
+    """Benchmark the named tool in a child process, and return its timings and peak memory."""
     process = subprocess.run(
         [sys.executable, "-m", "bench.turn", name, str(testbed.inventory), *arguments],
         capture_output=True,
@@ -69,6 +69,7 @@ def measure_cold_start(testbed: BenchLab, name: str, action: str) -> float:
 
 
 def _measure_seconds(action: Callable[[], object]) -> float:
+    """Call the function, and return how many seconds it took."""
     started = time.perf_counter()
     action()
     return time.perf_counter() - started

@@ -30,6 +30,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _build_parser() -> argparse.ArgumentParser:
+    """Build the argument parser of `python -m machines`, with all its subcommands."""
     parser = argparse.ArgumentParser(prog="python -m machines", description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
@@ -71,6 +72,7 @@ def _build_parser() -> argparse.ArgumentParser:
 
 
 def _handle_build(options: argparse.Namespace) -> int:
+    """Build the lab's base image and RKE2 layer unless they are cached, and return 0."""
     del options
     with lab.lock_lab():
         layers = build_layers()
@@ -79,12 +81,14 @@ def _handle_build(options: argparse.Namespace) -> int:
 
 
 def _handle_up(options: argparse.Namespace) -> int:
+    """Start the lab at the runbook phase given by `--phase`, and return 0."""
     with lab.lock_lab():
         lab.start_lab(options.phase)
     return 0
 
 
 def _handle_down(options: argparse.Namespace) -> int:
+    """Stop the lab, remove its state, and return 0."""
     del options
     with lab.lock_lab():
         lab.stop_lab()
@@ -93,6 +97,7 @@ def _handle_down(options: argparse.Namespace) -> int:
 
 
 def _handle_status(options: argparse.Namespace) -> int:
+    """Print the state of each machine and any problems, and return 1 if there are any."""
     del options
     require_root()
     lab_state = lab.LabState.load()
@@ -107,6 +112,7 @@ def _handle_status(options: argparse.Namespace) -> int:
 
 
 def _handle_faults(options: argparse.Namespace) -> int:
+    """Print all faults that can be injected, mark the active ones, and return 0."""
     del options
     for fault in faults.FAULTS:
         print_line(f"{'active' if fault.is_active else '':9} {fault.name:22} {fault.summary}")
@@ -114,23 +120,27 @@ def _handle_faults(options: argparse.Namespace) -> int:
 
 
 def _handle_break(options: argparse.Namespace) -> int:
+    """Inject the fault that is named on the command line, and return 0."""
     with lab.lock_lab():
         faults.get_fault(options.fault).activate()
     return 0
 
 
 def _handle_mend(options: argparse.Namespace) -> int:
+    """Undo the injected fault that is named on the command line, and return 0."""
     with lab.lock_lab():
         faults.get_fault(options.fault).deactivate()
     return 0
 
 
 def _handle_acceptance(options: argparse.Namespace) -> int:
+    """Test the suite against the healthy and the faulty lab, and return the exit status."""
     with lab.lock_lab():
         return acceptance.run_acceptance(selected=options.fault, keep_lab=options.keep)
 
 
 def _handle_plans(options: argparse.Namespace) -> int:
+    """Create the sample OpenTofu plans, and return 1 if the suite misjudges any of them."""
     with lab.lock_lab():
         layer, directory = build_layers().rke2, dirs.get_cache_dir() / "plans"
         tofu_verification.create_plans(directory, layer)
@@ -145,6 +155,7 @@ def _handle_plans(options: argparse.Namespace) -> int:
 
 
 def _handle_shell(options: argparse.Namespace) -> int:
+    """Replace this process with a login shell inside the named machine."""
     return _replace_process(
         [
             *Container(topology.get_machine(options.machine)).build_nsenter_prefix(),
@@ -155,6 +166,7 @@ def _handle_shell(options: argparse.Namespace) -> int:
 
 
 def _handle_exec(options: argparse.Namespace) -> int:
+    """Replace this process with the given command, run inside the named machine."""
     command = _parse_command(options.command)
     return _replace_process(
         [*Container(topology.get_machine(options.machine)).build_nsenter_prefix(), *command]
@@ -162,6 +174,7 @@ def _handle_exec(options: argparse.Namespace) -> int:
 
 
 def _handle_run(options: argparse.Namespace) -> int:
+    """Replace this process with the given command, run in the workstation's network."""
     require_root()
     command = [
         *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),

@@ -286,9 +286,11 @@ class AcceptanceRun:
             self._require_expectation(expectation, reports=reports, name_prefix=f"{fault.name}-")
 
     def _copy_reports(self, name: str) -> Path:
+        """Copy the reports directory to a sibling with that name, and return the copy's path."""
         return shutil.copytree(self.folder / "reports", self.folder / name)
 
     def _require_all_pass(self, name: str, selection: Sequence[str]) -> None:
+        """Run the selected tests, and raise an error unless every verdict is PASS."""
         self._run_pytest(name, selection).require_verdicts("PASS")
 
     def _require_expectation(
@@ -306,6 +308,7 @@ class AcceptanceRun:
             raise UnexpectedResultError("\n".join([*problems, format_tail(result.output, 40)]))
 
     def _run_pytest(self, name: str, selection: Sequence[str]) -> SuiteRun:
+        """Run the selected tests, save their output as `<name>.txt`, and return the result."""
         output = self.folder / f"{name}.txt"
         return suite.run_suite(selection, reports=self.folder / "reports", output=output)
 

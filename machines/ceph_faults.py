@@ -34,6 +34,7 @@ table inet shut {
 
 
 def _remove_forward_rule() -> None:
+    """Remove the gateway's nftables rules for traffic that leaves toward Ceph."""
     rules = gateway.render_ruleset(route_to_ceph=True).splitlines(keepends=True)
     remaining = [line for line in rules if f'oifname "{topology.CEPH_INTERFACE}"' not in line]
     _GATEWAY.check_output("nft", "-f", "-", stdin="".join(remaining))
@@ -46,14 +47,17 @@ def _masquerade_everywhere() -> None:
 
 
 def _restore_ruleset(_: str) -> None:
+    """Reload the gateway's complete nftables ruleset, which forwards traffic to Ceph."""
     gateway.apply_ceph_ruleset()
 
 
 def _lower_mtu() -> None:
+    """Lower the MTU of the gateway's Ceph interface to 1400."""
     _GATEWAY.check_output("ip", "link", "set", topology.CEPH_INTERFACE, "mtu", "1400")
 
 
 def _restore_mtu(_: str) -> None:
+    """Reset the MTU of the gateway's Ceph interface to 1500, and flush the route caches."""
     _GATEWAY.check_output("ip", "link", "set", topology.CEPH_INTERFACE, "mtu", "1500")
     for node in _NODES:
         # A node caches the path MTU for ten minutes.
@@ -61,10 +65,12 @@ def _restore_mtu(_: str) -> None:
 
 
 def _remove_gateway_address() -> None:
+    """Remove all IP addresses from the gateway's Ceph interface."""
     _GATEWAY.check_output("ip", "addr", "flush", "dev", topology.CEPH_INTERFACE)
 
 
 def _reconfigure_gateway(_: str) -> None:
+    """Configure the gateway's routing to the Ceph network again."""
     gateway.configure_ceph_routing()
 
 
@@ -74,23 +80,28 @@ def _add_duplicate_address() -> None:
 
 
 def _remove_duplicate_address(_: str) -> None:
+    """Remove the gateway's IP address from the Ceph monitor, and restore its network."""
     _MONITOR.check_output("ip", "addr", "del", str(topology.CEPH_GATEWAY), "dev", "eth0")
     _MONITOR.check_output(_NETWORK_SCRIPT)
 
 
 def _block_monitor_ports() -> None:
+    """Load nftables rules on the Ceph monitor that block its ports."""
     _MONITOR.check_output("nft", "-f", "-", stdin=_BLOCK_PORTS_RULESET)
 
 
 def _unblock_monitor_ports(_: str) -> None:
+    """Remove all nftables rules from the Ceph monitor."""
     _MONITOR.check_output("nft", "flush", "ruleset")
 
 
 def _remove_return_route() -> None:
+    """Delete the Ceph monitor's route back to the nodes' network."""
     _MONITOR.check_output("ip", "route", "del", str(topology.NODE_LAN))
 
 
 def _restore_routes(_: str) -> None:
+    """Restore the Ceph monitor's routes by running its network setup script again."""
     _MONITOR.check_output(_NETWORK_SCRIPT)
 
 
@@ -109,15 +120,18 @@ def _add_asymmetric_route() -> None:
 
 
 def _remove_asymmetric_route(_: str) -> None:
+    """Delete the Ceph monitor's direct link to the nodes' network, and restore its routes."""
     _MONITOR.run(["ip", "link", "del", _MONITOR_LAN_INTERFACE[0]])
     _MONITOR.check_output(_NETWORK_SCRIPT)
 
 
 def _add_overlapping_route() -> None:
+    """Add a route on one node that overlaps the Ceph network."""
     _NODE_WITH_OVERLAP.check_output("ip", "route", "add", _OVERLAPPING_NETWORK, "dev", "eth0")
 
 
 def _remove_overlapping_route(_: str) -> None:
+    """Delete the node's route that overlaps the Ceph network."""
     _NODE_WITH_OVERLAP.check_output("ip", "route", "del", _OVERLAPPING_NETWORK)
 
 
@@ -128,6 +142,7 @@ def _hide_tools() -> None:
 
 
 def _restore_tools(_: str) -> None:
+    """Move the diagnostic programs that were hidden back to their original paths."""
     for container, path in _TOOLS_TO_HIDE:
         container.check_output("sh", "-c", f"[ ! -e {path}.away ] || mv {path}.away {path}")
 

@@ -59,6 +59,7 @@ def render_group_vars(*, routing_enabled: bool) -> str:
 
 
 def _commit_group_vars(message: str, *, routing_enabled: bool) -> None:
+    """Commit Ansible group variables on the bastion that turn Ceph routing on or off."""
     _run_as_user("install", "-d", f"{CHECKOUT_DIR}/{GROUP_VARS_PATH.rpartition('/')[0]}")
     _BASTION.write_file(
         f"{CHECKOUT_DIR}/{GROUP_VARS_PATH}",
@@ -69,4 +70,5 @@ def _commit_group_vars(message: str, *, routing_enabled: bool) -> None:
 
 
 def _run_as_user(*argv: str) -> None:
+    """Run a command on the bastion as the SSH user instead of root."""
     _BASTION.check_output("runuser", "-u", topology.SSH_USER, "--", *argv)

@@ -68,6 +68,7 @@ def list_pids(unit: str = "") -> set[int]:
 
 
 def _read_pids(procs_file: Path) -> list[int]:
+    """Return the process IDs in a `cgroup.procs` file, or none if the cgroup is gone."""
     try:
         return [int(pid) for pid in procs_file.read_text().split()]
     except OSError as error:
@@ -114,6 +115,7 @@ def kill_processes(unit: str = "") -> int:
 
 
 def _remove_cgroup(group: Path) -> None:
+    """Remove a cgroup and all cgroups below it, if it exists."""
     if not group.is_dir():
         return
     for path in sorted(group.rglob("*"), key=lambda path: len(path.parts), reverse=True):

@@ -192,6 +192,7 @@ def check_control_plane_healthy(container: Container, expected_voters: int) -> l
 
 
 def _query_local_api(container: Container, path: str) -> subprocess.CompletedProcess[str]:
+    """Request a path from the machine's own API server with curl, and return the result."""
     return container.run(
         [
             *("curl", "-s", "--max-time", "5", "--cacert", f"{_TLS_DIR}/server-ca.crt"),
@@ -205,6 +206,7 @@ def _query_local_api(container: Container, path: str) -> subprocess.CompletedPro
 def _configure_and_start(
     container: Container, pki: ClusterPki, token: str, encryption_config: str
 ) -> None:
+    """Configure keepalived and the RKE2 server on a machine, and start both services."""
     _write_keepalived_files(container)
     _write_rke2_files(container, pki, token, encryption_config)
     container.check_output("systemctl", "enable", "--now", "keepalived.service")
@@ -212,6 +214,7 @@ def _configure_and_start(
 
 
 def _write_keepalived_files(container: Container) -> None:
+    """Write keepalived's configuration and health check script to a machine."""
     container.write_file(
         "/etc/keepalived/keepalived.conf", render.render_keepalived_conf(container.machine)
     )
@@ -221,6 +224,7 @@ def _write_keepalived_files(container: Container) -> None:
 def _write_rke2_files(
     container: Container, pki: ClusterPki, token: str, encryption_config: str
 ) -> None:
+    """Write an RKE2 server's certificates, kubeconfigs and configuration to a machine."""
     machine = container.machine
     files = pki.build_pem_files(machine)
     server_ca = files["server/tls/server-ca.crt"]

@@ -112,6 +112,7 @@ class Container:
             )
 
     def _build_start_script(self, layers: Layers) -> str:
+        """Return the shell script that boots this machine with systemd-nspawn."""
         machine, directory = self.machine, shlex.quote(str(self.folder))
         groups = cgroups.get_cgroup_paths(machine.name)
         join_cgroups = "\n".join(f"echo $$ > {group}/cgroup.procs" for group in groups)

@@ -32,6 +32,7 @@ def get_state_dir() -> Path:
 
 
 def _get_xdg_dir(variable: str, fallback: str) -> Path:
+    """Return the directory in the environment variable, or else `~/<fallback>`."""
     return Path(os.environ.get(variable) or Path.home() / fallback)
 
 

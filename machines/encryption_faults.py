@@ -23,6 +23,7 @@ def put_identity_provider_first(configuration: str) -> str:
 
 
 def _write_encryption_config(container: Container, content: str) -> None:
+    """Overwrite the API server's encryption-at-rest configuration on a machine."""
     container.write_file(cluster.ENCRYPTION_CONFIG_PATH, content, mode=0o600)
 
 
@@ -40,6 +41,7 @@ def _start_api_server_in_plaintext() -> None:
 
 
 def _restart_api_server() -> None:
+    """Restart the first server's kube-apiserver, and wait until the cluster is healthy."""
     _FIRST_SERVER.check_output("systemctl", "restart", _API_SERVER_UNIT)
     _FIRST_SERVER.wait_until(
         "healthy API server",
@@ -50,16 +52,19 @@ def _restart_api_server() -> None:
 
 
 def _restore_api_server(configuration: str) -> None:
+    """Restore the first server's encryption configuration, and restart its API server."""
     _write_encryption_config(_FIRST_SERVER, configuration)
     _restart_api_server()
 
 
 def _store_plaintext_ceph_secret() -> None:
+    """Turn encryption off and recreate the Ceph Secret, so that etcd holds it in plaintext."""
     _start_api_server_in_plaintext()
     ceph_secret.recreate_ceph_secret()
 
 
 def _store_encrypted_ceph_secret(configuration: str) -> None:
+    """Turn encryption back on and recreate the Ceph Secret, so that it is stored encrypted."""
     _restore_api_server(configuration)
     ceph_secret.recreate_ceph_secret()
 

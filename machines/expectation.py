@@ -70,6 +70,7 @@ class Expectation:
 
 
 def _matches_gate(pattern: str, gate: str) -> bool:
+    """Return whether the pattern is the wildcard, or names the gate or its ID's prefix."""
     return pattern in {ALL_GATES, gate, gate.partition("[")[0], gate.partition(".")[0]}
 
 

@@ -35,6 +35,7 @@ class Fault:
 
     @property
     def _state_file(self) -> Path:
+        """Return the path of the file that exists while this fault is injected."""
         return dirs.get_state_dir() / "faults" / self.name
 
     @property

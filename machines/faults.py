@@ -54,6 +54,7 @@ def get_fault(name: str) -> Fault:
 
 
 def _kill_keepalived() -> None:
+    """Kill keepalived on the first server, and wait until two servers hold the VIP."""
     # Stop it first, or its child would notice that the parent died and remove the address.
     for signal in ("SIGSTOP", "SIGKILL"):
         _FIRST_SERVER.check_output("systemctl", "kill", f"--signal={signal}", "keepalived.service")
@@ -65,6 +66,7 @@ def _kill_keepalived() -> None:
 
 
 def _delete_vip() -> None:
+    """Freeze keepalived on all servers and delete the VIP, so that no server holds it."""
     # A running keepalived restores a deleted address within a second, or its peers take it over.
     for container in (_FIRST_SERVER, _SECOND_SERVER, _THIRD_SERVER):
         container.check_output("systemctl", "kill", "--signal=SIGSTOP", "keepalived.service")
@@ -72,6 +74,7 @@ def _delete_vip() -> None:
 
 
 def _restart_keepalived(_: str) -> None:
+    """Restart keepalived on all servers, and wait until the first one holds the VIP."""
     for container in (_FIRST_SERVER, _SECOND_SERVER, _THIRD_SERVER):
         container.run(["systemctl", "kill", "--signal=SIGKILL", "keepalived.service"])
         container.check_output("systemctl", "restart", "keepalived.service")
@@ -79,6 +82,7 @@ def _restart_keepalived(_: str) -> None:
 
 
 def _stop_etcd() -> None:
+    """Kill etcd on the third server, and prevent it from being restarted."""
     # Mask the unit too, or the kubelet would restart the container within two seconds.
     _THIRD_SERVER.check_output("systemctl", "mask", "--runtime", _ETCD_UNIT)
     _THIRD_SERVER.check_output("systemctl", "kill", "--signal=SIGKILL", _ETCD_UNIT)
@@ -92,6 +96,7 @@ def _stop_etcd() -> None:
 
 
 def _start_etcd(_: str) -> None:
+    """Let etcd restart on the third server, and wait until the cluster is healthy."""
     _THIRD_SERVER.check_output("systemctl", "unmask", "--runtime", _ETCD_UNIT)
     _THIRD_SERVER.wait_until(
         "healthy control planes",
@@ -102,12 +107,14 @@ def _start_etcd(_: str) -> None:
 
 
 def _add_learner() -> None:
+    """Add an extra member to etcd as a non-voting learner."""
     cluster.etcdctl(
         _FIRST_SERVER, "member", "add", "extra", "--learner", f"--peer-urls={_LEARNER_PEER_URL}"
     )
 
 
 def _remove_learner(_: str) -> None:
+    """Remove the extra learner member from etcd, if it exists."""
     members = json.loads(cluster.etcdctl(_FIRST_SERVER, "member", "list", "-w", "json"))["members"]
     for member in members:
         if _LEARNER_PEER_URL in member["peerURLs"]:
@@ -115,10 +122,12 @@ def _remove_learner(_: str) -> None:
 
 
 def _stop_sshd() -> None:
+    """Stop the SSH daemon on the second server."""
     _SECOND_SERVER.check_output("systemctl", "stop", "ssh.service")
 
 
 def _start_sshd(_: str) -> None:
+    """Start the SSH daemon on the second server."""
     _SECOND_SERVER.check_output("systemctl", "start", "ssh.service")
 
 
@@ -128,19 +137,23 @@ def _exhaust_ssh_limit() -> None:
 
 
 def _reset_ssh_limit(_: str) -> None:
+    """Reload the bastion's nftables configuration, which resets its SSH rate limit."""
     _BASTION.check_output("nft", "-f", "/etc/nftables.conf")
 
 
 def _change_host_key() -> None:
+    """Replace the second server's SSH host key with a newly generated one."""
     _install_host_key(ssh_keys.generate_ssh_key().private)
 
 
 def _install_host_key(key: str) -> None:
+    """Install a private SSH host key on the second server, and restart its SSH daemon."""
     _SECOND_SERVER.write_file(_HOST_KEY_PATH, key, mode=0o600)
     _SECOND_SERVER.check_output("systemctl", "restart", "ssh.service")
 
 
 def _expire_kubeconfig() -> None:
+    """Give the first server an admin kubeconfig whose client certificate has expired."""
     expired = lab.LabState.load().client_authority.issue(
         "system:admin", groups=["system:masters"], expired=True
     )
@@ -149,6 +162,7 @@ def _expire_kubeconfig() -> None:
 
 
 def _install_kubeconfig(content: str) -> None:
+    """Overwrite the admin kubeconfig on the first server."""
     _FIRST_SERVER.write_file(cluster.KUBECONFIG_PATH, content, mode=0o600)
 
 
@@ -158,11 +172,13 @@ def get_small_disk_path() -> Path:
 
 
 def _mount_small_disk(size_bytes: int) -> None:
+    """Mount a tmpfs of that size for the reports, and print the option that selects it."""
     mounts.mount_tmpfs(get_small_disk_path(), size_bytes)
     print_line(f"use it with --reports={get_small_disk_path()}")
 
 
 def _unmount_small_disk(_: str) -> None:
+    """Unmount the small tmpfs that simulates a full disk for the reports."""
     mounts.unmount_below(get_small_disk_path())
 
 

@@ -12,6 +12,7 @@ _OTHER_VM_REPLACED_CASE: Final = next(case for case in CASES if case.name == "ot
 
 
 def _restore_plan(_: str) -> None:
+    """Save the correct OpenTofu plan for the gateway on the bastion again."""
     gateway_plan.save_gateway_plan()
 
 

@@ -79,6 +79,7 @@ class GoModule:
 
 
 def _build_kubernetes_ldflags() -> str:
+    """Return the Go linker flags that make Kubernetes programs report RKE2's version."""
     major, minor, _ = topology.RKE2_VERSION.removeprefix("v").split(".", 2)
     values = {
         "gitVersion": topology.RKE2_VERSION,
@@ -90,6 +91,7 @@ def _build_kubernetes_ldflags() -> str:
 
 
 def _build_kwok_edit(file: str, old: str, new: str) -> Edit:
+    """Return an edit that replaces `old` with `new` in one of kwok's source files."""
     return Edit("sigs.k8s.io/kwok", file, old, new)
 
 
@@ -200,6 +202,7 @@ def build_go_module(module: GoModule) -> Path:
 
 
 def _run_go(module: GoModule, *arguments: str) -> str:
+    """Run `go` with the arguments in the module's directory, and return its output."""
     env: Mapping[str, str] = {
         **os.environ,
         "CGO_ENABLED": "0",

@@ -56,6 +56,7 @@ class HealthFault:
 
 @contextmanager
 def _scale_coredns_to_zero() -> Iterator[None]:
+    """Scale CoreDNS to zero replicas for the duration of the `with` block."""
     scale = ("--namespace=kube-system", "scale", f"deployment/{_COREDNS_DEPLOYMENT}")
     cluster.kubectl(*scale, "--replicas=0")
     try:
@@ -82,6 +83,7 @@ def _refuse_pods() -> Iterator[None]:
 
 @contextmanager
 def _mount_tmpfs(options: str) -> Iterator[None]:
+    """Mount a tmpfs with these options on a worker for the duration of the `with` block."""
     _WORKER.check_output("mount", "--mkdir", "-t", "tmpfs", "-o", options, "tmpfs", _MOUNT_POINT)
     try:
         yield
@@ -91,6 +93,7 @@ def _mount_tmpfs(options: str) -> Iterator[None]:
 
 @contextmanager
 def _fill_mount() -> Iterator[None]:
+    """Give a worker a completely full file system for the duration of the `with` block."""
     with _mount_tmpfs("size=1M"):
         _WORKER.check_output("fallocate", "--length=1M", f"{_MOUNT_POINT}/filler")
         yield
@@ -118,6 +121,7 @@ def _fill_etcd() -> Iterator[None]:
 
 
 def _list_alarms() -> str:
+    """Return the output of `etcdctl alarm list` on the first server."""
     return cluster.etcdctl(_SERVERS[0], "alarm", "list")
 
 
@@ -134,6 +138,7 @@ def _set_etcd_quota(size: int) -> None:
 
 
 def _has_quorum(server: Container) -> bool:
+    """Return whether etcd on the server answers a request that needs a quorum."""
     return "header" in cluster.etcdctl(server, "alarm", "list", "-w", "json")
 
 

@@ -107,5 +107,6 @@ def _run_and_interrupt(case: InterruptionCase, reports: Path) -> suite.SuiteRun:
 
 
 def _require_command_fails(machine: Container, *argv: str) -> None:
+    """Run a command on the machine, and raise `UnexpectedResultError` if it succeeds."""
     if machine.run(argv).returncode == 0:
         raise UnexpectedResultError(f"`{' '.join(argv)}` was not refused")

@@ -121,6 +121,7 @@ limits: {_format_flow_mapping(LIMITS)}
 
 
 def _format_bastion(key: str, known_hosts: str) -> str:
+    """Return the bastion's fields for the YAML inventory as `key: value` pairs on one line."""
     return (
         f"name: {topology.BASTION.name}, address: {topology.WAN_BASTION.ip}, port: 22, "
         f"user: {topology.SSH_USER}, lan_address: {topology.BASTION.address}, key: {key}, "
@@ -129,9 +130,11 @@ def _format_bastion(key: str, known_hosts: str) -> str:
 
 
 def _format_node(machine: Machine) -> str:
+    """Return a node's fields for the YAML inventory as `key: value` pairs on one line."""
     priority = f", vip_priority: {machine.vip_priority}" if machine.vip_priority else ""
     return f"name: {machine.name}, address: {machine.address}, role: {machine.kind}{priority}"
 
 
 def _format_flow_mapping(values: Mapping[str, object]) -> str:
+    """Return the mapping in YAML's one-line form, such as `{a: 1, b: 2}`."""
     return "{" + ", ".join(f"{name}: {value}" for name, value in values.items()) + "}"

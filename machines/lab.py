@@ -200,6 +200,7 @@ def _apply_control_planes(phase: topology.Phase) -> topology.Phase:
 
 
 def _read_join_token() -> str:
+    """Return the cluster's join token from the lab's state directory."""
     return (dirs.get_state_dir() / workstation.NODE_TOKEN_PATH).read_text().strip()
 
 
@@ -251,6 +252,7 @@ def _get_phase_if_healthy(layers: Layers) -> topology.Phase | None:
 
 
 def _write_inventory(commits: Mapping[str, str]) -> None:
+    """Write the inventory file that points the suite at the running lab."""
     dirs.write_private_file(
         get_inventory_path(),
         inventory.render_inventory(

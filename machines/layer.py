@@ -92,5 +92,6 @@ def build_rke2_layer() -> Path:
 
 
 def _link_program(program: Path, path: Path) -> None:
+    """Create a hard link to the program at `path`, and any missing parent directories."""
     path.parent.mkdir(parents=True, exist_ok=True)
     os.link(program, path)

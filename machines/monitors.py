@@ -53,6 +53,7 @@ def check_monitor_healthy() -> list[str]:
 
 
 def _read_banner(port: int) -> str:
+    """Connect to a port of the Ceph monitor, and return the first seven bytes it sends."""
     script = f"exec 3<>/dev/tcp/{topology.MONITOR.address}/{port} && head -c 7 <&3"
     return _MONITOR.run(["timeout", "2", "bash", "-c", script]).stdout
 

@@ -34,6 +34,7 @@ def unmount_below(folder: Path) -> None:
 
 
 def _list_mounts_below(folder: Path) -> list[Path]:
+    """Return the mount points at or below the directory."""
     listing = MOUNTINFO.read_text()
     points = [Path(_unescape(line.split()[4])) for line in listing.splitlines()]
     return [point for point in points if point.is_relative_to(folder)]

@@ -119,8 +119,10 @@ def _start_namespace_process(namespace: str) -> int:
 
 
 def _run_ip(pid: int, *arguments: str) -> None:
+    """Run `ip` with the arguments in the network namespace of the process `pid`."""
     _run_in_namespace(pid, "ip", *arguments)
 
 
 def _run_in_namespace(pid: int, *argv: str) -> None:
+    """Run a command in the network namespace of the process `pid`."""
     run_command(["nsenter", f"--net=/proc/{pid}/ns/net", "--", *argv])

@@ -65,6 +65,7 @@ def probe_api_from_bastion(probe_log: Path) -> Iterator[None]:
 
 
 def _build_probe_settings() -> dict[str, Any]:
+    """Return the VIP, the port and the TLS credentials for probing the API server."""
     config = yaml.safe_load(
         Container(topology.CONTROL_PLANES[0]).read_file(cluster.KUBECONFIG_PATH)
     )

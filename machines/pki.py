@@ -208,10 +208,12 @@ def encode_private_key(key: ec.EllipticCurvePrivateKey) -> str:
 
 
 def _encode_certificate(certificate: x509.Certificate) -> str:
+    """Return the certificate as PEM text."""
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 
 def _build_key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
+    """Return the X.509 key usage extension for a CA or for a leaf certificate."""
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,

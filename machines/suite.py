@@ -99,5 +99,6 @@ def attest_unsupported_gates(reports: Path, gates: Sequence[str]) -> None:
 
 
 def _read_apply_log(reports: Path) -> list[dict[str, Any]]:
+    """Return the parsed lines of the lab's apply log, or an empty list if there is no log."""
     path = reports / topology.CLUSTER_NAME / "apply-log.jsonl"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []

@@ -103,6 +103,7 @@ def compare_with_testinfra(directory: Path) -> None:
 
 
 def _write_files(directory: Path) -> None:
+    """Write a sample testinfra test and its pytest, Ansible and SSH configuration files."""
     state, server = lab.get_inventory_path().parent, topology.CONTROL_PLANES[0].address
     files = {
         "test_default.py": _TEST_FILE_SOURCE,
@@ -120,6 +121,7 @@ def _write_files(directory: Path) -> None:
 
 
 def _run_pytest(directory: Path, name: str, arguments: list[str]) -> int:
+    """Run the sample test, save `<name>.txt` and `<name>.xml`, and return the exit status."""
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", f"--junitxml={name}.xml"]
     environment = os.environ | {
         "MOLECULE_INVENTORY_FILE": "hosts.ini",

@@ -152,6 +152,7 @@ class Workspace:
         return Workspace.on_host(folder, Path(self.layer_root))
 
     def _run_checked(self, *arguments: str) -> None:
+        """Run OpenTofu with the arguments, and raise `LabError` if it fails."""
         result = self._run_tofu(*arguments)
         if result.returncode != 0:
             raise LabError(
@@ -163,6 +164,7 @@ class Workspace:
             )
 
     def _run_tofu(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run OpenTofu in a clean environment, and return the result even if it fails."""
         # The caller's environment is dropped because it may override where providers come from.
         clean_env = ["env", "-i", f"HOME={self.home}", "PATH=/usr/bin:/bin", "TF_IN_AUTOMATION=1"]
         data_dirs = f"XDG_DATA_DIRS={self.layer_root}/{layer.SHARE_DIR}"

@@ -22,6 +22,7 @@ _ALL_NODES: Final = tuple(
 
 
 def _stop_agent() -> None:
+    """Stop the RKE2 agent on one worker, and wait until its Ready condition is Unknown."""
     _WORKER_TO_STOP.check_output("systemctl", "stop", workers.AGENT_UNIT)
     name = _WORKER_TO_STOP.machine.name
     # The node becomes Unknown only after the controller-manager's grace period.
@@ -33,26 +34,32 @@ def _stop_agent() -> None:
 
 
 def _start_agent(_: str) -> None:
+    """Start the RKE2 agent again on the worker where it was stopped."""
     _WORKER_TO_STOP.check_output("systemctl", "start", workers.AGENT_UNIT)
 
 
 def _remove_label() -> None:
+    """Remove the worker label from one worker's Node object."""
     cluster.kubectl("label", "node", _NODE_TO_UNLABEL, f"{_LABEL_KEY}-")
 
 
 def _restore_label(_: str) -> None:
+    """Put the worker label back on the node that it was removed from."""
     cluster.kubectl("label", "node", _NODE_TO_UNLABEL, topology.WORKER_LABEL, "--overwrite")
 
 
 def _remove_taint() -> None:
+    """Remove the control-plane taint from one server's Node object."""
     cluster.kubectl("taint", "node", _NODE_TO_UNTAINT, f"{topology.CONTROL_PLANE_TAINT}-")
 
 
 def _restore_taint(_: str) -> None:
+    """Put the control-plane taint back on the node that it was removed from."""
     cluster.kubectl("taint", "node", _NODE_TO_UNTAINT, topology.CONTROL_PLANE_TAINT, "--overwrite")
 
 
 def _stop_coredns() -> None:
+    """Kill CoreDNS on all nodes, prevent its restart, and wait until DNS lookups fail."""
     # Mask it on every node, or a kubelet would restart the container within two seconds.
     for container in _ALL_NODES:
         container.check_output("systemctl", "mask", "--runtime", _COREDNS_UNIT)
@@ -65,25 +72,30 @@ def _stop_coredns() -> None:
 
 
 def _start_coredns(_: str) -> None:
+    """Unmask the CoreDNS unit on all nodes, so that the kubelets restart it."""
     for container in _ALL_NODES:
         container.check_output("systemctl", "unmask", "--runtime", _COREDNS_UNIT)
 
 
 def _forbid_eviction() -> None:
+    """Patch the sample workload's PodDisruptionBudget so that no pod can be evicted."""
     workers.spread_workload()
     budget = ("--namespace=machines-lab", "patch", "poddisruptionbudget", "shop")
     cluster.kubectl(*budget, "--type=merge", f"--patch={_FORBID_EVICTION_PATCH}")
 
 
 def _allow_eviction(_: str) -> None:
+    """Reapply the sample workload's manifest, which restores its PodDisruptionBudget."""
     workers.apply_manifest("workload")
 
 
 def _mask_reboot_target() -> None:
+    """Mask `reboot.target` on one worker, so that it cannot reboot."""
     _WORKER_TO_REBOOT.check_output("systemctl", "mask", "--runtime", "reboot.target")
 
 
 def _unmask_reboot_target(_: str) -> None:
+    """Unmask `reboot.target` on the worker, so that it can reboot again."""
     _WORKER_TO_REBOOT.check_output("systemctl", "unmask", "--runtime", "reboot.target")
 
 

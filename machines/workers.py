@@ -149,6 +149,7 @@ def provision_bastion() -> None:
 
 
 def _wait_until_passing(check: Callable[[], list[str]]) -> None:
+    """Repeat the check until it returns no problems, and raise `LabError` on timeout."""
     deadline = time.monotonic() + _SETTLE_TIMEOUT_SECONDS
     while problems := check():
         if time.monotonic() > deadline:
@@ -157,6 +158,7 @@ def _wait_until_passing(check: Callable[[], list[str]]) -> None:
 
 
 def _start_agent(container: Container, token: str) -> None:
+    """Configure the RKE2 agent on a worker with the join token, and start its service."""
     container.write_file(
         "/etc/rancher/rke2/config.yaml", render.render_agent_config(token), mode=0o600
     )
@@ -165,11 +167,13 @@ def _start_agent(container: Container, token: str) -> None:
 
 
 def _list_nodes() -> list[dict[str, Any]]:
+    """Return the cluster's Node objects, as kubectl lists them."""
     items: list[dict[str, Any]] = json.loads(cluster.kubectl("get", "nodes", "-o", "json"))["items"]
     return items
 
 
 def _check_nodes_ready() -> list[str]:
+    """Return a message for each node that is missing, not Ready, or has bad taints or labels."""
     nodes = {node["metadata"]["name"]: node for node in _list_nodes()}
     problems = []
     for machine in (*topology.CONTROL_PLANES, *topology.WORKERS):
@@ -193,6 +197,7 @@ def _check_nodes_ready() -> list[str]:
 
 
 def _get_ready_condition_status(node: dict[str, Any]) -> str:
+    """Return the status of the node's Ready condition, or an empty string if it has none."""
     conditions = node["status"].get("conditions", [])
     return next(
         (condition["status"] for condition in conditions if condition["type"] == "Ready"), ""
@@ -200,10 +205,12 @@ def _get_ready_condition_status(node: dict[str, Any]) -> str:
 
 
 def _format_taint(taint: dict[str, str]) -> str:
+    """Return the taint as `key=value:effect`."""
     return f"{taint['key']}={taint.get('value', '')}:{taint['effect']}"
 
 
 def _check_pods_ready() -> list[str]:
+    """Return a message for each pod in the cluster that is not Ready."""
     pods = json.loads(cluster.kubectl("get", "pods", "--all-namespaces", "-o", "json"))["items"]
     problems = []
     for pod in pods:

@@ -210,10 +210,12 @@ def _create_docs_repo(folder: Path) -> str:
 
 
 def _build_role_files(content: str) -> dict[str, str]:
+    """Return a mapping from the path of each Ansible role's tasks file to this content."""
     return {_TASKS_PATH_TEMPLATE.format(role=role): content for role in _ROLES}
 
 
 def _init_and_clone(folder: Path) -> None:
+    """Create a bare Git repository next to the directory, and clone it into the directory."""
     origin = folder.with_name(f"{folder.name}.git")
     run_git(
         "init", "--quiet", "--bare", "--initial-branch=main", str(origin), folder=WORKSTATION_DIR
@@ -234,10 +236,12 @@ def _commit_files(folder: Path, message: str, files: Mapping[str, str]) -> str:
 
 
 def _push(folder: Path) -> None:
+    """Push the checkout's HEAD to the `main` branch of its origin."""
     run_git("push", "--quiet", "origin", "HEAD:main", folder=f"{WORKSTATION_DIR}/{folder.name}")
 
 
 def _write_private_file(path: str, content: str) -> None:
+    """Write a file that only its owner can read, relative to the lab's state directory."""
     target = dirs.get_state_dir() / path
     target.parent.mkdir(parents=True, exist_ok=True)
     dirs.write_private_file(target, content)

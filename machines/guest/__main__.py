@@ -41,11 +41,13 @@ def main(arguments: list[str]) -> int:
 
 
 def _print_version(_: Sequence[str]) -> int:
+    """Print the version as `rke2 --version` does, and return 0."""
     sys.stdout.write(f"rke2 version {VERSION}\n")
     return 0
 
 
 def _run_agent(_: Sequence[str]) -> int:
+    """Run the fake `rke2 agent`, and return its exit status."""
     config = _load_config_or_log()
     return 1 if config is None else agent.run_agent(config)
 
@@ -60,11 +62,13 @@ def _load_config_or_log() -> Config | None:
 
 
 def _kill_kubelet(_: Sequence[str]) -> int:
+    """Stop the process that stands in for the kubelet, and return 0."""
     kubelet.stop_kubelet()
     return 0
 
 
 def _run_server(flags: Sequence[str]) -> int:
+    """Run the fake `rke2 server` or its `--cluster-reset`, and return the exit status."""
     try:
         options = _parse_server_flags(flags)
     except client.FatalError as error:
@@ -80,6 +84,7 @@ def _run_server(flags: Sequence[str]) -> int:
 
 
 def _parse_server_flags(arguments: Sequence[str]) -> dict[str, str]:
+    """Return the flags of `rke2 server` by name, or raise `FatalError` if one is invalid."""
     options = {}
     remaining = list(arguments)
     while remaining:

@@ -67,6 +67,7 @@ def _join_cluster(config: Config, server: str) -> Config:
 
 
 def _sync_mirror_pods(node: Node) -> None:
+    """Update the node's mirror pods in the API, and log a warning if that fails."""
     try:
         node.sync_mirror_pods()
     except unit.API_ERRORS as error:

@@ -78,6 +78,7 @@ class ApiClient:
     def _send_request(
         self, method: str, path: str, body: Json | None, patch: str
     ) -> tuple[int, str]:
+        """Send one HTTPS request to the API server, and return the status code and the body."""
         connection = http.client.HTTPSConnection(
             self._host, self._port, timeout=_REQUEST_TIMEOUT_SECONDS, context=self._ssl_context
         )

@@ -57,6 +57,7 @@ class ScheduledPods:
         self._has_cni = True
 
     def _reconcile_coredns(self, pod: Json | None) -> None:
+        """Run CoreDNS for the pod and report its readiness, or stop it if `pod` is None."""
         running = containers.read_scheduled_manifests().get(_COREDNS_CONTAINER)
         if pod is None:
             if running:
@@ -78,6 +79,7 @@ class ScheduledPods:
         (COREDNS / "Corefile").write_text(_render_corefile(self._config.node_ip))
 
     def _request_token(self, pod: Json) -> str:
+        """Request and return a service account token that is bound to the pod."""
         metadata, account = pod["metadata"], pod["spec"]["serviceAccountName"]
         reference = {
             "apiVersion": "v1",
@@ -103,6 +105,7 @@ class ScheduledPods:
             return False
 
     def _report_readiness(self, pod: Json, *, ready: bool) -> None:
+        """Update the pod's readiness in the API if it has changed."""
         status, expected = pod.get("status", {}), "True" if ready else "False"
         current = {entry["type"]: entry["status"] for entry in status.get("conditions", [])}
         if current.get("Ready", expected) == expected or not status.get("containerStatuses"):
@@ -123,11 +126,13 @@ class ScheduledPods:
 
 
 def _find_pod_by_app(pods: list[Json], app: str) -> Json | None:
+    """Return the first pod whose `k8s-app` label is `app`, or None."""
     matches = (pod for pod in pods if pod["metadata"].get("labels", {}).get("k8s-app") == app)
     return next(matches, None)
 
 
 def _build_coredns_manifest(pod: Json) -> dict[str, Any]:
+    """Return the manifest that runs the real CoreDNS program for this pod."""
     metadata = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
     command = [str(PROGRAMS / "coredns"), "-conf", str(COREDNS / "Corefile")]
     return {
@@ -137,6 +142,7 @@ def _build_coredns_manifest(pod: Json) -> dict[str, Any]:
 
 
 def _render_kubeconfig(api_service: str, token: str) -> str:
+    """Return a kubeconfig that reaches the API's Service address with a bearer token."""
     # Use the Service address, so that the requests of CoreDNS go through kube-proxy.
     cluster = {
         "server": f"https://{api_service}:443",
@@ -146,6 +152,7 @@ def _render_kubeconfig(api_service: str, token: str) -> str:
 
 
 def _render_corefile(address: str) -> str:
+    """Return a CoreDNS configuration that serves the cluster's names on this address."""
     # The lab has no Internet access, so the second block returns NXDOMAIN for all other names.
     return f"""cluster.local:53 in-addr.arpa:53 ip6.arpa:53 {{
     bind {address}

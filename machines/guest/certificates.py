@@ -81,6 +81,7 @@ def issue_certificate(kind: str, body: Any) -> dict[str, str]:
 
 
 def _create_csr(kind: str) -> str:
+    """Return a certificate signing request for `<kind>.key`, creating the key if needed."""
     key = AGENT / f"{kind}.key"
     if not key.exists():
         _write_pem_file(key, _run_openssl("ecparam", "-name", "prime256v1", "-genkey", "-noout"))
@@ -88,6 +89,7 @@ def _create_csr(kind: str) -> str:
 
 
 def _run_openssl(*arguments: str) -> str:
+    """Run `openssl` and return its output, or raise `RuntimeError` if it fails."""
     result = subprocess.run(["openssl", *arguments], capture_output=True, text=True, check=False)
     if result.returncode != 0:
         raise RuntimeError(f"openssl {arguments[0]}: {result.stderr.strip()}")
@@ -95,6 +97,7 @@ def _run_openssl(*arguments: str) -> str:
 
 
 def _write_pem_file(path: Path, content: str) -> None:
+    """Write a PEM file, which only its owner can read if it is a private key."""
     path.touch(mode=0o600)
     path.chmod(0o600 if path.suffix == ".key" else 0o644)
     path.write_text(content)

@@ -56,6 +56,7 @@ def report_fatal_error(error: FatalError) -> int:
 
 
 def _read_token() -> str:
+    """Return the password in the server's token file, or raise `FatalError` if unreadable."""
     try:
         return TOKEN.read_text().strip().split(":")[-1]
     except OSError as error:

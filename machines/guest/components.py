@@ -55,6 +55,7 @@ def build_kube_proxy_pod(config: Config) -> StaticPod:
 
 
 def _build_api_server_argv(config: Config) -> tuple[str, ...]:
+    """Return the command line of kube-apiserver."""
     return (
         str(PROGRAMS / "kube-apiserver"),
         f"--advertise-address={config.node_ip}",
@@ -95,6 +96,7 @@ def _build_api_server_argv(config: Config) -> tuple[str, ...]:
 
 
 def _build_controller_manager_argv(config: Config) -> tuple[str, ...]:
+    """Return the command line of kube-controller-manager."""
     kubeconfig = f"{CREDENTIALS}/controller.kubeconfig"
     return (
         str(PROGRAMS / "kube-controller-manager"),
@@ -115,6 +117,7 @@ def _build_controller_manager_argv(config: Config) -> tuple[str, ...]:
 
 
 def _build_scheduler_argv() -> tuple[str, ...]:
+    """Return the command line of kube-scheduler."""
     kubeconfig = f"{CREDENTIALS}/scheduler.kubeconfig"
     return (
         str(PROGRAMS / "kube-scheduler"),

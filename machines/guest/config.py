@@ -60,6 +60,7 @@ def load_config(path: Path) -> Config:
 
 
 def _parse_label(text: object) -> tuple[str, str]:
+    """Split a `key=value` node label into key and value, or raise `ValueError`."""
     key, equals, value = str(text).partition("=")
     if not key or not equals:
         raise ValueError(f"node-label {text!r}: <key>=<value> is required")

@@ -126,6 +126,7 @@ def get_container_states() -> dict[str, str]:
 
 
 def _write_atomically(path: Path, content: str) -> None:
+    """Write a file through a rename, so that no reader sees it half written."""
     # The thread that restarts containers may read the directory at any time.
     path.parent.mkdir(parents=True, exist_ok=True)
     partial = path.with_name(f".{path.name}.new")
@@ -135,5 +136,6 @@ def _write_atomically(path: Path, content: str) -> None:
 
 
 def _run_systemctl(verb: str, component: str, *options: str) -> subprocess.CompletedProcess[str]:
+    """Run `systemctl <verb>` on the unit of a component's container, and return the result."""
     argv = ["systemctl", verb, *options, _UNIT_NAME_TEMPLATE.format(component)]
     return subprocess.run(argv, capture_output=True, text=True, check=False)

@@ -51,6 +51,7 @@ def run_crictl(arguments: Sequence[str]) -> int:
 
 
 def _print_usage_error() -> int:
+    """Print which commands the fake `crictl` supports, and return exit status 1."""
     sys.stderr.write(
         f"crictl: this stand-in needs `--runtime-endpoint {_CONTAINERD_SOCKET}` and knows only "
         "`pods -o json`, `ps -q --name PATTERN --label KEY=VALUE` and `exec ID etcdctl`\n"
@@ -59,10 +60,12 @@ def _print_usage_error() -> int:
 
 
 def _get_container_id(manifest: dict[str, Any]) -> str:
+    """Return a stable container ID that is derived from the pod's manifest."""
     return containers.get_pod_uid({"container": containers.get_pod_uid(manifest)}) * 2
 
 
 def _list_containers(running: dict[str, dict[str, Any]], pattern: str, label: str) -> int:
+    """Print the IDs of the containers that match the name pattern and label, and return 0."""
     key, _, value = label.partition("=")
     for container, manifest in running.items():
         name, labels = manifest["spec"]["containers"][0]["name"], _get_labels(manifest)
@@ -85,6 +88,7 @@ def _exec_in_container(
 
 
 def _list_pods(states: dict[str, str]) -> int:
+    """Print the static pods as `crictl pods -o json` does, and return 0."""
     sandboxes = [
         _build_pod_sandbox(manifest, running=states[component] == "active")
         for component, manifest in containers.read_static_manifests().items()
@@ -94,6 +98,7 @@ def _list_pods(states: dict[str, str]) -> int:
 
 
 def _build_pod_sandbox(manifest: dict[str, Any], *, running: bool) -> dict[str, Any]:
+    """Return the entry that `crictl pods -o json` prints for a pod."""
     metadata, uid = manifest["metadata"], containers.get_pod_uid(manifest)
     name, namespace = metadata["name"], metadata["namespace"]
     return {
@@ -108,6 +113,7 @@ def _build_pod_sandbox(manifest: dict[str, Any], *, running: bool) -> dict[str, 
 
 
 def _get_labels(manifest: dict[str, Any]) -> dict[str, str]:
+    """Return the `io.kubernetes.pod.*` labels with the pod's name, namespace and UID."""
     return {
         "io.kubernetes.pod.name": manifest["metadata"]["name"],
         "io.kubernetes.pod.namespace": manifest["metadata"]["namespace"],

@@ -62,6 +62,7 @@ def save_snapshot(path: Path) -> None:
 
 
 def _run_etcdctl(*arguments: str, endpoints: str = _LOCAL_ENDPOINT) -> str:
+    """Run `etcdctl` over TLS and return its output, or raise `EtcdError` if it fails."""
     tls = TLS / "etcd"
     result = subprocess.run(
         [
@@ -162,6 +163,7 @@ def _list_members_via_voter(server: str, token: str) -> list[dict[str, Any]]:
 
 
 def _format_client_urls(members: list[dict[str, Any]]) -> str:
+    """Return the client URLs of all the etcd members, separated by commas."""
     return ",".join(url for entry in members for url in entry.get("clientURLs", []))
 
 
@@ -197,6 +199,7 @@ def _join_as_learner(member: Member, node: str, server: str, token: str) -> list
 def _write_member_config(
     member: Member, *, cluster_state: str, initial_cluster: str, resetting: bool = False
 ) -> None:
+    """Write the configuration file that this node's etcd member starts with."""
     tls = TLS / "etcd"
     loopback = "127.0.0.1"
     client_urls = f"https://{loopback}:2379,https://{member.address}:2379"

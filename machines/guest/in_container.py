@@ -55,6 +55,7 @@ def exec_in_container(arguments: Sequence[str]) -> NoReturn:
 
 
 def _get_container_image(namespace: str, pod: str, container: str) -> str:
+    """Query the API for a pod, and return the image of the named container."""
     cluster = json.loads(KUBELET_KUBECONFIG.read_text())["clusters"][0]["cluster"]
     host = str(urlsplit(cluster["server"]).hostname)
     api = ApiClient(host, folder=AGENT, client="client-kubelet")
@@ -64,6 +65,7 @@ def _get_container_image(namespace: str, pod: str, container: str) -> str:
 
 
 def _write_resolv_conf(namespace: str) -> str:
+    """Write a `resolv.conf` for pods in the namespace, and return its path."""
     directory = RUN / "resolvers"
     directory.mkdir(exist_ok=True)
     path = directory / namespace

@@ -34,6 +34,7 @@ def fatal(text: str) -> None:
 
 
 def _write_log_line(level: str, text: str) -> None:
+    """Write a message to stderr in RKE2's log format, with the time and the level."""
     now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     message = json.dumps(text, ensure_ascii=False)
     sys.stderr.write(f'time="{now}" level={level} msg={message}\n')

@@ -182,5 +182,6 @@ def _prepare_etcd_root() -> list[str]:
 
 
 def _copy_private_file(path: Path, folder: Path) -> None:
+    """Copy a file into the directory, and make the copy readable only by its owner."""
     shutil.copyfile(path, folder / path.name)
     (folder / path.name).chmod(0o600)

@@ -127,11 +127,13 @@ class Node:
             )
 
     def _patch_status(self, status: Json) -> None:
+        """Merge the fields into the status of this node's Node object in the API."""
         self._api.request(
             "PATCH", f"{self._path}/status", {"status": status}, patch="strategic-merge"
         )
 
     def _build_status(self) -> Json:
+        """Return the addresses, capacity and system information that a kubelet reports."""
         size = {"cpu": "2", "memory": "8Gi", "pods": "110", "ephemeral-storage": "40Gi"}
         return {
             "addresses": [
@@ -157,6 +159,7 @@ class Node:
 
 
 def _build_mirror_pod(manifest: dict[str, Any], node: str, node_uid: str) -> Json:
+    """Return the mirror pod that represents a static pod's manifest in the API."""
     digest = containers.get_pod_uid(manifest)
     metadata = {
         **manifest["metadata"],
@@ -185,4 +188,5 @@ def _build_mirror_pod(manifest: dict[str, Any], node: str, node_uid: str) -> Jso
 
 
 def _format_current_time() -> str:
+    """Return the current UTC time as an RFC 3339 timestamp."""
     return datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

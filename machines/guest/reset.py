@@ -63,11 +63,13 @@ def run_cluster_reset(config: Config, snapshot_path: str) -> int:
 
 
 def _report_fatal(reason: str) -> int:
+    """Log the reason as a fatal error, and return exit status 1."""
     journal.fatal(f"Error: {reason}")
     return 1
 
 
 def _reset_etcd(config: Config, snapshot_path: str) -> int:
+    """Reset etcd to one member, from the snapshot if given, and return the exit status."""
     journal.info("Managed etcd cluster bootstrap already complete and initialized")
     member = etcd.generate_member(config.node_name, config.node_ip)
     if snapshot_path:
@@ -98,6 +100,7 @@ def _reset_etcd(config: Config, snapshot_path: str) -> int:
 
 
 def _finish_reset(config: Config) -> int:
+    """Check the token and back up the certificates after a reset; return the exit status."""
     journal.info(f"Server node token is available at {TOKEN}")
     journal.info("ETCD server is now running")
     journal.info("rke2 is up and running")
@@ -119,6 +122,7 @@ def _finish_reset(config: Config) -> int:
 
 
 def _require_snapshot_file(path: str) -> None:
+    """Raise `ResetError` if the snapshot path is missing, a directory or a zip file."""
     snapshot = Path(path)
     if not snapshot.exists():
         raise ResetError(f"etcd: snapshot path does not exist: {path}")
@@ -137,6 +141,7 @@ def _stop_etcd_container() -> None:
 
 
 def _move_old_database() -> None:
+    """Rename etcd's data directory to `etcd-old-<time>` before a snapshot is restored."""
     backup = ETCD.with_name(f"etcd-old-{int(time.time())}")
     try:
         ETCD.rename(backup)
@@ -146,6 +151,7 @@ def _move_old_database() -> None:
 
 
 def _restore_snapshot(member: Member, snapshot_path: str) -> None:
+    """Restore a snapshot into etcd's data directory with etcdutl, or raise `ResetError`."""
     result = subprocess.run(
         [
             *(str(PROGRAMS / "etcdutl"), "snapshot", "restore", snapshot_path),

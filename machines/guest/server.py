@@ -61,6 +61,7 @@ def run_server(config: Config) -> int:
 
 
 def _run_control_plane(config: Config) -> int:
+    """Run etcd and the control-plane pods until stopped, and return the exit status."""
     api = ApiClient("127.0.0.1")
     Supervisor(config.token, build_supervisor_routes(api, config)).start()
     try:
@@ -89,6 +90,7 @@ def _run_control_plane(config: Config) -> int:
 
 
 def _register_and_run_node(config: Config, member: Member, api: ApiClient) -> int:
+    """Register the node and run its kubelet until stopped, and return the exit status."""
     node, scheduled_pods = Node(api, config), ScheduledPods(api, config)
     annotations = _build_node_annotations(config, member)
     unit.retry_until_success(
@@ -114,6 +116,7 @@ def _register_and_run_node(config: Config, member: Member, api: ApiClient) -> in
 
 
 def _build_node_annotations(config: Config, member: Member) -> dict[str, str]:
+    """Return the etcd and encryption annotations that RKE2 puts on a server's Node object."""
     return {
         "etcd.rke2.cattle.io/node-address": config.node_ip,
         "etcd.rke2.cattle.io/node-name": member.name,
@@ -153,6 +156,7 @@ def _call_with_error_id(kind: str, handler: Callable[[], object]) -> object:
 
 
 def _ensure_bootstrap_key(token: str) -> None:
+    """Store or verify RKE2's bootstrap key once etcd responds; exit if the token is wrong."""
     while True:
         try:
             bootstrap.reconcile_bootstrap_key(token)
@@ -167,6 +171,7 @@ def _ensure_bootstrap_key(token: str) -> None:
 
 
 def _refresh_node_status(node: Node, member: Member) -> None:
+    """Update the node's mirror pods and etcd voter condition, or log a warning on failure."""
     try:
         node.sync_mirror_pods()
         local = next(

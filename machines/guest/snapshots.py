@@ -57,6 +57,7 @@ def handle_save_request(node: str, request: Json) -> Json:
 
 
 def _wait_for_quorum() -> None:
+    """Wait until etcd reports itself healthy, and raise `RuntimeError` on timeout."""
     deadline = time.monotonic() + client.REQUEST_TIMEOUT_SECONDS
     while True:
         try:
@@ -106,11 +107,13 @@ def run_etcd_snapshot(arguments: Sequence[str]) -> int:
 
 
 def _request_save(name: str) -> None:
+    """Ask the local RKE2 server to save an etcd snapshot, and log the snapshot's name."""
     for saved in client.call_local_supervisor("POST", SNAPSHOT_URL_PATH, {"name": name})["saved"]:
         journal.info(f"Snapshot {saved} saved.")
 
 
 def _print_snapshot_list(output_format: str) -> None:
+    """Print the local RKE2 server's etcd snapshots as a table, JSON or YAML."""
     if output_format not in {"table", "json", "yaml"}:
         raise client.FatalError(f"invalid output format: {output_format}")
     rows = client.call_local_supervisor("GET", SNAPSHOT_URL_PATH)
@@ -123,6 +126,7 @@ def _print_snapshot_list(output_format: str) -> None:
 
 
 def _parse_options(arguments: Sequence[str], defaults: dict[str, str]) -> dict[str, str]:
+    """Return the defaults overridden by the flags, or raise `FatalError` for a bad flag."""
     options = dict(defaults)
     remaining = list(arguments)
     while remaining:
@@ -136,6 +140,7 @@ def _parse_options(arguments: Sequence[str], defaults: dict[str, str]) -> dict[s
 
 
 def _build_snapshot_file_list(rows: Iterable[Any]) -> Json:
+    """Return the snapshots as a Kubernetes List of ETCDSnapshotFile objects."""
     return {
         "kind": "List",
         "apiVersion": "v1",
@@ -165,6 +170,7 @@ def _build_snapshot_file_list(rows: Iterable[Any]) -> Json:
 
 
 def _format_table(rows: Iterable[Any]) -> str:
+    """Return a text table with the name, location, size and creation time of each snapshot."""
     cells = [_HEADINGS] + [
         (row["name"], row["location"], str(row["size"]), _format_timestamp(row["created"]))
         for row in rows
@@ -176,5 +182,6 @@ def _format_table(rows: Iterable[Any]) -> str:
 
 
 def _format_timestamp(seconds: int) -> str:
+    """Return a Unix time as an RFC 3339 timestamp in UTC."""
     moment = datetime.datetime.fromtimestamp(seconds, datetime.UTC)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -82,6 +82,7 @@ class _Server(ThreadingHTTPServer):
         self._context = context
 
     def get_request(self) -> tuple[socket.socket, Any]:
+        """Accept a connection and wrap it in TLS, without performing the handshake yet."""
         # The handshake is left to the handler's thread: a bare TCP probe must not stall the others.
         connection, client = super().get_request()
         connection.settimeout(_SOCKET_TIMEOUT_SECONDS)
@@ -98,6 +99,7 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
+        """Serve `/ping` and the CA certificate to anyone, and other paths only with the token."""
         if self.path == "/ping":
             self._send_body(http.client.OK, "text/plain", b"pong")
         elif self.path == CA_CERTS_URL_PATH:
@@ -107,9 +109,11 @@ class _Handler(BaseHTTPRequestHandler):
             self._dispatch("GET")
 
     def do_POST(self) -> None:
+        """Handle a POST request, which must carry the join token."""
         self._dispatch("POST")
 
     def _dispatch(self, method: str) -> None:
+        """Check the request's token, call the handler for its path, and send the response."""
         body = self.rfile.read(int(self.headers.get("Content-Length", "0")))
         action = self.server.routes.get((method, self.path))
         if action is None:
@@ -130,6 +134,7 @@ class _Handler(BaseHTTPRequestHandler):
         """Log nothing, so that the journal has only the lines that RKE2 would write."""
 
     def _send_body(self, status: int, content_type: str, body: bytes) -> None:
+        """Send an HTTP response with this status code, content type and body."""
         self.send_response(status)
         self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))
@@ -201,9 +206,11 @@ def fetch_etcd_members(server: str, token: str) -> list[dict[str, Any]]:
 def _create_connection(
     server: str, context: ssl.SSLContext, timeout: float
 ) -> http.client.HTTPSConnection:
+    """Return an HTTPS connection to an RKE2 server's URL, on port 9345 by default."""
     host, _, port = server.removeprefix("https://").partition(":")
     return http.client.HTTPSConnection(host, int(port or PORT), timeout=timeout, context=context)
 
 
 def _build_basic_auth_header(token: str) -> str:
+    """Return the HTTP Authorization header for the user `server` with the join token."""
     return "Basic " + base64.b64encode(f"server:{token}".encode()).decode()

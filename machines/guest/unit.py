@@ -74,6 +74,7 @@ def keep_containers_running() -> Iterator[None]:
 
 
 def _restart_containers_loop(stop_event: threading.Event) -> None:
+    """Restart stopped containers at regular intervals until the event is set."""
     while True:
         containers.start_stopped_containers()
         if stop_event.wait(SYNC_INTERVAL_SECONDS):
@@ -81,6 +82,7 @@ def _restart_containers_loop(stop_event: threading.Event) -> None:
 
 
 def _exit_on_signal(signal_number: int, frame: FrameType | None) -> NoReturn:
+    """Log the signal that was received, and exit with status 0."""
     del frame
     journal.info(f"Received signal {signal.Signals(signal_number).name}, stopping the kubelet")
     raise SystemExit(0)

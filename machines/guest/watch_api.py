@@ -50,6 +50,7 @@ def probe_readyz(address: str, port: int, context: ssl.SSLContext) -> bool:
 
 
 def _probe_and_print(settings: dict[str, Any], context: ssl.SSLContext) -> None:
+    """Request the API server's `/readyz` once, and print the time and the result as JSON."""
     started = time.time()
     ready = probe_readyz(settings["address"], settings["port"], context)
     with _stdout_lock:

@@ -23,7 +23,7 @@ _DONE: Final = "__aliases_added__"
 
 
 def add_all(module: ModuleType, renames: Renames) -> None:
-    """Add everything that the table lists for this module, unless that was already done."""
+    """Add backward-compatible aliases for everything renamed in the module, only once."""
     if vars(module).get(_DONE):
         return
     vars(module)[_DONE] = True
@@ -47,6 +47,7 @@ def add_all(module: ModuleType, renames: Renames) -> None:
 
 
 def _entries(table: Mapping[str, Any], module: str) -> Iterator[tuple[str, Any]]:
+    """Yield the name and value of each `module:name` key of the table for this module."""
     for owner, entries in table.items():
         if owner.startswith(f"{module}:"):
             yield owner.partition(":")[2], entries
@@ -55,7 +56,7 @@ def _entries(table: Mapping[str, Any], module: str) -> Iterator[tuple[str, Any]]
 def forward_names(
     module: ModuleType, sources: Sequence[ModuleType], names: Mapping[str, str], renames: Renames
 ) -> None:
-    """Make a module serve the renamed names, and every name of the source modules."""
+    """Give a module a `__getattr__` that resolves old names and those of the source modules."""
 
     def list_names() -> list[str]:
         forwarded = (name for source in sources for name in dir(source))
@@ -128,7 +129,10 @@ def _signature_with(
 
 
 def _add_methods(cls: type, methods: Mapping[str, str], renames: Renames) -> None:
-    """Give each method both names, also in every subclass that overrides it under either."""
+    """Make each renamed method available under both its old and its new name.
+
+    This also applies to every subclass that overrides the method under either name.
+    """
     renamed = {old: new for old, new in methods.items() if ":" not in new}
     for old in methods.keys() - renamed.keys():
         setattr(cls, old, _make_method(methods[old], renames))
@@ -157,7 +161,7 @@ def _add_methods(cls: type, methods: Mapping[str, str], renames: Renames) -> Non
 
 
 def _make_method(adapter: str, renames: Renames) -> Callable[..., Any]:
-    """Return a method that imports the adapter on first use and calls it."""
+    """Return a method that imports the function `module:name` on first use and calls it."""
 
     def method(*args: Any, **kwargs: Any) -> Any:
         __tracebackhide__ = True
@@ -167,7 +171,7 @@ def _make_method(adapter: str, renames: Renames) -> Callable[..., Any]:
 
 
 def _make_attribute(new: str, renames: Renames) -> property:
-    """Return the property that serves an old attribute from a dotted path or an adapter."""
+    """Return a property that reads a dotted attribute path or calls a `module:function`."""
     return property(_make_method(new, renames)) if ":" in new else _RenamedAttribute(new)
 
 
@@ -186,6 +190,7 @@ class _RenamedAttribute(property):
         return super().__get__(instance, owner)
 
     def _assign(self, instance: object, value: object) -> None:
+        """Set the attribute under its new name when code assigns to the old one."""
         __tracebackhide__ = True
         setattr(attrgetter(self._parent)(instance) if self._parent else instance, self._name, value)
 

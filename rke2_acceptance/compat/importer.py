@@ -25,7 +25,7 @@ _CHECKOUT_FIXTURES: Final = Path(__file__).parents[2] / "fixtures" / "drills.py"
 
 
 def install() -> None:
-    """Put the hook in front of all other import hooks. It is safe to call this again."""
+    """Put the import hook for old module names first in `sys.meta_path`, without duplicates."""
     if _FINDER in sys.meta_path:
         sys.meta_path.remove(_FINDER)
     sys.meta_path.insert(0, _FINDER)
@@ -33,7 +33,7 @@ def install() -> None:
 
 
 class Finder:
-    """Finds the modules that one table of renames mentions, and those of release 0.1."""
+    """An import hook for modules that were moved or that contain renamed objects."""
 
     def __init__(self, renames: Renames) -> None:
         self._renames = renames
@@ -42,7 +42,7 @@ class Finder:
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, _target: object = None
     ) -> ModuleSpec | None:
-        """Return the spec of an old module or of one that needs aliases, and else None."""
+        """Return an import spec for a moved module or one that needs aliases, or else None."""
         package, _, module = name.partition(".")
         if package == "fixtures":
             return self._find_in_fixtures(name, path)
@@ -55,13 +55,16 @@ class Finder:
         return spec
 
     def patch_imported_modules(self) -> None:
-        """Add the aliases to modules that were imported without this hook."""
+        """Add the aliases for old names to modules that were imported before this hook existed."""
         for name in self._to_patch:
             if module := sys.modules.get(f"{self._renames.package}.{name}"):
                 aliases.add_all(module, self._renames)
 
     def _find_in_fixtures(self, name: str, path: Sequence[str] | None) -> ModuleSpec | None:
-        """Serve a module of release 0.1, unless somebody else's package has that name."""
+        """Return the import spec for a `fixtures.*` module of release 0.1, or None.
+
+        If an unrelated package named `fixtures` has the module, its spec is returned instead.
+        """
         other = self._find_elsewhere(name, path)
         if name == "fixtures":
             return other or ModuleSpec(name, None, is_package=True)
@@ -80,11 +83,13 @@ class Finder:
         return spec
 
     def _find_elsewhere(self, name: str, path: Sequence[str] | None) -> ModuleSpec | None:
+        """Return the first import spec that another finder has for the module, or None."""
         others = (finder for finder in sys.meta_path if not isinstance(finder, Finder))
         return next(filter(None, (finder.find_spec(name, path) for finder in others)), None)
 
 
 def _find_moved(renames: Renames, module: str) -> ModuleSpec | None:
+    """Return an import spec that forwards an old module name to its successors, or None."""
     targets = renames.targets_of(module)
     # A moved package has no other submodules than those of the new package.
     if not targets or (module not in renames.modules and not _exists(targets[0])):
@@ -94,6 +99,7 @@ def _find_moved(renames: Renames, module: str) -> ModuleSpec | None:
 
 
 def _exists(module: str) -> bool:
+    """Return whether a module with that name can be found for import."""
     try:
         return find_spec(module) is not None
     except ModuleNotFoundError:
@@ -107,9 +113,11 @@ class _ProxyLoader:
         self._renames, self._module, self._targets = renames, module, targets
 
     def create_module(self, _spec: ModuleSpec) -> None:
-        return None
+        """Return None, so that Python creates the module object in the default way."""
+        return None  # noqa: RET501
 
     def exec_module(self, module: ModuleType) -> None:
+        """Import the modules that replaced the old one, and forward its attributes to them."""
         sources = [import_module(target) for target in reversed(self._targets)]
         names = self._renames.names.get(self._module, {})
         aliases.forward_names(module, sources, names, self._renames)
@@ -125,6 +133,7 @@ class _PatchingLoader:
         return getattr(self._loader, name)
 
     def exec_module(self, module: ModuleType) -> None:
+        """Execute the module with its real loader, and then add the aliases for its old names."""
         self._loader.exec_module(module)
         aliases.add_all(module, self._renames)
 

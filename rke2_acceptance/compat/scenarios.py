@@ -15,7 +15,10 @@ _ADDED_COMMANDS: Final = {
 
 
 def is_meant_for_older_command(pattern: re.Pattern[str], line: str) -> bool:
-    """Return whether a pattern matches the line only because it resembles an older command."""
+    """Return whether a scenario's pattern matches a newly added command only by accident.
+
+    That happens when the command line resembles an older command that the pattern was written for.
+    """
     return any(
         added in line
         and pattern.search(line.replace(added, older))

@@ -45,7 +45,7 @@ class Renames(NamedTuple):
         return resolve_name(f"{self.package}.{reference}")
 
     def targets_of(self, module: str) -> list[str]:
-        """Return the full names of the modules that replaced this one; none if it did not move."""
+        """Return the full names of the modules that replaced `module`, or [] if it did not move."""
         moved = module
         while moved and moved not in self.modules:
             moved = moved.rpartition(".")[0]
@@ -56,7 +56,7 @@ class Renames(NamedTuple):
         return [f"{self.package}.{target}{submodule}" for target in targets]
 
     def modules_with_aliases(self) -> set[str]:
-        """Return today's modules to which something must be added when they are imported."""
+        """Return the names of the current modules that need aliases for old names on import."""
         owners = (*self.names, *self.methods, *self.attributes, *self.keywords, *self.values)
         modules = {owner.partition(":")[0] for owner in owners}
         return {module for module in modules if not self.targets_of(module)}

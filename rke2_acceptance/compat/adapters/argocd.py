@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def compared_source(application: Application) -> tuple[str, str, str] | None:
-    """Return the repository, path and revision that the Application was last compared with."""
+    """Return the repository, path and revision of Argo CD's last comparison, or None."""
     compared = application.status.sync.compared_to
     if compared is UNSET:
         return None
@@ -25,7 +25,7 @@ def compared_source(application: Application) -> tuple[str, str, str] | None:
 
 
 def conditions(application: Application) -> tuple[tuple[str, str], ...]:
-    """Return the type and the message of each condition."""
+    """Return the type and the message of each condition of an Argo CD Application."""
     return tuple((condition.type, condition.message) for condition in application.status.conditions)
 
 
@@ -35,19 +35,19 @@ def history_length(application: Application) -> int:
 
 
 def prunes(application: Application) -> bool:
-    """Return whether automated sync is enabled and prunes."""
+    """Return whether automated sync is enabled and deletes resources that left Git."""
     automated = application.spec.sync_policy.automated
     return automated.enabled and automated.prune
 
 
 def self_heals(application: Application) -> bool:
-    """Return whether automated sync is enabled and self-heals."""
+    """Return whether automated sync is enabled and reverts changes made in the cluster."""
     automated = application.spec.sync_policy.automated
     return automated.enabled and automated.self_heal
 
 
 def reconciled_at(application: Application) -> datetime | None:
-    """Return when the Application was last compared."""
+    """Return when Argo CD last compared the Application with Git, or None if it never did."""
     return parse_optional_time(application.status.reconciled_at)
 
 
@@ -63,10 +63,10 @@ def source_count(application: Application) -> int:
 
 
 def kind_and_name(resource: ManagedResource) -> str:
-    """Return a description of the resource without its namespace."""
+    """Return the resource's kind and name, such as `Deployment web`."""
     return f"{resource.kind} {resource.name}"
 
 
 def attempted_at(connection: RepositoryConnection) -> datetime | None:
-    """Return when the server last tried to connect to the repository."""
+    """Return when Argo CD last tried to connect to the Git repository, or None."""
     return parse_optional_time(connection.connection_state.attempted_at)

@@ -43,7 +43,7 @@ class Transferred:
     original: KubeconfigSummary | Unknown
 
     def __getattr__(self, name: str) -> Any:
-        """Serve the attributes of release 0.2, in which this value is the bastion's copy."""
+        """Return `digests`, `mode` or `reason` of the bastion's kubeconfig, as release 0.2 did."""
         __tracebackhide__ = True
         if name not in {"digests", "mode", "reason"}:
             raise AttributeError(f"'Transferred' object has no attribute {name!r}")
@@ -59,7 +59,12 @@ class _PublicWithOriginal(KubeconfigSummary):
 def kubeconfig(
     provisioned: BastionState, copy: KubeconfigSummary | Finding | Unknown, for_0_1: bool
 ) -> Any:
-    """Adapt the kubeconfig, which held both the bastion's copy and the server's own."""
+    """Return the bastion's kubeconfig summary together with that of the server's original.
+
+    Release 0.1 had both in one object. If `for_0_1` is true, the result is such an object.
+    Otherwise it is `copy`, with the attributes `found` and `original` added if it is a valid
+    summary.
+    """
     if for_0_1:
         # The finding about a missing file has no details; that about an unusable one has.
         found = (
@@ -82,17 +87,17 @@ def kubeconfig(
 
 
 def ca_digest(public: KubeconfigSummary) -> str:
-    """Return the SHA-256 of the CA's certificate."""
+    """Return the SHA-256 digest of the CA certificate in a kubeconfig."""
     return public.digests["CA"]
 
 
 def certificate_digest(public: KubeconfigSummary) -> str:
-    """Return the SHA-256 of the client certificate."""
+    """Return the SHA-256 digest of the client certificate in a kubeconfig."""
     return public.digests["client certificate"]
 
 
 def leftovers(_provisioned: BastionState, by_host: Mapping[str, Any], for_0_1: bool) -> Any:
-    """Adapt the leftover files, which were a tuple."""
+    """Return each host's leftover temporary files, as a tuple for release 0.1 or as a dict."""
     return as_rows(by_host, Leftovers, for_0_1)
 
 

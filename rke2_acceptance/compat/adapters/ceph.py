@@ -28,7 +28,7 @@ class Chain:
 
 
 def chains(ruleset: Ruleset) -> tuple[Chain, ...]:
-    """Return the chains of all tables."""
+    """Return the chains of all nftables tables, each with its rules."""
     return tuple(
         Chain(
             *key, name, chain.type, chain.hook, chain.prio, chain.policy, tuple(table.rules[name])
@@ -39,13 +39,13 @@ def chains(ruleset: Ruleset) -> tuple[Chain, ...]:
 
 
 def get_chain(ruleset: Ruleset, family: str, table: str, name: str) -> Chain | None:
-    """Return the chain of that name."""
+    """Return the nftables chain with that family, table and name, or None."""
     by_name = {(chain.family, chain.table, chain.name): chain for chain in chains(ruleset)}
     return by_name.get((family, table, name))
 
 
 def sets(ruleset: Ruleset) -> dict[tuple[str, str, str], tuple[Any, ...]]:
-    """Return the elements of each set, by family, table and name."""
+    """Return the elements of each nftables set, by family, table and name."""
     return {
         (*key, name.removeprefix("@")): elements
         for key, table in ruleset.tables.items()
@@ -54,7 +54,7 @@ def sets(ruleset: Ruleset) -> dict[tuple[str, str, str], tuple[Any, ...]]:
 
 
 def maps(ruleset: Ruleset) -> dict[tuple[str, str, str], tuple[tuple[Any, Any], ...]]:
-    """Return the pairs of each map, by family, table and name."""
+    """Return the key and value pairs of each nftables map, by family, table and name."""
     return {
         (*key, name.removeprefix("@")): tuple(pairs)
         for key, table in ruleset.tables.items()
@@ -63,10 +63,10 @@ def maps(ruleset: Ruleset) -> dict[tuple[str, str, str], tuple[tuple[Any, Any], 
 
 
 def unknown_values(change: Change) -> Any:
-    """Return the attributes that are known only after the apply."""
+    """Return the attributes of an OpenTofu change that are known only after the apply."""
     return {} if change.after_unknown is None else change.after_unknown
 
 
 def is_imported(resource: Resource) -> bool:
-    """Return whether the plan imports the resource."""
+    """Return whether the OpenTofu plan imports the resource."""
     return resource.change.importing is not None

@@ -29,7 +29,7 @@ class EndpointRow:
 
     @property
     def uid(self) -> str:
-        """The name of `owner` since release 0.2."""
+        """Return the UID of the endpoint's pod, which release 0.1 called `owner`."""
         return self.owner
 
 
@@ -45,17 +45,17 @@ class Trouble:
 
 
 def namespace(endpoint: Endpoint) -> str:
-    """Return the pod's namespace."""
+    """Return the namespace of the pod that a Cilium endpoint belongs to."""
     return endpoint.name.partition("/")[0]
 
 
 def pod_name(_endpoint: Endpoint, name: str, for_0_1: bool) -> str:
-    """Adapt the name, which includes the namespace since release 0.2."""
+    """Return `namespace/name` unchanged, or only the name for code written for release 0.1."""
     return name.partition("/")[2] if for_0_1 else name
 
 
 def endpoints(_network: PodNetwork, by_name: Mapping[str, Endpoint], for_0_1: bool) -> Any:
-    """Adapt the endpoints, which were a tuple."""
+    """Return the Cilium endpoints as a tuple for release 0.1, or else as a dict by name."""
 
     def make_row(name: str, endpoint: Endpoint) -> EndpointRow:
         pod_namespace, _, pod = name.partition("/")
@@ -70,27 +70,27 @@ def port_results(lan: LanConnectivity) -> tuple[Any, ...]:
 
 
 def node_names(lan: LanConnectivity) -> tuple[str, ...]:
-    """Return the inventory's nodes that are registered."""
+    """Return the names of the inventory's nodes that are registered in the cluster."""
     return tuple(lan.agents)
 
 
 def get_probe(health: AgentHealth, name: str) -> EndpointProbe | None:
-    """Return what the agent reports about that node."""
+    """Return a Cilium agent's connectivity probe result for the named node, or None."""
     return health.nodes.get(name)
 
 
 def get_counts(status: CiliumStatusReport, component: str) -> PodCounts | None:
-    """Return the pod counts of that component."""
+    """Return the pod counts that `cilium status` reports for a component, or None."""
     return (status.pod_state or {}).get(component)
 
 
 def known_components(status: CiliumStatusReport) -> frozenset[str]:
-    """Return every component that the status mentions."""
+    """Return the names of all components that `cilium status` mentions."""
     return frozenset({*(status.pod_state or {}), *(status.errors or {})})
 
 
 def disabled_components(status: CiliumStatusReport) -> frozenset[str]:
-    """Return the components that are not installed."""
+    """Return the names of the components that `cilium status` reports as disabled."""
     return frozenset(
         component
         for component, pods in (status.errors or {}).items()
@@ -99,14 +99,17 @@ def disabled_components(status: CiliumStatusReport) -> frozenset[str]:
 
 
 def collection_error_count(status: CiliumStatusReport) -> int:
-    """Return how many of its own requests the CLI could not complete."""
+    """Return how many errors `cilium status` had while it collected its data."""
     return len(status.collection_errors or ())
 
 
 def troubles(
     status: CiliumStatusReport, entries: Iterable[Any], _for_0_1: bool
 ) -> tuple[Trouble, ...]:
-    """Adapt the entries: release 0.1 had one for each pod or component that has a problem."""
+    """Return a summary for each pod or component with errors or warnings in `cilium status`.
+
+    This is the form that the entries had in release 0.1.
+    """
     result = []
     for component, pod, entry in entries:
         errors, warnings = entry.errors or [], entry.warnings or []

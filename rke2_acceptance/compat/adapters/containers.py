@@ -33,7 +33,7 @@ class RowKey(str):  # noqa: SLOT000
 
     @classmethod
     def create(cls, key: str, row: object) -> Self:
-        """Return the key with the attributes of the row."""
+        """Return a string equal to `key` that also exposes the attributes of `row`."""
         instance = cls(key)
         instance._row = row
         return instance
@@ -51,7 +51,11 @@ class RowKey(str):  # noqa: SLOT000
 def as_rows(
     mapping: Mapping[str, Any], make_row: Callable[[str, Any], object], for_0_1: bool
 ) -> Any:
-    """Return the type that the reader's release had, with as much of the other as fits."""
+    """Convert a dict to a tuple of rows if `for_0_1` is true, and otherwise to a new dict.
+
+    `make_row(key, value)` builds each row. The tuple, which code written for release 0.1 expects,
+    also supports lookup by key. The keys of the new dict also expose the attributes of their rows.
+    """
     if not for_0_1:
         return {RowKey.create(key, make_row(key, value)): value for key, value in mapping.items()}
     rows = Rows(make_row(key, value) for key, value in mapping.items())
@@ -60,10 +64,10 @@ def as_rows(
 
 
 def as_pairs(_owner: object, mapping: Mapping[str, Any], for_0_1: bool) -> Any:
-    """Adapt a dict that was a tuple of key and value pairs."""
+    """Return a dict as a tuple of (key, value) pairs for release 0.1, or else as a dict."""
     return as_rows(mapping, lambda key, value: (key, value), for_0_1)
 
 
 def as_tuple(_owner: object, items: Sequence[Any], for_0_1: bool) -> Sequence[Any]:
-    """Adapt a list that was a tuple."""
+    """Return the items as a tuple for code written for release 0.1, or else unchanged."""
     return tuple(items) if for_0_1 else items

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 def joined(seen: RegisteredNode | None, node: Node, cluster: Cluster | None = None) -> Findings:
-    """Check that the node is registered with its address; without a cluster, skip its versions."""
+    """Return findings unless the worker is registered with the expected address and versions.
+
+    The versions are not checked if `cluster` is None.
+    """
     return agents.check_worker_joined(
         seen, node, cluster or cast("Cluster", SimpleNamespace(versions={}))
     )
@@ -31,7 +34,7 @@ class Installed(list[str]):
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The same as a tuple."""
+        """Return the names of the Cilium objects as a tuple."""
         return tuple(self)
 
 
@@ -41,5 +44,5 @@ def installed(daemonsets: Sequence[DaemonSet], pods: PodList) -> Installed:
 
 
 def forbid_touched(drill: WorkerDrill) -> None:
-    """Raise `DrillRefusedError` if somebody has already cordoned the drill's target."""
+    """Raise `DrillRefusedError` if the worker that is to be tested is already cordoned."""
     drill.context.or_placeholder(drill._require_not_cordoned, None)

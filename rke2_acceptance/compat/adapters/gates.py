@@ -25,7 +25,7 @@ class Gate(gates.Gate, metaclass=_MatchesEveryGate):
 
 
 def queries_of(gate: gates.Gate) -> tuple[str, ...]:
-    """Return `fixture.method` for each query that the gate's test names."""
+    """Return the cluster queries that the gate's test uses, as `fixture.method` strings."""
     # Importing these loads pytest, which a script that only builds a gate does not need.
     from rke2_acceptance.session import batch, observers  # noqa: PLC0415
 

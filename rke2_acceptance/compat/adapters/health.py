@@ -50,7 +50,7 @@ class Remark(GateFinding):
 
 @dataclass(frozen=True, slots=True)
 class Look(Observer):
-    """What `HealthContext` was in release 0.2."""
+    """The context object that health checks written for release 0.2 receive."""
 
     check: str
     now: datetime
@@ -62,18 +62,18 @@ class Look(Observer):
 
     @classmethod
     def from_context(cls, ctx: HealthContext) -> Look:
-        """Return the `Look` that records into the same row as this context."""
+        """Wrap a `HealthContext` in the interface of release 0.2, sharing its recorded results."""
         shared = ctx.cluster, ctx.client, ctx.check, ctx.now, ctx.facts, ctx.previous_facts
         return cls(*shared, ctx.measure_growth, ctx)
 
     @property
     def context(self) -> HealthContext:
-        """The context for today's checks."""
+        """Return the `HealthContext` that this object wraps, or a new one if it wraps none."""
         shared = self.cluster, self.client, self.check, self.now, self.facts, self.earlier
         return self._context or HealthContext(*shared, CheckHistory())
 
     def items(self, listed: str, kind: type[Any]) -> Iterator[Any]:
-        """Return the objects of the list at that path of the API."""
+        """Iterate over the Kubernetes objects at the API path `listed`, parsed as `kind`."""
         first_page = get_first_page(self.context, str(listed))
         return read_pages(cast("Pager", self.client), first_page, kind)
 
@@ -82,11 +82,11 @@ class Look(Observer):
         return self.growth(name, value)
 
     def as_a_gate(self, where: str, judge: Callable[[], Iterable[str]]) -> Found:
-        """Return what a gate's check finds."""
+        """Call `judge`, and return its messages as health findings about the subject `where`."""
         return self.context.from_gate(f"{self.check}.finding", where, judge)
 
     def on_each(self, nodes: Iterable[Node], judge: Callable[[Look, Node], Found]) -> Found:
-        """Return the findings of a check for each node."""
+        """Call `judge` for each node, and return all the findings."""
 
         def check(_ctx: HealthContext, node: Node) -> Iterator[Finding]:
             yield from self._convert(judge(self, node))
@@ -94,16 +94,20 @@ class Look(Observer):
         return self.context.for_each_node(nodes, check)
 
     def require(self, *parts: Found) -> None:
-        """Record the findings, and raise unless the check passes."""
+        """Record the findings, and raise an exception unless the health check passes."""
         self.context.require(*map(self._convert, parts))
 
     def run_once(self, check: _Check) -> list[Finding]:
-        """Return the findings of one of today's checks, which must record its counters once."""
+        """Run a health check on the first call, and return its cached findings afterwards.
+
+        The cache keeps the check from recording its counters twice.
+        """
         if check not in self._results:
             self._results[check] = list(self.context.isolate("cluster", check(self.context)))
         return self._results[check]
 
     def _convert(self, found: Found) -> Iterator[Finding]:
+        """Yield a `Finding` for each finding, plain message or (location, message) pair."""
         for item in found:
             if isinstance(item, Finding):
                 yield item
@@ -118,7 +122,7 @@ class Look(Observer):
 
 
 def _adapt(*checks: Callable[..., Iterable[Finding]]) -> Callable[..., Found]:
-    """Adapt checks that take the same arguments as the old one, apart from the context."""
+    """Combine health checks into one function with the signature used in release 0.2."""
 
     def run(look: Look, *node: Node) -> Found:
         for check in checks:
@@ -129,7 +133,10 @@ def _adapt(*checks: Callable[..., Iterable[Finding]]) -> Callable[..., Found]:
 
 
 def _adapt_per_node(check: _Check) -> Callable[[Look, Node], Found]:
-    """Adapt a check of the whole cluster that replaced a check of one node."""
+    """Wrap a cluster-wide health check so that it omits the findings about other nodes.
+
+    Release 0.2 called such checks once for each node.
+    """
 
     def run(look: Look, node: Node) -> Found:
         others = {other.name for other in look.cluster.nodes} - {node.name}

@@ -40,12 +40,12 @@ class Key(str):
 
     @property
     def type(self) -> str:
-        """The key's type, such as `AES-CBC`; empty if RKE2 does not print it."""
+        """Return the encryption key's type, such as `AES-CBC`, or "" if RKE2 does not print it."""
         return self.partition(" ")[0] if " " in self else ""
 
     @property
     def name(self) -> str:
-        """The key's name."""
+        """Return the encryption key's name without its type."""
         return self.split(" ", 1)[-1]
 
 
@@ -57,12 +57,15 @@ def lease(sign: Heartbeat) -> Lease | None:
 def encryption_statuses(
     _owner: ClusterEncryption, by_node: Mapping[str, Any], for_0_1: bool
 ) -> Any:
-    """Adapt the statuses, which were a tuple."""
+    """Return each server's encryption status, as a tuple for release 0.1 or else as a dict."""
     return as_rows(by_node, StatusOf, for_0_1)
 
 
 def active_key(_status: EncryptionStatus, key: str, for_0_1: bool) -> str | None:
-    """Adapt the active key, which had a type and a name, or was None."""
+    """Return the active encryption key as a string with `type` and `name` attributes.
+
+    If there is no key, return None to code written for release 0.1, and otherwise the empty string.
+    """
     if key:
         return Key(key)
     return None if for_0_1 else key
@@ -74,10 +77,14 @@ def is_unannotated(encrypted: ClusterEncryption, node: str) -> bool:
 
 
 def block_user(script: CheckScript, user: str, for_0_1: bool) -> str:
-    """Adapt the script's user, which falls back to `global_defs` since release 0.2."""
+    """Return the user of a keepalived check script, as the caller's release defined it.
+
+    Release 0.1 gave only the user in the script's own block. Later releases fall back to
+    `global_defs`.
+    """
     return script.block_user if for_0_1 else user
 
 
 def script_user(config: KeepalivedConfig, script: CheckScript) -> str:
-    """Return the user that runs the script; empty if keepalived's default applies."""
+    """Return the user that runs a keepalived check script, or "" if none is configured."""
     return script.user or config.script_user

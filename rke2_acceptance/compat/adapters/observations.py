@@ -25,6 +25,7 @@ T = TypeVar("T")
 
 
 def _no_requests(*_args: Any, **_kwargs: Any) -> Sequence[Request]:
+    """Return an empty tuple of requests, whatever the arguments are."""
     return ()
 
 
@@ -58,12 +59,17 @@ def observation(
     *,
     then: Callable[..., Sequence[Request]] = _no_requests,
 ) -> Callable[[Callable[..., Any]], Observation]:
-    """Decorate a method `(self, answers, …)` that reads the answers to these requests."""
+    """Return a decorator that turns a method that parses results into a cluster query.
+
+    This is the decorator of release 0.1. `requests` builds the requests to send, and the method
+    receives their results as its `answers` argument. `then` builds the follow-up requests that a
+    dry run lists.
+    """
     return partial(Observation, requests, then=then)
 
 
 def _accept_mapping(function: Callable[..., T]) -> Callable[..., T]:
-    """Let a function that takes one answer also take `answers, request` in its place."""
+    """Wrap a function of one result so that it also accepts a dict of results and a key."""
 
     def call(*args: Any, **kwargs: Any) -> T:
         __tracebackhide__ = True

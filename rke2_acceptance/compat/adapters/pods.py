@@ -21,5 +21,8 @@ class _CompletePods(Observer):
 
 
 def everywhere(pods: Pods, query: Any, for_0_1: bool) -> Any:
-    """Adapt the query, which fetches only a few fields of each pod since release 0.2."""
+    """Return the query that lists all pods, with complete pod objects if `for_0_1` is true.
+
+    Since release 0.2, the query fetches only a few fields of each pod.
+    """
     return pods.observer_for(_CompletePods).everywhere if for_0_1 else query

@@ -328,7 +328,7 @@ def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
 
 
 def _build_undo_card(undo: GateRecord, log: LogState) -> Card:
-    """Return the card for an undo that failed or is not confirmed."""
+    """Return the problem report for an undo that failed or is not confirmed."""
     # A gate's warning to change nothing would contradict the repair that the undo needs.
     headline, rows = summarize_findings([undo], omit_hints_for={FindingCode.CHANGE_NOTHING})
     *first, command = drill_advice.list_undo_steps(undo, log, advice.make_command_formatter(log))

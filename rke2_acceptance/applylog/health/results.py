@@ -143,7 +143,7 @@ def get_findings(record: GateRecord) -> list[Finding]:
 
 
 def get_measurements(record: GateRecord) -> list[Measurement]:
-    """Return the measurements of a check's row."""
+    """Return the measurements stored in the logged result of a health check."""
     return _decode(record.facts.get(VALUES), Measurement)
 
 

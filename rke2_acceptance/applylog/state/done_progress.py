@@ -71,7 +71,7 @@ class CriterionResult:
 
     @property
     def unsatisfied(self) -> tuple[GateEvidence, ...]:
-        """Return the gates that keep this row from being met."""
+        """Return the gates that keep this criterion of the definition of done unmet."""
         return tuple(proof for proof in self.evidence if not proof.is_satisfied)
 
 

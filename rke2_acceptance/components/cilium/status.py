@@ -224,7 +224,7 @@ def describe_problems(
     problems: ReportedProblems,
     cluster: Cluster,
 ) -> Finding:
-    """Return the finding for one entry of `errors`."""
+    """Return the finding for one error that `cilium status` reports."""
     errors, warnings = problems.errors or [], problems.warnings or []
     subject = excerpt(component if pod == component else f"{component} {pod}")
     messages = [*iter_error_messages(errors + warnings)] or [

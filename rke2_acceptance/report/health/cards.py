@@ -60,7 +60,7 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
 
 
 def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:
-    """Return the rows of a problem's card, by label."""
+    """Return the lines that describe a health problem, grouped by their label."""
     main = problem.main
     everything = [*problem.findings, *problem.symptoms]
     others = [finding for finding in problem.findings[1:] if finding.level is not Level.UNKNOWN]

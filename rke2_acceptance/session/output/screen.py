@@ -136,7 +136,7 @@ class Screen:
 
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Add a gate's row once it has a verdict for every node."""
+        """Add a gate's line to the console output once every node has a verdict."""
         if self._verbose > 1 and report.failed:
             # What a test printed is indented, so that none of it can pass for a verdict.
             printed = (f"  | {line}" for _, text in report.sections for line in text.splitlines())

@@ -105,7 +105,7 @@ def _parse_phase(located: LocatedValue) -> Phase:
 
 
 def _parse_fault(located: LocatedValue) -> tuple[str, Callable[[World], None]]:
-    """Return a fault's name and a function that injects it into a world."""
+    """Return a fault's name and a function that injects it into the simulated cluster."""
     name, parameters = located.to_python(), None
     if not isinstance(name, str):
         if len(entries := located.as_mapping()) != 1:

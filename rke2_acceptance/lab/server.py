@@ -114,11 +114,11 @@ class Lab:
             self._activate_world(world)
 
     def reset_world(self) -> None:
-        """Rebuild the world in its current phase, as if everything was repaired by hand."""
+        """Rebuild the simulated cluster in its current phase, as if it was repaired by hand."""
         self._activate_world(self._build_world(self.world.phase))
 
     def _activate_world(self, world: World) -> None:
-        """Stop the current world and replace it with this one."""
+        """Stop the current simulated cluster and replace it with the given one."""
         self.world.timeline.close()
         self.world = world
         if self._ssh_servers is not None:

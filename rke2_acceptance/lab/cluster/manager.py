@@ -44,7 +44,7 @@ class ClusterManager:
         self._world: World | None = None
 
     def start(self, world: World) -> None:
-        """Start reacting to changes of the world's objects."""
+        """Start reacting to changes of the simulated cluster's Kubernetes objects."""
         self._world, store = world, world.objects
         for pod in store.iterate("Pod"):
             self.pod_index.update(None, pod)

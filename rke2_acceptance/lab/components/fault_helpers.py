@@ -7,7 +7,7 @@ from rke2_acceptance.lab.model.world import World
 
 
 def register_simple_fault(world_attribute: str, name: str, summary: str, **values: object) -> None:
-    """Register a fault without parameters that sets `values` on an attribute of the world."""
+    """Register a parameterless fault that sets `values` on a part of the lab's state."""
 
     @fault(name, summary)
     def apply(world: World) -> None:

@@ -19,11 +19,11 @@ class Timeline:
         self.is_running = False
 
     def start(self) -> None:
-        """Start the timeline, so that delayed actions can be scheduled."""
+        """Start the lab's scheduler, so that delayed actions can be scheduled."""
         self.is_running = True
 
     def close(self) -> None:
-        """Stop the timeline and cancel all its timers and tasks."""
+        """Stop the lab's scheduler and cancel all its timers and tasks."""
         self.is_running = False
         for event in self._events:
             event.cancel()
@@ -32,11 +32,11 @@ class Timeline:
         self._watchers.clear()
 
     def watch(self, watcher: Callable[[], None]) -> None:
-        """Call `watcher` whenever the world has changed."""
+        """Call `watcher` whenever the state of the simulated cluster has changed."""
         self._watchers.append(watcher)
 
     def notify_watchers(self) -> None:
-        """Call every watcher, if the timeline is running."""
+        """Call every registered change callback, if the simulation is running."""
         if self.is_running:
             for watcher in list(self._watchers):
                 watcher()

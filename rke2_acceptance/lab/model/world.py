@@ -89,7 +89,7 @@ class ClusterControllers(Protocol):
     deferred_kubelet_steps: dict[str, list[Callable[[], None]]]
 
     def start(self, world: World) -> None:
-        """Start reacting to changes of the world's objects."""
+        """Start reacting to changes of the simulated cluster's Kubernetes objects."""
 
     def resume_kubelet(self, host: Host) -> None:
         """Let the host's kubelet catch up once it can reach the API again."""
@@ -158,7 +158,7 @@ class World:
     proxmox: ProxmoxState = field(default_factory=ProxmoxState)
 
     def start(self) -> None:
-        """Start the timeline and the controllers. From now on, changes take `delays` to happen."""
+        """Start the simulation and its controllers, after which changes take time to happen."""
         self.timeline.start()
         for host in self.hosts.values():
             host.files.clock = lambda host=host: self.now(host).timestamp()
@@ -188,7 +188,7 @@ class World:
         return datetime.now(UTC) + timedelta(seconds=host.clock_offset if host else 0.0)
 
     def next_serial(self) -> str:
-        """Return a new number that is unique in this world, for deriving a name or a UID."""
+        """Return a new number that is unique in this simulation, for deriving a name or UID."""
         self.serial += 1
         return str(self.serial)
 
@@ -209,7 +209,7 @@ class World:
         return cluster
 
     def get_cluster_store(self, cluster: EtcdCluster) -> ObjectStore:
-        """Return the etcd cluster's own object store, or else the world's main store."""
+        """Return the etcd cluster's own store of Kubernetes objects, or else the main store."""
         store = self.objects if cluster.objects is None else cluster.objects
         if not store.read_hooks:
             node_heartbeat.register_heartbeat_views(self, store)

@@ -79,7 +79,7 @@ _NAMESPACE_SYNC_RESULT: Final = _SYNC_RESULT_DEFAULTS | {
 
 
 def set_up_argocd(world: World) -> None:
-    """Create the Argo CD files and objects that exist at the world's phase."""
+    """Create the Argo CD files and objects that exist at the lab's current runbook phase."""
     if world.phase.has_reached(Phase.E):
         # The checkout is cloned in phase E and already contains the manifest.
         world.bastion.files.add_file(

@@ -58,7 +58,7 @@ class StorageState:
 
 
 def set_up_storage(world: World) -> None:
-    """Create the storage objects and programs that exist at the world's phase."""
+    """Create the storage objects and programs that exist at the current runbook phase."""
     if not world.phase.has_reached(Phase.F):
         return
     # This image belongs to another claim. Checks must look only for their own image.

@@ -88,7 +88,7 @@ class EtcdCluster:
 
 
 def build_etcd_cluster(seed: Seed, name: str, machines: tuple[Machine, ...]) -> EtcdCluster:
-    """Return a healthy cluster of these machines, with IDs and names derived from the seed."""
+    """Return a healthy etcd cluster of these machines, with reproducible IDs and names."""
     members = []
     for machine in machines:
         member_name = f"{machine.name}-{seed.derive_hex('etcd name', name, machine.name, digits=8)}"

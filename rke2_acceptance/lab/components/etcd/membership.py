@@ -149,7 +149,7 @@ def _add_member(world: World, host: Host, cluster: EtcdCluster, *, learner: bool
 
 
 def generate_member_name(world: World, host: Host) -> str:
-    """Return a name for the host's member that depends on the world's serial number."""
+    """Return a name for the host's etcd member, derived from the lab's object counter."""
     return (
         f"{host.name}-{world.seed.derive_hex('etcd name', host.name, str(world.serial), digits=8)}"
     )

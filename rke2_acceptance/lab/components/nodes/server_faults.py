@@ -13,7 +13,7 @@ from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT, SERVER_UNIT, World
 
 @fault("applied-control-planes", "only the first `count` servers have been applied")
 def inject_partial_rollout(world: World, count: int) -> None:
-    """Rebuild the world as if phase C had stopped after `count` servers."""
+    """Rebuild the simulated cluster as if phase C had stopped after `count` servers."""
     if not 0 <= count <= 3:
         raise FaultError(f"`count` is 0 to 3, not {count}")
     fresh = build.build_world(world.seed, world.layout, world.phase, count)

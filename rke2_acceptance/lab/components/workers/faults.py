@@ -110,7 +110,7 @@ def inject_ciliumnode_cidr(world: World, node: str, cidr: str = "10.0.3.0/24") -
 
 @fault("reboot", f"rebooting the node has the outcome `how`: {', '.join(RebootOutcome)}")
 def inject_reboot_failure(world: World, how: str, node: str = "rke-platform02") -> None:
-    """Set the outcome of the node's reboot to a `RebootOutcome`."""
+    """Make the node's reboot fail in the given way, such as never coming back."""
     if how not in list(RebootOutcome):
         raise FaultError(f"`how` is one of {', '.join(RebootOutcome)}, not `{how}`")
     world.faults.reboot_outcomes[require_host(world, node).name] = RebootOutcome(how)

@@ -1,9 +1,9 @@
-# Wetopi's RKE2 cluster as the apply runbook and the operations handbook state it.
+# Wetopi's RKE2 cluster as described in the apply runbook and the operations handbook.
 # Schema: docs/inventory.md. Relative paths are relative to this file, `~` is the operator's home.
 
 name: wetopi
 
-# What a drill does to take a server away. RKE2's unit has KillMode=process: `unit` (systemctl stop
+# How a drill stops a server. RKE2's unit has KillMode=process: `unit` (systemctl stop
 # alone) leaves etcd and the API running. `killall` also runs rke2-killall.sh; the apply log records
 # it as a deviation from the runbook's literal command.
 stop_method: killall
@@ -32,7 +32,7 @@ bastion:
   proxmox_node: ns3249468
   vm_id: 8001
 
-# An Ansible hosts.json can give the addresses of the VMs instead, or be held against the ones here:
+# An Ansible hosts.json can supply the VM addresses instead, or be compared with the ones here:
 # hosts_json: ../../infrastructure/ansible/inventories/prod/hosts.json
 
 # The first control plane bootstraps the cluster; the others join through the VIP.
@@ -100,7 +100,7 @@ keepalived:
 worker_label: wetopi.io/role=platform
 control_plane_taint: node-role.kubernetes.io/control-plane=true:NoSchedule
 
-# On the controller, the workstation that runs the playbooks (runbook 0 item 9).
+# Paths on the workstation that runs the playbooks (runbook 0 item 9).
 controller:
   infrastructure: ../../infrastructure
   docs: ../../docs
@@ -108,7 +108,7 @@ controller:
   node_token: ../../infrastructure/ansible/files/rke2/node-token
   hosts_json: ../../infrastructure/ansible/inventories/prod/hosts.json
 
-# On ops01, from phase E on (runbook 0 item 9, handbook 2.1).
+# Paths on ops01, from phase E on (runbook 0 item 9, handbook 2.1).
 operations:
   infrastructure: ~/wetopi-infrastructure
   ansible_playbook: ~/wetopi-infrastructure/.venv/bin/ansible-playbook
@@ -124,7 +124,7 @@ images:
   netpol_web: nginx:1.27
   netpol_probe: busybox:1.36
   ceph_writer: nginx:alpine
-  # From a mirror, where the nodes cannot reach the Internet; absent ones are cilium-cli's own:
+  # Set these to use a mirror if the nodes have no Internet access. The defaults are cilium-cli's:
   # connectivity_curl, connectivity_json_mock, connectivity_dns, connectivity_echo,
   # connectivity_disrupt, connectivity_frr, connectivity_socat
 
@@ -145,12 +145,13 @@ names:
   argocd_path: kubernetes/platform
   argocd_revision: main
   argocd_target_namespace: platform
-  argocd_manifest_sha256: e223122b  # what the runbook says of it; docs/gitops.md has all 64 digits
+  argocd_manifest_sha256: e223122b  # the runbook's prefix; docs/gitops.md has all 64 digits
   ceph_secret: csi-rbd-secret  # in kube-system
-  # Where F2.d asks rbd. The runbook says "on a Ceph host", and names none that can be reached: give
-  # wetopi-ops01, a node or a Proxmox node of `proxmox:` ceph-common, ceph.conf and a keyring, then:
+  # The host where F2.d runs rbd. The runbook says "on a Ceph host" but names no reachable one.
+  # Install ceph-common, ceph.conf and a keyring on wetopi-ops01, a node or a host under `proxmox:`,
+  # then set:
   # rbd_host: wetopi-ops01
-  # rbd_user: NAME            # of /etc/ceph/ceph.client.NAME.keyring there; absent: admin
+  # rbd_user: NAME            # uses /etc/ceph/ceph.client.NAME.keyring; the default is admin
 
 ceph:
   monitors: [192.168.96.10]
@@ -159,73 +160,73 @@ ceph:
   pool: kubernetes
   storage_class: ceph-rbd
 
-# The saved plan of the gateway's leg into the Ceph network (runbook F0), on ops01:
+# The saved plan that adds the gateway's Ceph interface (runbook F0), created on ops01 with:
 #   tofu -chdir=tofu/proxmox/environments/prod plan -out=ceph-leg.tfplan
 tofu:
   host: bastion                # or controller
   chdir: ~/wetopi-infrastructure/tofu/proxmox/environments/prod
   plan: ceph-leg.tfplan
-  # Neither runbook nor handbook names the address: F0.plan is UNKNOWN and says the right one if
-  # the plan has no such resource, or it is another VM.
+  # Neither the runbook nor the handbook gives this resource address. If the plan has no such
+  # resource, or it is another VM, F0.plan is UNKNOWN and reports the right address.
   resource: module.vm["wetopi-natgw01"].proxmox_virtual_environment_vm.this
   nics: network_device         # in that resource: the list of NICs ...
   ip_config: initialization.ip_config   # ... and cloud-init's addresses
   bridge: vmbr2                # of the NIC that is added
 
-# Which group variables of the infrastructure checkout hold the facts above, for 0.7. The runbook
+# Which group variables of the infrastructure checkout contain the values above, for 0.7. The runbook
 # says that the CIDRs come from shared group variables, but not what they are called:
 # group_vars: {vip: ..., pods: ..., services: ..., tls_san: ..., server_url: ...}
 
-# How the Proxmox nodes are reached from ops01, so that 0.6 is measured and not stated. Neither the
+# How the Proxmox nodes are reached from ops01, so that 0.6 is measured instead of attested. Neither the
 # runbook nor the handbook says (docs/inventory.md, "Access to the Proxmox nodes"):
 # proxmox:
 #   ns3243421: {address: ..., user: root}
 
-# Every time-out, retry and budget; seconds unless the name says otherwise. In brackets: where the
-# number comes from; [suite] is a number that neither the runbook nor the handbook states.
+# All timeouts, retries and budgets, in seconds unless the name says otherwise. The brackets give
+# the source of each value; [suite] means that neither the runbook nor the handbook specifies it.
 # The thresholds of the health checks can be set here too; docs/limits.md lists them.
 limits:
   connect: 10                  # [suite] TCP, SSH handshake and authentication with one host
-  command: 15                  # [suite] one command on one host, where nothing else is named here
+  command: 15                  # [suite] one command on one host, unless a more specific limit applies
   etcd: 15                     # [suite] one etcdctl through kubectl exec
   kubectl: 20                  # [suite] one kubectl get on a control plane
   api_request: 5               # [suite] one API request, connecting and TLS included
   ping: 15                     # [suite] ping -c 3 as a whole
   reconnect_backoff: 5         # [handbook 2] the bastion limits the rate of new connections
-  clock_skew: 2                # [suite] more between two hosts makes a comparison of times UNKNOWN
-  parallel_commands: 8         # [design] commands at once over the bastion connection, at most 8
-  read_cap_bytes: 16777216     # [suite] read of one command's output; more is dropped and said
-  evidence_cap_bytes: 65536    # [suite] kept of one output in a log line; the rest is a side file
+  clock_skew: 2                # [suite] a larger skew between two hosts makes a time comparison UNKNOWN
+  parallel_commands: 8         # [suite] concurrent commands over the bastion connection, at most 8
+  read_cap_bytes: 16777216     # [suite] output read from one command; the rest is dropped, with a note
+  evidence_cap_bytes: 65536    # [suite] output kept in a log line; the rest goes to a side file
 
-  vip_settle: 10               # [runbook gate C] a VIP on the move lands within this
+  vip_settle: 10               # [runbook gate C] a moving VIP must settle within this time
   vip_holds: 10                # [suite] how long the VIP must stay where it is
-  vip_poll: 1                  # [suite] between two looks at who holds the VIP
-  vip_failover: 10             # [runbook gate C] keepalived stopped to VIP on the best peer
+  vip_poll: 1                  # [suite] interval between checks of which node holds the VIP
+  vip_failover: 10             # [runbook gate C] from stopping keepalived until the best peer has the VIP
   api_port_open: 600           # [runbook B] wait_for 127.0.0.1:6443 after a server's start
 
-  outage_longest: 10           # [gates C.6] the one gap a control plane's outage may cause ...
-  outage_window: 15            # [gates C.6] ... and it lies within this; later there is none
+  outage_longest: 10           # [suite] the one API outage that stopping a control plane may cause ...
+  outage_window: 15            # [suite] ... must fall within this window; none is allowed later
   outage_watch: 60             # [suite] how long the control plane stays stopped
-  undo_failover: 120           # [suite] keepalived starts by itself again (C.5)
+  undo_failover: 120           # [suite] keepalived is restarted automatically after this time (C.5)
   undo_outage: 600             # [suite] the same for rke2-server (C.6, F6-2)
-  sampler_interval: 0.25       # [design] between the starts of two samples
-  sampler_request: 1           # [suite] one sample; TCP's first repetition (1 s) must not save it
-  sampler_baseline: 5          # [suite] samples before the fault; one that is not ok: no drill
-  sampler_blind: 2             # [suite] longest time without the control target, then UNKNOWN
-  sampler_blind_total: 5       # [suite] the same for all such times of one drill together
-  authorization_window: 2700   # [design] --window=45m
-  authorization_countdown: 10  # [design] the plan is shown this long before the first change
+  sampler_interval: 0.25       # [suite] between the starts of two samples
+  sampler_request: 1           # [suite] one sample; a TCP retransmission (after 1 s) must not rescue it
+  sampler_baseline: 5          # [suite] sampling before the fault; one bad sample prevents the drill
+  sampler_blind: 2             # [suite] losing the control target for longer makes the drill UNKNOWN
+  sampler_blind_total: 5       # [suite] the same limit for the total of such periods in one drill
+  authorization_window: 2700   # [suite] --window=45m
+  authorization_countdown: 10  # [suite] the plan is shown this long before the first change
 
-  p1_max_age: 300              # [gates F6] quorum and API evidence before a stop
-  p3_max_age: 900              # [gates F6] equal digests of snapshot and copy before a stop
+  p1_max_age: 300              # [suite] maximum age of the quorum and API check before a stop
+  p3_max_age: 900              # [suite] maximum age of the snapshot digest comparison before a stop
   snapshot_save: 180           # [suite] etcd-snapshot save; its own client gives up at 120 s
   snapshot_copy: 900           # [suite] one snapshot from cp01 to ops01
-  free_space_factor: 3         # [gates F6-3] free space on each CP, in etcd databases
+  free_space_factor: 3         # [suite] free space on each server, as a multiple of the etcd database
   server_stop: 120             # [suite] from the stop to closed ports 2379 and 6443
   cluster_reset: 1200          # [handbook 5] 10 to 20 minutes; then FREEZE, it is never killed
   peer_rejoin: 600             # [runbook B, wait_for 600 s] from a peer's start to one more voter
   persist_failure: 120         # [runbook F6-3 step 6] failed to start persisting for longer: FAIL
-  journal_quiet: 120           # [suite] an error that was not logged for so long has ceased
+  journal_quiet: 120           # [suite] an error counts as over if it was not logged for this long
 
   cilium_status: 300           # [suite] cilium status until every agent answers
   cilium_status_call: 30       # [suite] one call of cilium status, which can deadlock
@@ -233,22 +234,22 @@ limits:
   worker_registered_poll: 10   # [runbook D] ... 10 s apart
   nodes_ready: 600             # [runbook D2] 6/6 Ready, 60 tries ...
   nodes_ready_poll: 10         # [runbook D2] ... 10 s apart
-  lease_age: 60                # [suite] with an older Lease a node is not Ready, whatever it says
+  lease_age: 60                # [suite] a node with an older Lease is not Ready, whatever its status
   dns_pod_ready: 300           # [runbook D2] kubectl wait --timeout=300s
   dns_utils_ready: 120         # [runbook D2] kubectl wait --timeout=120s
   connectivity_test: 1800      # [suite] cilium connectivity test as a whole
-  connectivity_end: 60         # [suite] one whose time is over tidies up so long, then is killed
+  connectivity_end: 60         # [suite] cleanup time for a test that timed out, before it is killed
   hubble_since: 300            # [runbook D2] hubble observe --since 5m
-  hubble: 30                   # [suite] one hubble with its own forward to hubble-relay
-  hubble_last: 20              # [suite] flows of each node that hubble observe prints
-  hubble_growth: 60            # [suite] by then hubble-relay has seen a new flow ...
-  hubble_growth_poll: 2        # [suite] ... two looks at its count are so far apart
+  hubble: 30                   # [suite] one hubble command, including its port-forward to hubble-relay
+  hubble_last: 20              # [suite] the number of flows per node that hubble observe prints
+  hubble_growth: 60            # [suite] hubble-relay must see a new flow within this time ...
+  hubble_growth_poll: 2        # [suite] ... and its flow count is polled at this interval
   netpol_probe: 5              # [runbook D2] wget --timeout=5 against the denied pod
-  dns_lookup: 45               # [suite] one nslookup, which gives up by itself after some 30 s
+  dns_lookup: 45               # [suite] one nslookup, which gives up by itself after about 30 s
   trial_settles: 60            # [suite] service account, endpoints or policy takes effect
-  trial_poll: 1                # [suite] between two looks at short-lived objects
-  trial_removal: 120           # [suite] a namespace of short-lived objects is gone
-  trial_lives: 900             # [suite] a test pod ends by itself, should nobody remove it
+  trial_poll: 1                # [suite] interval between checks of temporary objects
+  trial_removal: 120           # [suite] a temporary namespace must be gone within this time
+  trial_lives: 900             # [suite] a test pod exits after this time if nothing removes it
 
   drain: 300                   # [suite] drain, until every evicted pod is gone
   replicas_back: 300           # [suite] then every controller has its replicas again
@@ -257,7 +258,7 @@ limits:
   reboot_residue: 300          # [runbook W-2] no NotReady residue after ~5 min
   ready_holds: 60              # [suite] how long a node that came back, or a restarted unit, must stay up
 
-  encryption_settles: 60       # [suite] a starting server tells of its encryption, hashes agree
+  encryption_settles: 60       # [suite] until a starting server reports its encryption and hashes match
   ceph_port: 3                 # [runbook F1] nc -w 3
   pvc_bound: 60                # [runbook F2] Bound, and provisioned, within ~1 min
   pod_ready: 120               # [suite] a test pod with a mounted volume

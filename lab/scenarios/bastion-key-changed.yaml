@@ -1,4 +1,4 @@
-name: the bastion shows another host key
+name: the bastion presents a different host key
 expect: {B.1: UNKNOWN, B.2: UNKNOWN, B.3: UNKNOWN, B.4: UNKNOWN, B.5: UNKNOWN, B.6: UNKNOWN, B.7: UNKNOWN, B.8: UNKNOWN}
 phase: b
 faults:

@@ -1,4 +1,4 @@
-name: the API behind the VIP accepts connections and says nothing
+name: the API behind the VIP accepts connections but never responds
 expect: {C.1: UNKNOWN, C.2: UNKNOWN, C.3: FAIL}
 phase: c
 faults:

@@ -1,4 +1,4 @@
-name: cp02's sshd accepts and says nothing
+name: cp02's sshd accepts connections but never responds
 expect: {C.1: UNKNOWN, C.3: UNKNOWN}
 phase: c
 faults:

@@ -1,5 +1,5 @@
-# "All of nothing" is never true.
-name: the API lists no nodes and no pods, with rc 0
+# A check of "all nodes" must not pass on an empty list.
+name: the API lists no nodes and no pods, and exits 0
 expect: {C.4: FAIL, C.7: FAIL, C.8: UNKNOWN}
 phase: c
 replies:

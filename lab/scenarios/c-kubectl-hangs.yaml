@@ -1,4 +1,4 @@
-name: kubectl on cp01 never answers
+name: kubectl on cp01 never responds
 expect: {C.1: UNKNOWN, C.4: UNKNOWN, C.7: UNKNOWN, C.8: UNKNOWN}
 phase: c
 faults:

@@ -1,4 +1,4 @@
-name: three kinds of workload that may not be on a control plane
+name: three kinds of workload that are not allowed on a control plane
 expect: {C.8: FAIL}
 phase: c
 faults:

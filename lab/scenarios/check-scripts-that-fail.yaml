@@ -1,5 +1,5 @@
 # keepalived_script, the default user, cannot read the API server's key.
-name: one check script asks without a certificate, another runs as the wrong user
+name: one check script connects without a certificate, another runs as the wrong user
 expect: {B.7: FAIL}
 phase: c
 faults:

@@ -1,4 +1,4 @@
-name: one command of each gate never ends
+name: one command of each gate never finishes
 expect: {B.2: UNKNOWN, B.6: UNKNOWN, B.7: UNKNOWN, B.8: UNKNOWN}
 phase: c
 faults:

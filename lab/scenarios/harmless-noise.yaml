@@ -1,5 +1,5 @@
-# A reader that drains stdout before stderr would wait for ever on cp03.
-name: unusual, and all of it allowed
+# A reader that drains stdout before stderr would wait forever on cp03.
+name: unusual but valid behaviour on the hosts
 phase: g
 faults:
   - keepalived-included: rke-cp02

@@ -1,4 +1,4 @@
-name: cp02 takes no key of ours, cp03 shows another host key
+name: cp02 rejects our SSH key, cp03 presents a different host key
 expect: {B.3: UNKNOWN, B.5: UNKNOWN, B.7: UNKNOWN, B.8: UNKNOWN}
 phase: c
 faults:

@@ -1,3 +1,3 @@
-# Every gate can be asked again in any later phase and says the same.
+# Every gate can be re-run in any later phase and gives the same verdict.
 name: the same cluster long after, with everything applied
 phase: g

@@ -1,4 +1,4 @@
-name: cp01's sshd accepts and says nothing
+name: cp01's sshd accepts connections but never responds
 expect: {B.1: UNKNOWN, B.2: UNKNOWN, B.3: UNKNOWN, B.5: UNKNOWN, B.6: UNKNOWN, B.7: UNKNOWN, B.8: UNKNOWN}
 phase: b
 faults:

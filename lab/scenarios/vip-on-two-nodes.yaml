@@ -1,4 +1,4 @@
-# keepalived#2649, kube-vip#665: ping loses nothing and readyz is ok all the same.
+# keepalived#2649, kube-vip#665: ping loses nothing and readyz is still ok.
 name: two nodes hold the VIP
 expect: {B.3: FAIL}
 phase: c

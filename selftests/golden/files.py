@@ -1,4 +1,4 @@
-"""What was right once, kept as text: a change of it is seen in a diff, and is a decision."""
+"""Comparisons with golden files, which make every change in behaviour visible in a diff."""
 
 import fcntl
 import os
@@ -6,28 +6,35 @@ from pathlib import Path
 
 from rke2_acceptance.inventory.verdicts import Verdict
 
-FOLDER = Path(__file__).parent
+GOLDEN_DIR = Path(__file__).parent
 
 
-def hold(name, lines):
-    """The lines are the file's; with GOLDEN=write they become it."""
+def assert_matches_golden(name, lines):
+    """Assert that the lines match the golden file, or write them if GOLDEN=write is set."""
     if os.environ.get("GOLDEN") == "write":
-        (FOLDER / name).write_text("".join(f"{line}\n" for line in lines), "utf-8")
-    assert lines == lines_of(name), f"if that is meant, GOLDEN=write writes {name} anew"
+        (GOLDEN_DIR / name).write_text("".join(f"{line}\n" for line in lines), "utf-8")
+    assert lines == read_golden_lines(name), f"if this is intended, update {name} with GOLDEN=write"
 
 
-def hold_scenario(name, verdicts, console):
-    """These verdicts are what that scenario came to, with one of the selections that replay it."""
-    line = scenario_line(name, verdicts)
+def assert_golden_verdicts(name, verdicts, console):
+    """Assert that the verdicts match one of the scenario's lines in `scenarios.txt`.
+
+    A scenario has one line for each selection of gates that replays it.
+    """
+    line = format_scenario_line(name, verdicts)
     if os.environ.get("GOLDEN") == "write":
         _rewrite(line)
         return
-    known = [each for each in lines_of("scenarios.txt") if each.startswith(f"{name} | ")]
-    assert line in known, "\n".join(
+    golden_lines = [
+        golden_line
+        for golden_line in read_golden_lines("scenarios.txt")
+        if golden_line.startswith(f"{name} | ")
+    ]
+    assert line in golden_lines, "\n".join(
         [
             "selftests/golden/scenarios.txt has",
-            *known,
-            "and, if this is meant, GOLDEN=write makes it",
+            *golden_lines,
+            "if the change is intended, GOLDEN=write replaces that with",
             line,
             console,
         ]
@@ -35,22 +42,25 @@ def hold_scenario(name, verdicts, console):
 
 
 def _rewrite(line):
-    """It takes the place of that scenario's lines about any of the same gates."""
+    """Store the line, replacing the scenario's lines that mention any of the same gates."""
     name, *words = line.split()
     gates = set(words) - {"|", *Verdict}
-    with (FOLDER / "scenarios.txt").open("r+", encoding="utf-8") as file:
+    with (GOLDEN_DIR / "scenarios.txt").open("r+", encoding="utf-8") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         lines = file.read().splitlines()
         if line not in lines:
-            kept = [
-                e for e in lines if not e.startswith(f"{name} |") or gates.isdisjoint(e.split())
+            retained = [
+                old_line
+                for old_line in lines
+                if not old_line.startswith(f"{name} |") or gates.isdisjoint(old_line.split())
             ]
             file.seek(0)
-            file.write("".join(f"{each}\n" for each in sorted([*kept, line])))
+            file.write("".join(f"{new_line}\n" for new_line in sorted([*retained, line])))
             file.truncate()
 
 
-def scenario_line(name, verdicts):
+def format_scenario_line(name, verdicts):
+    """Format a scenario's verdicts as a line of `scenarios.txt`."""
     by_verdict = (
         " ".join([verdict, *(key for key in verdicts if verdicts[key] == verdict)])
         for verdict in sorted(set(verdicts.values()))
@@ -58,5 +68,6 @@ def scenario_line(name, verdicts):
     return " | ".join([name, *by_verdict])
 
 
-def lines_of(name):
-    return (FOLDER / name).read_text("utf-8").splitlines()
+def read_golden_lines(name):
+    """Return the lines of a golden file."""
+    return (GOLDEN_DIR / name).read_text("utf-8").splitlines()

@@ -1,6 +1,6 @@
-"""A reports folder that release 0.1.0 wrote opens whole, and a new run goes on with it.
+"""Tests that a reports directory from release 0.1.0 can be read, and extended by a new run.
 
-It holds six runs on the embedded lab: the whole runbook, an interrupted run and a killed drill.
+It contains six runs on the embedded lab: the whole runbook, an interrupted run and a killed drill.
 """
 
 import re
@@ -27,8 +27,8 @@ def reports(tmp_path):
 
 
 def applylog(command, reports, *more):
-    typed = [sys.executable, "-m", "fixtures.applylog", command, *more, f"--reports={reports}"]
-    return subprocess.check_output(typed, cwd=ROOT, text=True, timeout=60)
+    argv = [sys.executable, "-m", "fixtures.applylog", command, *more, f"--reports={reports}"]
+    return subprocess.check_output(argv, cwd=ROOT, text=True, timeout=60)
 
 
 def test_each_command_reads_it(reports):
@@ -40,14 +40,16 @@ def test_each_command_reads_it(reports):
     assert 'id="gate-F6-3"' in Path(applylog("render", reports).strip()).read_text("utf-8")
 
 
-def test_a_new_run_goes_on_with_it(reports):
+def test_a_new_run_appends_to_it(reports):
     before = log_lines(reports)
-    ended = suite("--lab", f"--reports={reports}", "--gate=0.7")
-    assert ended.status == 0, ended.text
-    assert "1 of 1 read-only gate PASS" in ended.text
+    result = suite("--lab", f"--reports={reports}", "--gate=0.7")
+    assert result.status == 0, result.text
+    assert "1 of 1 read-only gate PASS" in result.text
     assert applylog("verify", reports).startswith("OK: 434 lines")
     lines = log_lines(reports)
     assert lines[:430] == before
     for new in lines[430:]:
-        always = set.intersection(*(set(old) for old in before if old["kind"] == new["kind"]))
-        assert always <= set(new)
+        required_keys = set.intersection(
+            *(set(old) for old in before if old["kind"] == new["kind"])
+        )
+        assert required_keys <= set(new)

@@ -41,9 +41,9 @@ def checkout_of(release, directory):
 
 
 def run_green(checkout, *arguments):
-    ended = suite("--lab", f"--reports={checkout}/reports", *arguments, cwd=checkout)
-    assert ended.status == 0, ended.text
-    return ended
+    result = suite("--lab", f"--reports={checkout}/reports", *arguments, cwd=checkout)
+    assert result.status == 0, result.text
+    return result
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -75,7 +75,7 @@ def test_attributes_of_results(tmp_path):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("release", RELEASES)
-def test_every_gate_that_is_no_drill(release, tmp_path):
+def test_every_gate_except_drills(release, tmp_path):
     """The rehearsal runs the drills. Their old tests are imported here, but not run."""
     checkout = checkout_of(release, tmp_path)
     reports = checkout / "reports"
@@ -99,9 +99,9 @@ def test_every_gate_that_is_no_drill(release, tmp_path):
         "--attest=F2.pre=clusterID 6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64, pool kubernetes",
         *OPERATOR,
     )
-    decided = verdicts(reports)
-    assert {key.partition("[")[0] for key in decided} >= {gate.id for gate in gates}
-    assert set(decided.values()) <= GREEN
+    final_verdicts = verdicts(reports)
+    assert {key.partition("[")[0] for key in final_verdicts} >= {gate.id for gate in gates}
+    assert set(final_verdicts.values()) <= GREEN
 
 
 @pytest.mark.thorough
@@ -139,7 +139,7 @@ def test_gate_row_of_the_manual_of_0_1(tmp_path):
     assert isinstance(GATES[0], example["Gate"])
 
 
-def test_log_of_0_2_opens_whole(tmp_path, capsys):
+def test_log_of_0_2_is_readable(tmp_path, capsys):
     from rke2_acceptance.report.command import main  # noqa: PLC0415
 
     def output_of(command):

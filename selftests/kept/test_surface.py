@@ -1,4 +1,4 @@
-"""All that a release has offered (`surface.txt`) is still there, asked as its users would ask."""
+"""Tests that everything a release has offered (`surface.txt`) still works for its users."""
 
 import json
 import re
@@ -23,12 +23,12 @@ from selftests.session.suite import WETOPI, suite
 
 
 def offered(*kinds):
-    """Name and detail of each line of these kinds."""
+    """Return the details of the entries of these kinds in `surface.txt`, by name."""
     lines = Path(__file__).with_name("surface.txt").read_text("utf-8").splitlines()
     rows = [[*line.split(" | ", 2), ""] for line in lines]
-    found = {row[1]: row[2] for row in rows if row[0] in kinds}
-    assert found
-    return found
+    entries = {row[1]: row[2] for row in rows if row[0] in kinds}
+    assert entries
+    return entries
 
 
 @cache
@@ -37,15 +37,15 @@ def python(*words):
 
 
 def test_options():
-    told = suite("--help").text
+    output = suite("--help").text
     for name, shape in offered("option").items():
         value = "\\s" if shape == "flag" else f"[= ]{re.escape(shape.split()[0])}"
-        assert re.search(f"(?m)^  {name}{value}", told), name
+        assert re.search(f"(?m)^  {name}{value}", output), name
 
 
 def test_markers():
-    told = re.findall(r"(?m)^@pytest\.mark\.(\S+):", suite("--markers").text)
-    assert set(offered("marker")) <= set(told)
+    output = re.findall(r"(?m)^@pytest\.mark\.(\S+):", suite("--markers").text)
+    assert set(offered("marker")) <= set(output)
 
 
 def test_gates_and_verdicts():
@@ -53,15 +53,15 @@ def test_gates_and_verdicts():
     listed = suite("--collect-only", "-q", f"--gate={','.join(gates)}")
     assert listed.text.count("::test_") == len(gates), listed.text
     for name, detail in gates.items():
-        gate, (phase, each, *flags) = get_gate(name), detail.split()
-        assert (phase, each) == (f"phase={gate.phase.value}", f"each={gate.scope}")
+        gate, (phase, scope, *flags) = get_gate(name), detail.split()
+        assert (phase, scope) == (f"phase={gate.phase.value}", f"each={gate.scope}")
         assert all(getattr(gate, flag) for flag in flags), name
     assert set(offered("verdict")) <= set(Verdict)
 
 
 def test_fixtures():
-    told = re.findall(r"(?m)^(\w+) .*-- ", suite("--fixtures").text)
-    assert set(offered("fixture")) <= set(told)
+    output = re.findall(r"(?m)^(\w+) .*-- ", suite("--fixtures").text)
+    assert set(offered("fixture")) <= set(output)
 
 
 def test_what_a_gate_reaches_through_its_fixtures(tmp_path):
@@ -75,8 +75,8 @@ def test_what_a_gate_reaches_through_its_fixtures(tmp_path):
     )
     reports = pass_all_before(tmp_path / "reports", Phase.F6)
     where = ("tests/w", str(tmp_path / "test_own.py"), f"--reports={reports}")
-    ended = suite("--lab", "-c", "pyproject.toml", *where, "--gate=C.5", "--authorize=Ana")
-    assert "1 of 1 gate PASS" in ended.text, ended.text
+    result = suite("--lab", "-c", "pyproject.toml", *where, "--gate=C.5", "--authorize=Ana")
+    assert "1 of 1 gate PASS" in result.text, result.text
 
 
 def test_imports():
@@ -85,11 +85,11 @@ def test_imports():
 
 
 def test_commands():
-    told = {name: python(*name.split()[1:], "--help") for name in offered("command")}
+    output = {name: python(*name.split()[1:], "--help") for name in offered("command")}
     for name, detail in offered("flag", "argument").items():
         command, _, word = name.rpartition(" ")
         words = literal_eval(detail.removeprefix("choices=")) if detail else [word]
-        assert all(each in told[command] for each in words), name
+        assert all(expected_word in output[command] for expected_word in words), name
 
 
 def test_faults():
@@ -102,12 +102,12 @@ def test_faults():
 
 
 def test_targets_of_make():
-    told = subprocess.check_output(["make", "help"], cwd=ROOT, text=True)
-    assert set(offered("make")) <= set(re.findall(r"(?m)^make (\w+)", told))
+    output = subprocess.check_output(["make", "help"], cwd=ROOT, text=True)
+    assert set(offered("make")) <= set(re.findall(r"(?m)^make (\w+)", output))
 
 
-def complaint(read, document, key, value, path):
-    """What a parser says of the document with that dotted key set."""
+def get_parse_error(read, document, key, value, path):
+    """Return the parser's error for the document with this dotted key set, if there is one."""
     *tables, last = key.split(".")
     table = document
     for name in tables:
@@ -132,16 +132,16 @@ def test_keys_and_values(kind, tmp_path):
         ),
     }[kind]
 
-    def of(key, value="1"):
-        return complaint(read, deepcopy(document), key, value, tmp_path / "kept.yaml")
+    def error_for(key, value="1"):
+        return get_parse_error(read, deepcopy(document), key, value, tmp_path / "kept.yaml")
 
-    assert "unknown key" in of("nonsense")
-    assert [key for key in offered(kind) if "unknown key" in of(key)] == []
-    for each in offered(f"{kind}-value"):
-        key, value = each.split("=")
-        refusal = of(key, "nonsense")
+    assert "unknown key" in error_for("nonsense")
+    assert [key for key in offered(kind) if "unknown key" in error_for(key)] == []
+    for assignment in offered(f"{kind}-value"):
+        key, value = assignment.split("=")
+        refusal = error_for(key, "nonsense")
         assert "nonsense" in refusal
-        assert of(key, value) != refusal.replace("nonsense", value), each
+        assert error_for(key, value) != refusal.replace("nonsense", value), assignment
 
 
 def test_defaults_of_the_limits():
@@ -152,6 +152,6 @@ def test_defaults_of_the_limits():
 @pytest.mark.parametrize(
     "part", ["fixtures.session.guard", "fixtures.session.provide", "lab.plugin"]
 )
-def test_no_part_is_switched_off_by_its_old_name(part, tmp_path):
-    ended = suite("--lab", f"--reports={tmp_path}", "--gate=0.7", "-p", f"no:{part}")
-    assert ended.status == 4, ended.text
+def test_no_plugin_can_be_disabled_by_its_old_name(part, tmp_path):
+    result = suite("--lab", f"--reports={tmp_path}", "--gate=0.7", "-p", f"no:{part}")
+    assert result.status == 4, result.text

@@ -1,4 +1,4 @@
-"""Whether a replay came to what its scenario expects."""
+"""Helpers that compare the result of a replay with what its scenario expects."""
 
 import json
 
@@ -10,19 +10,19 @@ from selftests.scenarios.replay import SCENARIOS, replay
 from selftests.session.suite import log_lines
 
 SATISFIED = frozenset({"PASS", "ATTESTED", "DEFERRED"})
-"""Verdicts that let a run end with 0."""
+"""The verdicts with which a run exits 0."""
 
 
 def cases(paths):
-    """The scenario files; `make check` replays every twelfth, `make thorough` the rest."""
+    """Return the paths as test parameters, of which all but every twelfth are thorough."""
     return [
-        pytest.param(path, id=path.stem, marks=pytest.mark.thorough if place % 12 else ())
-        for place, path in enumerate(paths)
+        pytest.param(path, id=path.stem, marks=pytest.mark.thorough if index % 12 else ())
+        for index, path in enumerate(paths)
     ]
 
 
 def expected(scenario, key):
-    """What the gate may be: as listed, for its node or for all, else PASS."""
+    """Return the verdict that the scenario lists for the gate, or else PASS, as a set."""
     gate = key.partition("[")[0]
     if key in scenario.expect:
         return {scenario.expect[key]}
@@ -31,35 +31,39 @@ def expected(scenario, key):
     return {"PASS"}
 
 
-def in_turn(scenario, key):
-    """What the gate may be: as listed, BLOCKED by one it stands on that is listed as red, or green.
+def expected_with_prerequisites(scenario, key):
+    """Return the gate's allowed verdicts, taking its prerequisites into account.
 
-    One that takes a statement is green with and without it.
+    An unlisted gate is BLOCKED if one of its prerequisites is expected not to pass. Otherwise it
+    must pass, or be ATTESTED if it accepts an attestation.
     """
     gate = get_gate(key.partition("[")[0])
     if key in scenario.expect or gate.id in scenario.expect:
         return expected(scenario, key)
-    if any(not in_turn(scenario, each) & SATISFIED for each in gate.depends_on):
+    if any(
+        not expected_with_prerequisites(scenario, prerequisite) & SATISFIED
+        for prerequisite in gate.depends_on
+    ):
         return {"BLOCKED"}
     return {"PASS", "ATTESTED"} if gate.attested or gate.attestable else {"PASS"}
 
 
 def compare(run, wanted):
-    """Assert that each gate ended as wanted, the run with them, and that nothing broke meanwhile.
+    """Assert that the verdicts and the exit status are as expected, and nothing crashed.
 
     Args:
-        run: the replay.
-        wanted: by a gate's key, the verdicts that it may have.
+        run: The finished replay.
+        wanted: A function that returns the allowed verdicts for a gate key.
     """
-    wrong = {
+    unexpected = {
         key: f"{verdict} ({summary})"
         for key, (verdict, summary) in run.verdicts.items()
         if verdict not in wanted(key)
     }
-    assert not wrong, f"{wrong}\n{run.console}"
+    assert not unexpected, f"{unexpected}\n{run.console}"
     assert run.verdicts, run.console
-    red = any(verdict not in SATISFIED for verdict, _ in run.verdicts.values())
-    assert run.rc == int(red), run.console
+    has_failure = any(verdict not in SATISFIED for verdict, _ in run.verdicts.values())
+    assert run.rc == int(has_failure), run.console
     assert "Traceback" not in run.console, run.console
     assert run.unknown == []
 
@@ -68,7 +72,8 @@ def files(folder):
     return sorted((SCENARIOS / folder).glob("*.yaml"))
 
 
-def each_of(folder):
+def parametrize_scenarios(folder):
+    """Return a mark that parametrizes `path` with the directory's scenario files."""
     return pytest.mark.parametrize("path", cases(files(folder)))
 
 
@@ -76,15 +81,18 @@ def ids(gates):
     return [gate.id for gate in gates]
 
 
-def shortened(reports, **limits):
-    """These limits are over soon: what is replayed is what becomes of that."""
+def shorten_limits(reports, **limits):
+    """Write a scenario that shortens these limits, and return the reports directory."""
     faults = [{"limit": {"name": name, "value": value}} for name, value in limits.items()]
     (reports / "short.yaml").write_text(json.dumps({"name": "short", "faults": faults}))
     return reports
 
 
-def as_expected(reports, path, gates, *options, wanted=expected):
-    """Replay it for these gates, after the general faults: its own count for more."""
+def replay_and_compare(reports, path, gates, *options, wanted=expected):
+    """Replay the scenario for these gates, assert its verdicts, and return the replay.
+
+    The scenario is applied after `short.yaml`, so its own faults take precedence.
+    """
     short, scenario = next(reports.glob("short.yaml"), None), load_scenario(path)
     run = replay(reports, short, "", f"--scenario={path}", f"--gate={','.join(gates)}", *options)
     compare(run, lambda key: wanted(scenario, key))
@@ -94,7 +102,7 @@ def as_expected(reports, path, gates, *options, wanted=expected):
 
 
 def steps(reports, title):
-    """The names of objects that steps of that title were done to."""
+    """Return the names of the objects for which a step with this title completed."""
     return {
         line["step"].removeprefix(f"{title} ")
         for line in log_lines(reports)

@@ -1,4 +1,4 @@
-"""Reports folders in which earlier phases were passed, for the scenarios of later ones."""
+"""Reports directories in which earlier phases have passed, for scenarios of later phases."""
 
 import fcntl
 import os
@@ -8,10 +8,10 @@ import pytest
 
 from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before, pass_also
-from selftests.scenarios.comparing import shortened
+from selftests.scenarios.comparing import shorten_limits
 from selftests.scenarios.replay import replay
 
-# Everything a drill waits for comes sooner: what is replayed here is what becomes of it.
+# The scenarios test the outcome of a drill, not its duration, so its waits are shortened.
 SHORT = """\
 name: short
 faults:
@@ -23,16 +23,16 @@ faults:
 
 @pytest.fixture(scope="session")
 def passed_phase_b(tmp_path_factory):
-    """Reports of a run that passed B."""
+    """Return the reports directory of a run that passed phase B."""
     reports = pass_all_before(tmp_path_factory.mktemp("reports"), Phase.B)
-    ended = replay(reports, None, "gate_b")
-    assert ended.rc == 0, ended.console
+    result = replay(reports, None, "gate_b")
+    assert result.rc == 0, result.console
     return reports
 
 
 @pytest.fixture
 def reports_after_b(passed_phase_b, tmp_path):
-    """Makes a copy of those reports: the same lab cluster, the same log."""
+    """Return a function that copies those reports, with their lab cluster and log."""
 
     def copy():
         return shutil.copytree(passed_phase_b, tmp_path / "reports")
@@ -42,9 +42,9 @@ def reports_after_b(passed_phase_b, tmp_path):
 
 @pytest.fixture(scope="session")
 def passed_drills(tmp_path_factory):
-    """Reports of runs that passed B, C and F6-2, made once for all workers."""
+    """Return the reports of runs that passed B, C and F6-2, shared by all xdist workers."""
     shared = tmp_path_factory.getbasetemp()
-    # Without workers the folder above outlives the session.
+    # Without xdist, the parent directory would outlive the session.
     shared = shared.parent if "PYTEST_XDIST_WORKER" in os.environ else shared
     reports = shared / "passed-drills"
     with (shared / "passed-drills.lock").open("w") as lock:
@@ -65,23 +65,23 @@ def _pass_drills(reports):
         ("gate_c", ["--authorize=Ana"]),
         ("", ["--gate=F6-1,P1,P2,P3,P4,F6-2", "--authorize=Ana"]),
     ):
-        ended = replay(reports, short, selection, *options)
-        assert ended.rc == 0, ended.console
+        result = replay(reports, short, selection, *options)
+        assert result.rc == 0, result.console
     (reports / "complete").touch()
 
 
 @pytest.fixture
 def reports_after_drills(passed_drills, tmp_path):
-    """A copy of those reports: the same lab cluster, the same log."""
+    """Return a copy of those reports, with their lab cluster and log."""
     return shutil.copytree(passed_drills, tmp_path / "reports")
 
 
 @pytest.fixture
 def before(tmp_path):
-    """Makes reports in which everything before a phase was passed, and these gates."""
+    """Return a function that creates reports in which earlier phases and given gates passed."""
 
-    def made(phase, *gates, **limits):
+    def create_reports(phase, *gates, **limits):
         pass_also(pass_all_before(tmp_path, phase), *gates)
-        return shortened(tmp_path, **limits) if limits else tmp_path
+        return shorten_limits(tmp_path, **limits) if limits else tmp_path
 
-    return made
+    return create_reports

@@ -1,4 +1,4 @@
-"""Runs a scenario file as an operator would, and reads what became of it."""
+"""Helpers that run a scenario file as an operator would, and collect the results."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from selftests.advice import checking, following
-from selftests.golden.files import hold_scenario
+from selftests.golden.files import assert_golden_verdicts
 from selftests.session.suite import suite
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -20,8 +20,8 @@ class Replay:
     """A finished run.
 
     Attributes:
-        verdicts: gate key (`C.3[rke-cp01]`) to verdict and summary, of this run alone.
-        unknown: lines of the lab's command log that the lab did not know how to answer.
+        verdicts: The verdicts and summaries of this run only, by gate key (`C.3[rke-cp01]`).
+        unknown: The entries of the lab's command log for commands that the lab does not support.
     """
 
     rc: int
@@ -31,59 +31,64 @@ class Replay:
 
 
 def needs_phase_b(scenario):
-    """Whether the fault comes after phase B was passed, as only gates of C are touched."""
+    """Return whether phase B must pass first, because the scenario affects only phase C."""
     gates = [gate for gate, verdict in scenario.expect.items() if verdict != "BLOCKED"]
     return bool(gates) and not any(gate.startswith("B.") for gate in gates)
 
 
 def replay(reports, scenario, selection, *options):
-    """Run the suite on the embedded lab with that scenario; no selection is for `--gate`."""
-    before = len(_log(reports))
+    """Run the suite on the embedded lab with the scenario, and return the results.
+
+    `selection` is a marker expression. Leave it empty if the options include `--gate`.
+    """
+    previous_line_count = len(_read_log(reports))
     arguments = [f"--scenario={scenario}"] if scenario else []
     arguments += options
     arguments += ["-m", selection] if selection else []
-    ended = suite("--lab", f"--reports={reports}", *arguments)
-    lines = _log(reports)[before:]
-    _fits(ended.screen)
+    result = suite("--lab", f"--reports={reports}", *arguments)
+    lines = _read_log(reports)[previous_line_count:]
+    _assert_fits_screen(result.screen)
     replayed = Replay(
-        rc=ended.status,
-        console=ended.text,
+        rc=result.status,
+        console=result.text,
         verdicts={
-            _key(line): (line["verdict"], line["summary"])
+            _gate_key(line): (line["verdict"], line["summary"])
             for line in lines
             if line["kind"] == "gate"
         },
-        unknown=_unknown(reports),
+        unknown=_list_unsupported_commands(reports),
     )
-    for each in arguments:
-        if (name := each.removeprefix(f"--scenario={SCENARIOS}/")) != each:
-            found = {key: verdict for key, (verdict, _) in replayed.verdicts.items()}
-            hold_scenario(name, found, ended.text)
-    if ended.status == 1:
-        checking.check_run(reports, ended)
-        following.follow_scenario(reports, arguments, ended)
+    for argument in arguments:
+        if (name := argument.removeprefix(f"--scenario={SCENARIOS}/")) != argument:
+            verdicts = {key: verdict for key, (verdict, _) in replayed.verdicts.items()}
+            assert_golden_verdicts(name, verdicts, result.text)
+    if result.status == 1:
+        checking.check_run(reports, result)
+        following.follow_scenario(reports, arguments, result)
     return replayed
 
 
-def _fits(screen):
-    """With one thing wrong, everything that a run prints fits a screen."""
-    cards = re.findall(r"(?m)^(STOP|FAIL|NOT UNDONE|FROZEN|UNKNOWN)  ", screen)
-    most = 15 if "FROZEN" in cards else 40 if re.search(r"\dZ  ", screen) else 25
+def _assert_fits_screen(screen):
+    """Assert that the output of a run with a single problem fits on one screen."""
+    cards = re.findall(r"(?m)^(STOP|FAIL|UNDO FAILED|UNDO NOT CONFIRMED|FROZEN|UNKNOWN)  ", screen)
+    max_lines = 15 if "FROZEN" in cards else 40 if re.search(r"\dZ  ", screen) else 25
     if len(cards) == 1 and cards != ["UNKNOWN"]:
-        # A busy machine adds the signs of life of a long wait.
-        assert len([e for e in screen.splitlines() if " s of " not in e]) <= most, screen
+        # On a busy machine, long waits add progress lines, which do not count.
+        assert len([line for line in screen.splitlines() if " s of " not in line]) <= max_lines, (
+            screen
+        )
 
 
-def _log(reports):
+def _read_log(reports):
     path = reports / "lab" / "apply-log.jsonl"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
 
 
-def _key(line):
+def _gate_key(line):
     return f"{line['gate']}[{line['node']}]" if line["node"] else line["gate"]
 
 
-def _unknown(reports):
+def _list_unsupported_commands(reports):
     return [
         line
         for log in (reports / ".lab" / "runs").glob("*/commands.jsonl")

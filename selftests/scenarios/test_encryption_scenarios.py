@@ -1,7 +1,7 @@
-"""The encryption gate decides the same wherever it stands: before B's end, F2's Secret, G's.
+"""Tests that the encryption gates of phases 0, F and G give the same verdicts.
 
-Each scenario is replayed for each of the three, in a lab of its own: what a server answers only at
-first, it answers so to each.
+Each scenario is replayed in a separate lab for each phase, so that every phase gets the replies
+that a server gives only once.
 """
 
 import pytest
@@ -11,10 +11,10 @@ from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.replay import SCENARIOS, replay
 
 FILES = sorted((SCENARIOS / "encryption").glob("*.yaml"))
-PLACES = {"0": ["0.8"], "f": ["F2.enc-i", "F2.enc-ii"], "g": ["G.3", "G.4"]}
-GATES = [gate for gates in PLACES.values() for gate in gates]
-# One of each kind; the others say the same in other words.
-ALWAYS = frozenset(
+GATES_BY_PHASE = {"0": ["0.8"], "f": ["F2.enc-i", "F2.enc-ii"], "g": ["G.3", "G.4"]}
+GATES = [gate for gates in GATES_BY_PHASE.values() for gate in gates]
+# One case of each kind always runs. The others are variations, which are marked thorough.
+ALWAYS_REPLAYED = frozenset(
     {
         ("a-server-starts", "g"),
         ("changed-while-it-was-read", "0"),
@@ -24,41 +24,41 @@ ALWAYS = frozenset(
         ("secretbox-is-the-active-key", "0"),
     }
 )
-CONTENT = ("hunter2", "68 75 6e", "68756e", "aHVudGVyMg", "\x1b", "\u202e")
+FORBIDDEN_OUTPUT = ("hunter2", "68 75 6e", "68756e", "aHVudGVyMg", "\x1b", "\u202e")
 
 
 def cases():
     return [
         pytest.param(
             path,
-            place,
-            id=f"{path.stem}-{place}",
-            marks=() if (path.stem, place) in ALWAYS else pytest.mark.thorough,
+            phase,
+            id=f"{path.stem}-{phase}",
+            marks=() if (path.stem, phase) in ALWAYS_REPLAYED else pytest.mark.thorough,
         )
         for path in FILES
-        for place in PLACES
+        for phase in GATES_BY_PHASE
     ]
 
 
-@pytest.mark.parametrize(("path", "place"), cases())
-def test_scenario(path, place, before):
+@pytest.mark.parametrize(("path", "phase"), cases())
+def test_scenario(path, phase, before):
     expect = dict(load_scenario(path).expect)
     reports = before(Phase.G)
-    gates = PLACES[place]
-    ended = replay(reports, path, "", f"--gate={','.join(gates)}")
-    verdicts = {gate: verdict for gate, (verdict, _) in ended.verdicts.items()}
-    wanted = {gate: expect.get(gate, "PASS") for gate in gates}
-    if expect.get("F2.enc-i") and place == "f":
-        wanted["F2.enc-ii"] = "BLOCKED"
-    assert verdicts == wanted, ended.console
-    assert "Traceback" not in ended.console
-    assert ended.unknown == []
-    written = ended.console + (reports / "lab" / "apply-log.jsonl").read_text()
-    assert [each for each in CONTENT if each in written] == []
+    gates = GATES_BY_PHASE[phase]
+    result = replay(reports, path, "", f"--gate={','.join(gates)}")
+    verdicts = {gate: verdict for gate, (verdict, _) in result.verdicts.items()}
+    expected = {gate: expect.get(gate, "PASS") for gate in gates}
+    if expect.get("F2.enc-i") and phase == "f":
+        expected["F2.enc-ii"] = "BLOCKED"
+    assert verdicts == expected, result.console
+    assert "Traceback" not in result.console
+    assert result.unknown == []
+    output = result.console + (reports / "lab" / "apply-log.jsonl").read_text()
+    assert [text for text in FORBIDDEN_OUTPUT if text in output] == []
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_each_scenario_speaks_of_the_gate_wherever_it_stands(path):
+def test_each_scenario_expects_the_same_verdicts_in_every_phase(path):
     expect = dict(load_scenario(path).expect)
     assert expect.keys() <= set(GATES)
     assert expect.get("F2.enc-i") == expect.get("G.3")
@@ -67,5 +67,5 @@ def test_each_scenario_speaks_of_the_gate_wherever_it_stands(path):
     assert parts == ({expect["0.8"]} if "0.8" in expect else set())
 
 
-def test_what_is_always_replayed_is_there():
-    assert {(path.stem, place) for path in FILES for place in PLACES} > ALWAYS
+def test_the_cases_that_always_run_exist():
+    assert {(path.stem, phase) for path in FILES for phase in GATES_BY_PHASE} > ALWAYS_REPLAYED

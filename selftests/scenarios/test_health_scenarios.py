@@ -3,7 +3,7 @@
 import pytest
 
 from rke2_acceptance.lab.scenario import load_scenario
-from selftests.golden.files import hold_scenario
+from selftests.golden.files import assert_golden_verdicts
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.suite import log_lines, suite
 
@@ -15,4 +15,4 @@ def test_scenario(tmp_path, path):
     verdicts, expected = {row["gate"]: row["verdict"] for row in rows}, load_scenario(path).expect
     assert verdicts == dict.fromkeys(verdicts, "PASS") | expected, result.text
     assert result.status == int(any(verdict != "PASS" for verdict in expected.values()))
-    hold_scenario(f"health/{path.name}", verdicts, result.text)
+    assert_golden_verdicts(f"health/{path.name}", verdicts, result.text)

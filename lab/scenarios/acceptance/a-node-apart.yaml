@@ -1,4 +1,4 @@
-# rc of `hubble status` is 0 all the same, and flows of the other nodes are seen.
+# `hubble status` still exits 0, and the flows of the other nodes are visible.
 name: hubble-relay cannot connect to one node's agent; two connectivity tests fail
 expect: {D2.connectivity: FAIL, D2.hubble: FAIL}
 phase: d2

@@ -1,4 +1,4 @@
-name: the connectivity test hangs; `cilium status` prints what is no JSON
+name: the connectivity test hangs; `cilium status` prints invalid JSON
 expect: {D2.status: UNKNOWN, D2.connectivity: UNKNOWN}
 phase: d2
 faults:

@@ -1,4 +1,4 @@
-name: the connectivity test is killed; Hubble answers in words
+name: the connectivity test is killed; Hubble prints text instead of JSON
 expect: {D2.connectivity: UNKNOWN, D2.hubble: UNKNOWN, D2.flows: UNKNOWN}
 phase: d2
 faults:

@@ -1,5 +1,5 @@
 # Stale policies in them would fail this test; and they are not ours to remove.
-name: the namespace of somebody else's connectivity test is there; an agent is down
+name: the namespace of another connectivity test exists; an agent is down
 expect: {D2.status: FAIL, D2.connectivity: UNKNOWN, D2.hubble: FAIL}
 phase: d2
 faults:

@@ -1,5 +1,5 @@
-# As published; the sign of failure in the first test was of a step that was tried again.
-name: a report of failures in the words of the CLI; every warning of an agent counts
+# Taken from a published report. The failure mark in the first test belongs to a retried step.
+name: the CLI's own failure report; every agent warning counts
 expect: {D2.status: FAIL, D2.connectivity: FAIL}
 phase: d2
 faults:

@@ -1,5 +1,5 @@
-# Without --verbose nothing tells that pods of different nodes were tried.
-name: the connectivity test does not show what it tried; Hubble is no relay's; three agents of six
+# Without --verbose the output does not show that pods on different nodes were tested.
+name: the connectivity test does not show what it tested; Hubble's status is not from a relay; only three of six agents
 expect: {D2.status: FAIL, D2.connectivity: UNKNOWN, D2.hubble: UNKNOWN, D2.flows: FAIL}
 phase: d2
 replies:

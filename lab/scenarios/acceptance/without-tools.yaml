@@ -1,4 +1,4 @@
-name: the command lines of Cilium and Hubble are not on the bastion
+name: the Cilium and Hubble CLIs are not installed on the bastion
 expect: {D2.status: UNKNOWN, D2.connectivity: UNKNOWN, D2.hubble: UNKNOWN, D2.flows: UNKNOWN}
 phase: d2
 faults:

@@ -1,4 +1,4 @@
-name: the value begins as one that another provider encrypted
+name: the value has the prefix of another encryption provider
 phase: c
 expect: {"0.8": UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: the monitor's answers meet the gateway's reverse-path filter
+name: the gateway's reverse-path filter drops the monitor's replies
 expect:
   F0.apply: ATTESTED
   F1.a: ATTESTED

@@ -1,4 +1,4 @@
-name: before the reviewed line switches Ceph routing on, nothing that follows it is asked
+name: Ceph routing is not enabled on the reviewed branch yet, so the later gates do not run
 expect:
   F0.apply: ATTESTED
   F1.a: ATTESTED

@@ -1,4 +1,4 @@
-name: an address claimed (without arping), NAT for every interface, a set too small, a closed port
+name: an address conflict (found without arping), NAT on every interface, a set that is too small, a closed port
 expect: {F0.apply: ATTESTED, F1.a: FAIL, F1.b: ATTESTED, F1.nat: FAIL, F1.c: FAIL, F1.6789: FAIL}
 phase: f
 faults:

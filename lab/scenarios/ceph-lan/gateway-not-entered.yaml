@@ -1,4 +1,4 @@
-name: the gateway lets nobody in
+name: the gateway cannot be logged in to
 expect:
   F0.apply: ATTESTED
   F1.a: UNKNOWN

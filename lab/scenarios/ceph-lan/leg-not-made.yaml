@@ -1,10 +1,10 @@
-name: the switch is on, but bootstrap.yml was not run
+name: Ceph routing is enabled in Git, but bootstrap.yml was not run
 expect:
   F0.apply: ATTESTED
   F1.a: ATTESTED
   F1.b: ATTESTED
   F1.c: FAIL
-  F1.d: UNKNOWN                # no echo that could have met the filter
+  F1.d: UNKNOWN                # no ping reply could have reached the filter
   F1.e: FAIL
   F1.gw: FAIL
   F1.ping: FAIL

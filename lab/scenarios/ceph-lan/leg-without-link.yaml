@@ -1,4 +1,4 @@
-name: the gateway's leg is up and has no link, so that nobody could claim its address
+name: the gateway's Ceph interface is up but has no link, so an address conflict cannot be detected
 expect:
   F0.apply: ATTESTED
   F1.a: UNKNOWN

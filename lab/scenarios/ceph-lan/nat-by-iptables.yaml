@@ -1,4 +1,4 @@
-name: iptables hides every node, also from Ceph; ways by a map
+name: iptables masquerades every node, also towards Ceph; the rules use a map
 expect: {F0.apply: ATTESTED, F1.a: ATTESTED, F1.b: ATTESTED, F1.nat: FAIL}
 phase: f
 replies:

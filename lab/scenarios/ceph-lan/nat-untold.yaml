@@ -1,4 +1,4 @@
-name: an older nft does not tell what iptables does; ways by a map
+name: an older nft does not show the iptables rules; the rules use a map
 expect: {F0.apply: ATTESTED, F1.a: ATTESTED, F1.b: ATTESTED, F1.nat: UNKNOWN}
 phase: f
 replies:

@@ -1,4 +1,4 @@
-name: the Ceph side does not know the way back, whatever its owner said
+name: the Ceph side has no return route, although its owner attested to one
 expect:
   F0.apply: ATTESTED
   F1.a: ATTESTED

@@ -1,4 +1,4 @@
-name: no rule speaks of the way back, which established connections do not need
+name: there is no rule for return traffic, which established connections do not need
 expect: {F0.apply: ATTESTED, F1.a: ATTESTED, F1.b: ATTESTED, F1.c: FAIL}
 phase: f
 faults:

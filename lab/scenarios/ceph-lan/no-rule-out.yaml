@@ -1,4 +1,4 @@
-name: the gateway has no rule for what goes into the Ceph network
+name: the gateway has no rule for traffic into the Ceph network
 expect:
   F0.apply: ATTESTED
   F1.a: ATTESTED

@@ -1,4 +1,4 @@
-name: nobody says that the plan was applied, what is allocated, or who owns the return route
+name: there is no attestation of the applied plan, the allocated address or the return route
 expect:
   F0.apply: UNKNOWN
   F1.a: UNKNOWN

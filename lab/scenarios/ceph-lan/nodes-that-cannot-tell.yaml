@@ -1,4 +1,4 @@
-name: a worker has nothing to ask with, the gateway no arping of any kind
+name: a worker has no network tools, and the gateway has no arping
 expect:
   F0.apply: ATTESTED
   F1.a: UNKNOWN

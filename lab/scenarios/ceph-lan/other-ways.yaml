@@ -1,4 +1,4 @@
-name: an overlapping route, a way around the gateway, a smaller MTU
+name: an overlapping route, a route that bypasses the gateway, a smaller MTU
 expect:
   F0.apply: ATTESTED
   F1.a: ATTESTED

@@ -1,4 +1,4 @@
-name: another plan than the applied one; cloud-init gets the allocated address too, which is named
+name: the plan differs from the applied one; cloud-init also gets the allocated address, which is reported
 expect: {F0.apply: UNKNOWN}
 phase: f
 faults:

@@ -1,4 +1,4 @@
-name: planning ended with an error
+name: planning failed
 expect: {F0.plan: UNKNOWN, F0.apply: BLOCKED}
 phase: f
 faults:

@@ -1,4 +1,4 @@
-name: the plan has the gateway at another address than the inventory
+name: the gateway's address in the plan differs from the inventory
 expect: {F0.plan: UNKNOWN, F0.apply: BLOCKED}
 phase: f
 faults:

@@ -1,4 +1,4 @@
-name: every nc, traceroute and arping says the same, and none of them at all
+name: every variant of nc, traceroute and arping gives the same result, as does a host without them
 expect: {F0.apply: ATTESTED, F1.a: ATTESTED, F1.b: ATTESTED}
 phase: f
 faults:
@@ -8,7 +8,7 @@ replies:
     command: 'sudo -n arping'
     stdout: "...\t100% packet loss (0 extra)\n"
     rc: 1
-  - host: rke-cp01             # of inetutils
+  - host: rke-cp01             # the inetutils variant
     command: '^traceroute'
     stderr: |
       traceroute: invalid option -- 'n'
@@ -38,7 +38,7 @@ replies:
     command: '^nc -vz'
     stderr: "bash: line 1: nc: command not found\n"
     rc: 127
-  - host: rke-platform03       # of busybox
+  - host: rke-platform03       # the busybox variant
     command: '^traceroute'
     stderr: |
       traceroute: invalid option -- 'N'

@@ -1,4 +1,4 @@
-name: an agent crashes again and again, listed as Running
+name: an agent is crash-looping but listed as Running
 phase: e
 expect: {E.2: FAIL, E.3: FAIL, E.5: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: an agent is Ready and does not serve yet (cilium#29405, #37477); a node cannot be entered
+name: an agent is Ready and does not serve yet (cilium#29405, #37477); a node is unreachable over SSH
 phase: e
 expect: {E.3: FAIL, E.5: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: another CNI beside Cilium, pods that Cilium does not have, other values than the design's
+name: another CNI beside Cilium, pods that Cilium does not manage, and values that differ from the design
 phase: e
 expect: {E.1: FAIL, E.6: FAIL, E.7: FAIL}
 faults:

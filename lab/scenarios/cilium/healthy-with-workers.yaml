@@ -1,2 +1,2 @@
-name: Cilium as the design wants it, on six nodes
+name: Cilium is installed as designed, on six nodes
 phase: d

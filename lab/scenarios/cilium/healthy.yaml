@@ -1,2 +1,2 @@
-name: Cilium as the design wants it
+name: Cilium is installed as designed
 phase: e

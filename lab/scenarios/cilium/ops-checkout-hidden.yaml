@@ -1,4 +1,4 @@
-name: Git on ops01 was told not to look at a file, so a clean status says nothing of it
+name: Git on ops01 is set to ignore changes to a file, so a clean status proves nothing about it
 expect: {E.0: UNKNOWN}
 phase: e
 faults:

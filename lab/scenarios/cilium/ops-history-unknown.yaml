@@ -1,4 +1,4 @@
-name: ops01's checkout never fetched the reviewed line, and its history is cut off after the fix
+name: ops01's checkout never fetched the reviewed branch, and its history is cut off after the fix
 phase: e
 expect: {E.0: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: the kubeconfig on ops01 is open to others and leads to ops01 itself
+name: the kubeconfig on ops01 is readable by others and points to ops01 itself
 phase: e
 expect: {E.0: FAIL}
 faults:

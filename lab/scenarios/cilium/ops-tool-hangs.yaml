@@ -1,4 +1,4 @@
-name: helm on ops01 answers nothing, and cilium waits for the Internet
+name: helm on ops01 prints nothing, and cilium waits for the Internet
 phase: e
 expect: {E.0: UNKNOWN}
 replies:

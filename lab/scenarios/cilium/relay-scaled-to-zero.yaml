@@ -1,4 +1,4 @@
-name: hubble-relay is scaled to 0, which `cilium status` does not call an error
+name: hubble-relay is scaled to 0, which `cilium status` does not report as an error
 phase: e
 expect: {E.2: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: cilium status answers with its drawing, helm with a table; the agents have no health endpoints
+name: cilium status prints its logo and helm a table instead of JSON; the agents have no health endpoints
 phase: e
 expect: {E.2: UNKNOWN, E.5: UNKNOWN, E.7: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: an agent tells of a failure, another of a warning; an upgrade was interrupted
+name: one agent reports a failure and another a warning; an upgrade was interrupted
 phase: e
 expect: {E.2: FAIL, E.7: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: cilium status could not collect what it wanted, and an agent checks no health
+name: cilium status could not collect all its data, and an agent has health checks disabled
 phase: e
 expect: {E.2: UNKNOWN, E.5: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: three agents are all that the DaemonSet wants, on six nodes (cilium-cli#389)
+name: the DaemonSet wants only three agents for six nodes (cilium-cli#389)
 phase: d
 expect: {E.2: FAIL}
 replies:

@@ -1,4 +1,4 @@
-name: a file STOP lies beside the lock
+name: a STOP file exists next to the lock
 expect: {C.5: BLOCKED, C.6: BLOCKED}
 faults:
   - stop-file

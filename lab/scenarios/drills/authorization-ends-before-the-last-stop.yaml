@@ -1,4 +1,4 @@
-name: the authorization ends while the first change is under way; the second is not begun
+name: the authorization expires during the first change, so the second is not started
 expect: {C.6: UNKNOWN}
 faults:
   - server-stop-takes: 6.0

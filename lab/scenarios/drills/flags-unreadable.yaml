@@ -1,4 +1,4 @@
-name: nobody can tell whether a latch is set
+name: it is unknown whether a latch is set
 expect: {C.5: BLOCKED, C.6: BLOCKED}
 faults:
   - flags-unreadable

@@ -1,2 +1,2 @@
-name: the VIP moves and comes back, one control plane goes and returns
+name: the VIP moves and comes back, and one control plane stops and recovers
 expect: {}

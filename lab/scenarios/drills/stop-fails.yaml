@@ -1,4 +1,4 @@
-name: systemctl stop rke2-server ends with an error
+name: systemctl stop rke2-server fails
 expect: {C.6: UNKNOWN}
 faults:
   - server-stop-fails

@@ -1,4 +1,4 @@
-name: rke2-killall.sh ends with 0 and leaves etcd and the API
+name: rke2-killall.sh exits 0 and leaves etcd and the API
 expect: {C.6: UNKNOWN}
 faults:
   - killall-leaves-etcd

@@ -1,4 +1,4 @@
-name: a server answers 500 for ever
+name: a server always returns 500
 phase: g
 expect: {"0.8": UNKNOWN, F2.enc-i: UNKNOWN, G.3: UNKNOWN}
 replies:

@@ -1,4 +1,4 @@
-name: a server answers 500 while it starts, another is not there yet (k3s#12339)
+name: a server returns 500 while it starts, another is not up yet (k3s#12339)
 phase: g
 replies:
   - host: rke-cp02

@@ -1,4 +1,4 @@
-name: "the values begin k8s:enc: of a provider that is neither aescbc nor secretbox"
+name: "the values have the k8s:enc: prefix of a provider that is neither aescbc nor secretbox"
 phase: g
 expect: {"0.8": UNKNOWN, F2.enc-ii: UNKNOWN, G.4: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: "a value that begins like nothing: wide letters, and a password"
+name: "a value with no known prefix: wide characters and a password"
 phase: g
 expect: {"0.8": UNKNOWN, F2.enc-ii: UNKNOWN, G.4: UNKNOWN}
 replies:

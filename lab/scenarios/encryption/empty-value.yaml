@@ -1,4 +1,4 @@
-name: etcdctl finds nothing, with rc 0
+name: etcdctl finds nothing, and exits 0
 phase: g
 expect: {"0.8": UNKNOWN, F2.enc-ii: UNKNOWN, G.4: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: a key whose name ends the line and clears the screen
+name: a key whose name contains a line break and clears the screen
 phase: g
 expect: {"0.8": FAIL, F2.enc-i: FAIL, G.3: FAIL}
 replies:

@@ -1,4 +1,4 @@
-name: the server that rotated says reencrypt_finished, the others start and a mismatch (rke2#5535)
+name: the server that rotated says reencrypt_finished, the others report start and a hash mismatch (rke2#5535)
 phase: g
 expect: {"0.8": FAIL, F2.enc-i: FAIL, G.3: FAIL}
 faults:

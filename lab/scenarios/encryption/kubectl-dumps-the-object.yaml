@@ -1,4 +1,4 @@
-name: kubectl cannot read its own template, and prints the Secret to help
+name: kubectl cannot read its own template, and prints the Secret as a debugging aid
 phase: g
 expect: {"0.8": UNKNOWN, F2.enc-i: UNKNOWN, F2.enc-ii: UNKNOWN, G.3: UNKNOWN, G.4: UNKNOWN}
 replies:

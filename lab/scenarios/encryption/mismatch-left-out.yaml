@@ -1,4 +1,4 @@
-name: JSON of a mismatch just has no hashmatch
+name: on a hash mismatch, the JSON just omits hashmatch
 phase: g
 expect: {"0.8": FAIL, F2.enc-i: FAIL, G.3: FAIL}
 replies:

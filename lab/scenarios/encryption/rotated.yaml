@@ -1,4 +1,4 @@
-name: after a rotation that is complete the stage stays reencrypt_finished
+name: after a completed rotation the stage stays reencrypt_finished
 phase: g
 faults:
   - encryption: {node: rke-cp01, stage: reencrypt_finished, key: 'aescbckey-2026-08-30T03:37:00Z'}

@@ -1,4 +1,4 @@
-name: a rotation that is not complete
+name: an incomplete rotation
 phase: g
 expect: {"0.8": FAIL, F2.enc-i: FAIL, G.3: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: an older server prints text where JSON was asked for
+name: an older server prints text although JSON was requested
 phase: g
 replies:
   - host: rke-cp02

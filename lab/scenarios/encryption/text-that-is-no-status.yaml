@@ -1,4 +1,4 @@
-name: text that only begins as a status
+name: text that only starts like a status
 phase: g
 expect: {"0.8": UNKNOWN, F2.enc-i: UNKNOWN, G.3: UNKNOWN}
 replies:

@@ -1,4 +1,4 @@
-name: the third control plane never answers
+name: the third control plane never responds
 phase: g
 expect: {"0.8": UNKNOWN, F2.enc-i: UNKNOWN, G.3: UNKNOWN}
 replies:

@@ -1,4 +1,4 @@
-name: the API takes the question through the VIP and never answers
+name: the API accepts the request through the VIP but never responds
 expect: {F6-1: PASS, P1: UNKNOWN}
 phase: f6
 faults:

@@ -1,4 +1,4 @@
-name: the bastion never says the SHA-256 of its copy
+name: the bastion never returns the SHA-256 of its copy
 expect: {F6-1: PASS, P1: PASS, P2: PASS, P3: UNKNOWN}
 phase: f6
 faults:

@@ -1,3 +1,3 @@
-name: nobody says that main is protected
+name: nobody attests that main is protected
 expect: {0.3: UNKNOWN}
 phase: f6

@@ -1,4 +1,4 @@
-name: after the restore systemctl stop rke2-server ends with an error
+name: after the restore systemctl stop rke2-server fails
 expect: {F6-2R: UNKNOWN}
 phase: f6
 faults:

@@ -1,4 +1,4 @@
-name: Git manages a ConfigMap; it drifts and is healed, and the first admin password is gone
+name: Git manages a ConfigMap; it drifts and is healed, and the initial admin password is gone
 phase: g
 faults:
   - gitops-manages:

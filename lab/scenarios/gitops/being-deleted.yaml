@@ -1,4 +1,4 @@
-name: Synced and Healthy for ever, because it is being deleted; its last sync was a dry run
+name: the Application stays Synced and Healthy because it is being deleted; its last sync was a dry run
 phase: g
 expect: {G.6: FAIL, G.7: FAIL}
 objects:

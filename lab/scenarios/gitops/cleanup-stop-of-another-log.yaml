@@ -1,4 +1,4 @@
-name: another operator saw the credential in plaintext; it was made anew, and nobody has revoked it
+name: another operator saw the credential in plaintext; it was recreated, and nobody has revoked it
 phase: g
 expect: {G.4: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: the controller hangs; what the Application says is of long ago
+name: the controller hangs; the Application's status is stale
 phase: g
 expect: {G.6: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: the path does not exist; the Application is Healthy all the same (argo-cd#10330)
+name: the path does not exist; the Application is still Healthy (argo-cd#10330)
 phase: g
 expect: {G.6: FAIL}
 objects:

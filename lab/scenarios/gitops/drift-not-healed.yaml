@@ -1,4 +1,4 @@
-name: drift is seen and left alone
+name: drift is detected but not healed
 phase: g
 expect: {G.9: FAIL}
 faults:

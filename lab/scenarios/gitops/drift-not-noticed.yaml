@@ -1,4 +1,4 @@
-name: a manual change is never seen as drift
+name: a manual change is never detected as drift
 phase: g
 expect: {G.9: FAIL}
 faults:

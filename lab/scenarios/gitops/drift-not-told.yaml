@@ -1,4 +1,4 @@
-name: drift is healed, and no operation of Argo CD tells of it
+name: drift is healed, but no Argo CD operation records it
 phase: g
 expect: {G.9: FAIL}
 faults:

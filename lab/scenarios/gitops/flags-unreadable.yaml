@@ -1,4 +1,4 @@
-name: nobody knows whether a CLEANUP STOP or a latch is set
+name: it is unknown whether a CLEANUP STOP or a latch is set
 phase: g
 expect: {G.4: BLOCKED}
 faults:

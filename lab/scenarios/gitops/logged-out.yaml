@@ -1,4 +1,4 @@
-name: the operator's session is over, and the manifest cannot be read
+name: the operator's session has expired, and the manifest cannot be read
 phase: g
 expect: {G.5: UNKNOWN, G.9: DEFERRED, G.10: UNKNOWN}
 faults:

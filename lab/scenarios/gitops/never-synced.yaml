@@ -1,4 +1,4 @@
-name: the Application was made, and nobody has synced it
+name: the Application was created, and nobody has synced it
 phase: g
 expect: {G.6: FAIL, G.7: FAIL, G.8: FAIL}
 objects:

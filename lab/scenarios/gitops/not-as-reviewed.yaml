@@ -1,4 +1,4 @@
-name: another branch without self-heal, a sync that failed, a namespace that goes
+name: another branch without self-heal, a sync that failed, a terminating namespace
 phase: g
 expect: {G.6: FAIL, G.7: FAIL, G.8: FAIL}
 objects:

@@ -1,4 +1,4 @@
-name: Synced, to no commit that anybody knows, and a sync that is asked for and does not begin
+name: Synced to an unknown commit, and a requested sync does not start
 phase: g
 expect: {G.6: UNKNOWN, G.7: FAIL}
 objects:

@@ -1,4 +1,4 @@
-name: the admin's first password lies in etcd in plaintext
+name: the initial admin password is stored in etcd in plaintext
 phase: g
 expect: {G.4: FAIL}
 faults:

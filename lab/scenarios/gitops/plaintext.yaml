@@ -1,4 +1,4 @@
-name: the repository credential lies in etcd in plaintext, and so does the admin's first password
+name: the repository credential is stored in etcd in plaintext, and so is the initial admin password
 phase: g
 expect: {G.4: FAIL}
 faults:

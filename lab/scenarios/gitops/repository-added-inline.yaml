@@ -1,4 +1,4 @@
-name: beside the labelled Secret there is what `argocd repo add --password` made, with nothing in it
+name: beside the labelled Secret there is an empty one from `argocd repo add --password`
 phase: g
 expect: {G.5: FAIL, G.9: DEFERRED}
 objects:

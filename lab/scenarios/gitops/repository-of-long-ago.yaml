@@ -1,4 +1,4 @@
-name: the token was revoked, and the server still says what it knew an hour ago
+name: the token was revoked, and the server still reports the connection state of an hour ago
 phase: g
 expect: {G.5: UNKNOWN, G.9: DEFERRED}
 faults:

@@ -1,4 +1,4 @@
-name: the server says Successful, and not when it tried
+name: the server reports Successful without the time of the attempt
 phase: g
 expect: {G.5: UNKNOWN, G.9: DEFERRED}
 faults:

@@ -1,4 +1,4 @@
-name: the credential was made before the encryption was checked
+name: the credential was created before the encryption was checked
 phase: g
 expect: {G.3: UNKNOWN, G.9: DEFERRED}
 objects:

@@ -1,4 +1,4 @@
-name: a sync that never ends
+name: a sync that never finishes
 phase: g
 expect: {G.7: FAIL}
 objects:

@@ -1,4 +1,4 @@
-name: the sync is Succeeded and does not say when
+name: the sync is Succeeded but has no timestamp
 phase: g
 expect: {G.7: FAIL}
 objects:

@@ -1,4 +1,4 @@
-name: the agents do not run, or nobody can say
+name: the agents do not run, or their state is unknown
 phase: d
 expect:
   D.1[rke-platform01]: FAIL

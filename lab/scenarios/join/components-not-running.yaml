@@ -1,4 +1,4 @@
-name: each component of kube-system has another trouble
+name: each component of kube-system has a different problem
 phase: d2
 expect:
   D2.coredns: FAIL

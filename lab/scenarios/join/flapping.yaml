@@ -1,4 +1,4 @@
-name: a node is Ready and NotReady in turn
+name: a node is flapping between Ready and NotReady
 phase: d2
 expect: {D2.nodes: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: a node that the inventory has not carries the workers' label
+name: a node that is not in the inventory carries the workers' label
 phase: d2
 expect: {D2.nodes: FAIL, D2.labels: FAIL, D2.agents: FAIL}
 faults:

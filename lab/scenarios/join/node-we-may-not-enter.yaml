@@ -1,4 +1,4 @@
-name: all nodes are Ready, but one cannot be entered
+name: all nodes are Ready, but one is unreachable over SSH
 phase: d2
 expect: {D2.nodes: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: one node cannot be entered, and the API does not list nodes, pods or CiliumNodes
+name: one node is unreachable over SSH, and the API does not list nodes, pods or CiliumNodes
 phase: d2
 expect:
   D2.nodes: UNKNOWN

@@ -1,4 +1,4 @@
-name: all of it works, but slowly
+name: everything works, but slowly
 phase: d2
 faults:
   - nodes-ready-after: 1.5

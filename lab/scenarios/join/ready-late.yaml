@@ -1,4 +1,4 @@
-name: the workers become Ready at the last moment, and the API takes its time
+name: the workers become Ready at the last moment, and the API is slow
 phase: d
 faults:
   - nodes-ready-after: 1.5

@@ -1,5 +1,5 @@
-# Each list fails in another way; none of that says anything of the cluster.
-name: lists that are refused, cut, stuck, dripping, garbage
+# Each list fails in another way; none of that proves anything about the cluster.
+name: API lists that are refused, truncated, stalled, very slow or garbage
 phase: d2
 expect:
   D2.nodes: UNKNOWN

@@ -1,4 +1,4 @@
-name: a name does not resolve, nobody keeps pods off the control planes, policies are ignored
+name: a name does not resolve, nothing keeps pods off the control planes, policies are ignored
 phase: d2
 expect: {D2.dns: FAIL, D2.dns-utils: FAIL, D2.sched: FAIL, D2.netpol: FAIL}
 faults:
@@ -10,7 +10,7 @@ objects:
   - {kind: Node, name: rke-platform02, merge: {spec: {unschedulable: true}}}
   - {kind: Node, name: rke-platform03, merge: {spec: {unschedulable: true}}}
 replies:
-  # The resolver's own address is inside the services' network, and is no answer.
+  # The resolver's own address is inside the services' network, but is not the lookup's result.
   - pod: rke2-acceptance-dns-*/rke2-dns-check-*
     command: '^nslookup '
     stdout: |

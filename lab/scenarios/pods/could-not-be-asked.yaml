@@ -1,4 +1,4 @@
-name: an image cannot be had, no pod may be made, and programs in pods are not what they should be
+name: an image cannot be pulled, creating a pod is forbidden, and commands in pods misbehave
 phase: d2
 expect: {D2.dns: UNKNOWN, D2.dns-utils: UNKNOWN, D2.sched: UNKNOWN, D2.netpol: UNKNOWN}
 faults:
@@ -10,7 +10,7 @@ replies:
     stderr: |
       Segmentation fault
     rc: 139
-  # Trap 47: "wget MUST fail" is met by a wget that does not know its option.
+  # "wget MUST fail" would also be satisfied by a wget that does not know its option.
   - pod: rke2-acceptance-netpol-*/probe-*
     command: '^wget '
     stdout: |

@@ -1,5 +1,5 @@
-# The rc is that of another record type, or of the search list (facts, DNS); traps 34.
-name: good answers beside errors, in the forms of BIND and old busybox; policies come late
+# The exit status comes from another record type, or from the search list.
+name: valid DNS answers mixed with errors, in the formats of BIND and old busybox; policies take effect late
 phase: d2
 faults:
   - policies-late: {seconds: 1}

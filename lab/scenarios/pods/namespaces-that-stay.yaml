@@ -1,4 +1,4 @@
-name: what was made cannot be removed
+name: the temporary namespaces cannot be removed
 phase: d2
 expect: {D2.dns: UNKNOWN, D2.dns-utils: UNKNOWN, D2.sched: UNKNOWN, D2.netpol: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: nothing fetched, damaged repositories, no JSON, a program that fails, no way to cp01
+name: nothing fetched, damaged repositories, no JSON, a program that fails, no access to cp01
 phase: "0"
 expect: {"0.1": UNKNOWN, "0.2": UNKNOWN, "0.4": UNKNOWN, "0.5": UNKNOWN, "0.7": UNKNOWN, "0.9": UNKNOWN}
 faults:

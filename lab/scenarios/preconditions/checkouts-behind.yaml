@@ -1,4 +1,4 @@
-name: the checkouts are older than the fix and the decisions, and the token is open and guessable
+name: the checkouts are older than the fix and the decisions, and the token is readable by others and guessable
 phase: "0"
 expect: {"0.1": FAIL, "0.2": FAIL, "0.4": FAIL, "0.5": FAIL, "0.9": FAIL}
 files:

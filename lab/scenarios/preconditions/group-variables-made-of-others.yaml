@@ -1,4 +1,4 @@
-name: a group variable is made of another one, and one is not there
+name: a group variable refers to another one, and one is missing
 phase: "0"
 expect: {"0.2": FAIL, "0.7": UNKNOWN}
 files:

@@ -1,4 +1,4 @@
-name: the group variables have another VIP, another network of pods, and a TLS name too few
+name: the group variables have another VIP, another pod network, and a missing TLS name
 phase: "0"
 expect: {"0.2": FAIL, "0.7": FAIL}
 files:

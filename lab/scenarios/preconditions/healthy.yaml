@@ -1,2 +1,2 @@
-name: the controller is as the runbook wants it before phase B
+name: the workstation is set up as the runbook requires before phase B
 phase: "0"

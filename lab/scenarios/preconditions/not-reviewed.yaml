@@ -1,4 +1,4 @@
-name: a commit that nobody reviewed, a file that is not committed, another Ansible, a VM past the bastion
+name: a commit that nobody reviewed, a file that is not committed, another Ansible, a VM that bypasses the bastion
 phase: "0"
 expect: {"0.2": FAIL, "0.5": FAIL, "0.9": FAIL}
 files:

@@ -1,4 +1,4 @@
-name: the link breaks as soon as the reset has been started
+name: the connection drops as soon as the reset has been started
 expect: {P4: ATTESTED}
 faults:
   - link-cut-after: {host: rke-cp01, command: '--cluster-reset-restore-path='}

@@ -1,4 +1,4 @@
-name: rke-cp02 never finds a server that takes it in
+name: rke-cp02 never finds a server to join
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - peer-rejoins: finds-nobody

@@ -1,4 +1,4 @@
-name: rke-cp02 makes a cluster of its own; both look healthy
+name: rke-cp02 forms a separate cluster; both look healthy
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - peer-rejoins: own-cluster

@@ -1,4 +1,4 @@
-name: a node runs a pod that was made after the snapshot
+name: a node runs a pod that was created after the snapshot
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - stray-pod: rke-cp02

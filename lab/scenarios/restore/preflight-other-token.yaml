@@ -1,4 +1,4 @@
-name: cp01's token is another one than the controller's
+name: cp01's token differs from the workstation's
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - token-differs

@@ -1,4 +1,4 @@
-name: the reset ends with 1 after the restore
+name: the reset exits 1 after the restore
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - cluster-reset: dies-late

@@ -1,4 +1,4 @@
-name: the reset ends with 0 and without its sentence
+name: the reset exits 0 without its success message
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - cluster-reset: no-message

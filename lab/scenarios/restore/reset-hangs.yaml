@@ -1,4 +1,4 @@
-name: the reset says nothing for ever
+name: the reset hangs without output
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - cluster-reset: hangs

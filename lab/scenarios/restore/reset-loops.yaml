@@ -1,4 +1,4 @@
-name: the reset repeats connection errors for ever
+name: the reset repeats connection errors forever
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - cluster-reset: loops

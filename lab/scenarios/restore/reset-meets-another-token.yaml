@@ -1,4 +1,4 @@
-name: the token of the datastore is another one
+name: the token of the datastore differs
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - cluster-reset: other-token

@@ -1,4 +1,4 @@
-name: "the reset succeeds and restores nothing: what was made after the snapshot is still there"
+name: "the reset succeeds and restores nothing: objects created after the snapshot still exist"
 expect: {P4: ATTESTED, F6-3: FAIL}
 faults:
   - limit: {name: api_port_open, value: 2.0}

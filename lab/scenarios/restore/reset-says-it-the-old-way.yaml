@@ -1,4 +1,4 @@
-name: the reset's sentence comes at level=info and without the prefix
+name: the reset's success message is logged at level=info and without the prefix
 expect: {P4: ATTESTED}
 faults:
   - cluster-reset: old-wording

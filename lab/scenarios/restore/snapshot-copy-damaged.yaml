@@ -1,4 +1,4 @@
-name: the copy on the bastion is as long as the original and another one
+name: the copy on the bastion has the size of the original but different content
 expect: {P3: FAIL, P4: ATTESTED}
 faults:
   - snapshot-copy-damaged

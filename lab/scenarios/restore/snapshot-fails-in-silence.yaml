@@ -1,4 +1,4 @@
-name: the save ends with 0 and nothing else
+name: the save exits 0 but does nothing
 expect: {P2: FAIL, P3: BLOCKED, P4: ATTESTED}
 faults:
   - snapshot-save: silent

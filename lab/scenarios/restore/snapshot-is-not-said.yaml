@@ -1,4 +1,4 @@
-name: the save ends with 0 and without a saved line
+name: the save exits 0 without a "saved" line
 expect: {P2: FAIL, P3: BLOCKED, P4: ATTESTED}
 faults:
   - snapshot-save: no-line

@@ -1,4 +1,4 @@
-name: the original's digest is not the one at its end
+name: the original's digest does not match its checksum trailer
 expect: {P2: FAIL, P3: BLOCKED, P4: ATTESTED}
 replies:
   - host: rke-cp01

@@ -1,4 +1,4 @@
-name: no claim may be made
+name: creating a claim is forbidden
 phase: f
 expect: {F2.bound: UNKNOWN}
 faults:

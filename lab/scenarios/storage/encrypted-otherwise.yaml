@@ -1,4 +1,4 @@
-name: after a rotation that is complete, and with secretbox in etcd; a server answers 500 at first
+name: after a completed rotation, and with secretbox in etcd; a server returns 500 at first
 phase: f
 faults:
   - encryption: {node: rke-cp01, stage: reencrypt_finished, key: 'aescbckey-2026-08-30T03:37:00Z'}

@@ -1,4 +1,4 @@
-name: the driver gives up on cleaning up behind the volume
+name: the driver gives up on cleaning up the volume
 phase: f
 expect: {F2.e: FAIL}
 faults:

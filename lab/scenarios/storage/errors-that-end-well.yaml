@@ -1,4 +1,4 @@
-name: the driver tries again and succeeds; others' errors are counted only
+name: the driver tries again and succeeds; unrelated errors are only counted
 phase: f
 faults:
   - csi-errors

@@ -1,4 +1,4 @@
-name: nobody knows whether a CLEANUP STOP is set
+name: it is unknown whether a CLEANUP STOP is set
 phase: f
 expect: {F2.enc-ii: BLOCKED}
 faults:

@@ -1,4 +1,4 @@
-name: the Secret lies in etcd as JSON
+name: the Secret is stored in etcd as JSON
 phase: f
 expect: {F2.enc-ii: FAIL}
 faults:

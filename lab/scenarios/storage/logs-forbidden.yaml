@@ -1,4 +1,4 @@
-name: the driver's logs may not be read
+name: the driver's logs are forbidden to read
 phase: f
 expect: {F2.e: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: what was written is not there for the next pod
+name: the next pod does not find the data that was written
 phase: f
 expect: {F2.c: FAIL}
 faults:

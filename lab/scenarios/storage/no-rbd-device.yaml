@@ -1,4 +1,4 @@
-name: what the pod writes to is no RBD device
+name: the pod does not write to an RBD device
 phase: f
 expect: {F2.b: FAIL}
 faults:

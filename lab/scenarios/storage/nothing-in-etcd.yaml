@@ -1,4 +1,4 @@
-name: etcdctl finds nothing under the Secret's key, with rc 0
+name: etcdctl finds nothing under the Secret's key, and exits 0
 phase: f
 expect: {F2.enc-ii: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: placeholders at HEAD, a node plugin that crashes, and a class that does not let volumes grow
+name: placeholders at HEAD, a node plugin that crashes, and a class that does not allow volume expansion
 phase: f
 expect: {F2.pre: FAIL, F2.pods: FAIL, F2.class: FAIL}
 faults:

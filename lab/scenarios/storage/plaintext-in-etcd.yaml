@@ -1,4 +1,4 @@
-name: every status says Enabled, and the Secret lies in etcd as it was written before that
+name: every status says Enabled, and the Secret is stored in etcd as it was written before encryption was enabled
 phase: f
 expect: {F2.enc-ii: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: the Ceph Secret was made before the encryption was checked
+name: the Ceph Secret was created before the encryption was checked
 phase: f
 expect: {F2.enc-i: UNKNOWN}
 objects:

@@ -1,4 +1,4 @@
-name: a server that starts answers 500 for ever
+name: a server that starts always returns 500
 phase: f
 expect: {F2.enc-i: UNKNOWN}
 replies:

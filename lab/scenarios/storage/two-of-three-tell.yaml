@@ -1,4 +1,4 @@
-name: the third control plane cannot be asked about its encryption
+name: the third control plane cannot be queried for its encryption status
 phase: f
 expect: {F2.enc-i: UNKNOWN}
 replies:

@@ -1,4 +1,4 @@
-name: the Ceph Secret, the driver's pods and the class may not be asked for
+name: reading the Ceph Secret, the driver's pods and the StorageClass is forbidden
 phase: f
 expect: {F2.pre: UNKNOWN, F2.pods: UNKNOWN, F2.class: UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: the pod that would write has no image; that says nothing of the volume
+name: the pod that would write has no image; that proves nothing about the volume
 phase: f
 expect: {F2.b: UNKNOWN}
 faults:

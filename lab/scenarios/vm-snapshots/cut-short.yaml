@@ -1,4 +1,4 @@
-name: the making of one VM's snapshot was cut short, and the list does not show it
+name: the creation of one VM's snapshot was interrupted, and the list does not show it
 phase: "0"
 expect: {"0.6": FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: the file system does not know when the server's folder was made
+name: the file system does not know when the server's directory was created
 phase: c
 expect: {"0.6": UNKNOWN}
 replies:

@@ -1,4 +1,4 @@
-name: the first control plane was made anew after the cluster, and its first start left no trace
+name: the first control plane was rebuilt after the cluster, and its first start left no trace
 phase: c
 expect: {"0.6": UNKNOWN}
 replies:

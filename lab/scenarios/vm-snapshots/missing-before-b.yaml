@@ -1,4 +1,4 @@
-name: the gateway's VM has not been snapshot yet, and phase B can still wait
+name: the gateway's VM has no snapshot yet, and phase B can still wait
 phase: "0"
 expect: {"0.6": FAIL}
 faults:

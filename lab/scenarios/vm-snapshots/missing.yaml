@@ -1,4 +1,4 @@
-name: one VM has only a snapshot that is named nearly like it
+name: one VM has only a snapshot with a similar name
 phase: c
 expect: {"0.6": FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: the inventory gives access to no Proxmox node, and nobody states what is there
+name: the inventory gives access to no Proxmox node, and nobody attests to the snapshots
 phase: "0"
 expect: {"0.6": UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: the inventory gives no access to one Proxmox node, and nobody states what is there
+name: the inventory gives no access to one Proxmox node, and nobody attests to the snapshots
 phase: c
 expect: {"0.6": UNKNOWN}
 faults:

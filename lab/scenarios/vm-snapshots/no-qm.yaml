@@ -1,4 +1,4 @@
-name: what answers at the Proxmox node's address has no qm
+name: the host at the Proxmox node's address has no qm
 phase: c
 expect: {"0.6": UNKNOWN}
 faults:

@@ -1,4 +1,4 @@
-name: a Proxmox node accepts the connection and says nothing
+name: a Proxmox node accepts the connection but never responds
 phase: c
 expect: {"0.6": UNKNOWN}
 faults:

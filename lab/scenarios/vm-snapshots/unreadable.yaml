@@ -1,4 +1,4 @@
-name: a list that ends before the VM as it is now, and a time that is none
+name: a list that ends before the VM's current state, and an invalid timestamp
 phase: c
 expect: {"0.6": UNKNOWN}
 replies:

@@ -1,4 +1,4 @@
-name: a pod that nobody would make again; kubectl drain would abort and leave the node cordoned
+name: a pod that no controller would recreate; kubectl drain would abort and leave the node cordoned
 phase: w
 expect: {W-1: FAIL}
 faults:

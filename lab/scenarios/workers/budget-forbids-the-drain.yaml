@@ -1,4 +1,4 @@
-name: a PodDisruptionBudget forbids every eviction of one Deployment; the drain would try for ever
+name: a PodDisruptionBudget forbids every eviction of one Deployment; the drain would retry forever
 phase: w
 expect: {W-1: FAIL, W-2: BLOCKED}
 faults:

@@ -1,4 +1,4 @@
-name: every eviction is answered 201, and one pod never ends
+name: every eviction is answered 201, and one pod never finishes
 phase: w
 expect: {W-1: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: pods with an emptyDir are drained and made again; a machine with such a pod reboots
+name: pods with an emptyDir are evicted and recreated; a machine with such a pod reboots
 phase: w
 expect: {}
 faults:

@@ -1,4 +1,4 @@
-name: the link breaks when the drain was begun, and again when the node was uncordoned
+name: the connection drops when the drain has started, and again when the node was uncordoned
 phase: w
 expect: {W-1: PASS}
 faults:

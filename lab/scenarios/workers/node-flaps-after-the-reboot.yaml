@@ -1,4 +1,4 @@
-name: after its reboot the node is Ready and NotReady in turn
+name: after its reboot the node is flapping between Ready and NotReady
 phase: w
 expect: {W-2: FAIL}
 faults:

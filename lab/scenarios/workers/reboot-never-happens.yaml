@@ -1,4 +1,4 @@
-name: reboot answers with rc 0, and nothing happens
+name: reboot exits 0, and nothing happens
 phase: w
 expect: {W-2: FAIL}
 faults:

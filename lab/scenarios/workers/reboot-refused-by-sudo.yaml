@@ -1,4 +1,4 @@
-name: sudo does not let the reboot be asked for
+name: sudo refuses the reboot
 phase: w
 expect: {W-2: UNKNOWN}
 replies:

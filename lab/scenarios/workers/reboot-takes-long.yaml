@@ -1,4 +1,4 @@
-name: the machine is away for so long that its node turns Unknown
+name: the machine is down for so long that its node turns Unknown
 phase: w
 expect: {W-2: PASS}
 faults:

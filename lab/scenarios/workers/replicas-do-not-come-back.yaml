@@ -1,4 +1,4 @@
-name: what was evicted is made again and cannot pull its image
+name: the evicted pods are recreated but cannot pull their image
 phase: w
 expect: {W-1: FAIL}
 faults:

@@ -1,4 +1,4 @@
-name: the node is Ready again, and keeps the taint of one that is not
+name: the node is Ready again, but keeps the not-ready taint
 phase: w
 expect: {W-2: FAIL}
 faults:

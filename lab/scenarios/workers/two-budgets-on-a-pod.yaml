@@ -1,6 +1,6 @@
-# The API answers such an eviction with 500, and kubectl ends at once; by its words alone it is no
-# matter of a budget's numbers.
-name: two PodDisruptionBudgets speak of the same pods
+# The API answers such an eviction with 500, and kubectl exits at once. Its message does not show
+# that a budget's limits are the cause.
+name: two PodDisruptionBudgets select the same pods
 phase: w
 expect: {W-1: FAIL, W-2: BLOCKED}
 faults:

@@ -1,4 +1,4 @@
-name: another worker does not answer, so that nobody knows its clock and its agent
+name: another worker is unreachable, so its clock and its agent cannot be checked
 phase: w
 expect: {W-1: UNKNOWN}
 faults:

@@ -150,7 +150,7 @@ class RestoreDrill:
         limit = self.cluster.limits.cluster_reset
         return [
             f"no API from the first stop until {until}; the reset may take {limit:g} s",
-            "from the reset on nothing is undone: any error means FREEZE",
+            "nothing is undone once the reset has started: any error means FREEZE",
         ]
 
     def _read_clock(self, node: Node) -> int:
@@ -191,7 +191,7 @@ class RestoreDrill:
                     for node in nodes
                 )
             ),
-            "all three APIs and etcd are closed",
+            "the API and etcd ports of all three servers are closed",
             within=self.cluster.limits.server_stop,
         )
         return "2379 and 6443 of all three refuse connections, and nothing listens there"

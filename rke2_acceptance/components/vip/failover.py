@@ -45,7 +45,7 @@ class VipFailover(Drill):
 
     def prepare(self) -> Node:
         """Find the VIP's owner and a healthy successor, and return the owner."""
-        placeholders = make_placeholder_node("vip-owner"), make_placeholder_node("heir")
+        placeholders = make_placeholder_node("vip-owner"), make_placeholder_node("successor")
         self.owner, self.successor = self.context.or_placeholder(
             self._find_owner_and_successor, placeholders
         )

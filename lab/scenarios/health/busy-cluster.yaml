@@ -12,6 +12,10 @@ faults:
   - limit: {name: kubectl, value: 20}
   - limit: {name: api_request, value: 5}
 objects:
+  # The new node's Cilium agent is Ready, so it has registered its CiliumNode.
+  - kind: CiliumNode
+    name: rke-new01
+    merge: {spec: {ipam: {podCIDRs: [10.64.200.0/24]}}}
   # A rollout of each kind of controller, which began a few minutes ago.
   - kind: Deployment
     namespace: shop

@@ -22,7 +22,13 @@ from rke2_acceptance.session.order.prerequisites import get_gate_nodes
 from rke2_acceptance.session.records import serialize_findings
 from rke2_acceptance.session.run import Run
 from selftests.advice.commands import commands_in
-from selftests.applylog.story import IDENTITY, NODES, Story, record_of, usual
+from selftests.applylog.log_builder import (
+    IDENTITY,
+    NODES,
+    LogBuilder,
+    build_record,
+    get_passing_verdict,
+)
 from selftests.project.tree import ROOT
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
@@ -35,7 +41,7 @@ class Simulation:
     folder = Path("unused")
 
     def __init__(self):
-        self.story, self.log, self.run = Story(), LogState(), ""
+        self.story, self.log, self.run = LogBuilder(), LogState(), ""
 
     def read(self):
         return self.log
@@ -62,8 +68,14 @@ class Simulation:
                         LineKind.STEP, gate=gate.id, step="reset", state="sending", stales=True
                     )
                 key = f"{gate.id}[{node.name}]" if node else gate.id
-                result = Verdict.BLOCKED if reason else verdict(gate) if verdict else usual(gate)
-                record = record_of(
+                result = (
+                    Verdict.BLOCKED
+                    if reason
+                    else verdict(gate)
+                    if verdict
+                    else get_passing_verdict(gate)
+                )
+                record = build_record(
                     key, result, found=serialize_findings(reason) if reason else None
                 )
                 self.add(LineKind.GATE, identity=IDENTITY, **record.to_fields())
@@ -75,7 +87,7 @@ class Simulation:
 def test_the_advice_leads_to_the_end_and_never_repeats_in_vain(data):
     applied = GATES[: data.draw(st.integers(1, len(GATES)))]
     simulation = Simulation()
-    simulation.decide(applied, usual)
+    simulation.decide(applied, get_passing_verdict)
     candidates = st.sampled_from([gate for gate in applied if gate in READ_ONLY])
     verdicts = st.sampled_from([Verdict.FAIL, Verdict.UNKNOWN])
     for gate, verdict in data.draw(st.lists(st.tuples(candidates, verdicts), max_size=3)):

@@ -18,7 +18,7 @@ from rke2_acceptance.session.output.rows import RowBuffer
 from rke2_acceptance.session.records import serialize_findings
 from selftests.advice.checking import check_headline
 from selftests.advice.following import REPRESENTATIVES
-from selftests.applylog.story import AT, IDENTITY, OTHER, Story, record_of
+from selftests.applylog.log_builder import AT, IDENTITY, OTHER_IDENTITY, LogBuilder, build_record
 from selftests.passed import pass_all_before
 from selftests.scenarios.replay import SCENARIOS, replay
 
@@ -56,7 +56,7 @@ def test_a_blank_line_from_find_is_not_a_file(tmp_path):
 
 @pytest.mark.parametrize("headline", ["nothing was left behind", "the bastion is provisioned"])
 def test_the_check_of_headlines_rejects_a_claim(headline):
-    record = record_of("E.0", "FAIL", headline, title="The bastion is provisioned.")
+    record = build_record("E.0", "FAIL", headline, title="The bastion is provisioned.")
     with pytest.raises(AssertionError, match=headline):
         check_headline(record)
 
@@ -70,7 +70,7 @@ def test_junit_titles_a_failure_with_what_was_observed():
 
 
 def health_failure(story, identity=IDENTITY):
-    record = record_of("H16", "FAIL", "rke-platform03 is not Ready")
+    record = build_record("H16", "FAIL", "rke-platform03 is not Ready")
     return story.add(LineKind.CHECK, identity=identity, **record.to_fields())
 
 
@@ -79,14 +79,14 @@ def status_of(story, **options):
 
 
 def test_status_dates_a_failure_and_says_that_it_predates_a_restore():
-    story = health_failure(Story().bind())
+    story = health_failure(LogBuilder().bind())
     assert "is not Ready\n  as of     2026-11-30 03:04Z\n" in status_of(story)
     assert "  as of     2026-11-30 03:04Z, before the restore\n" in status_of(story.restore())
 
 
 @pytest.mark.parametrize("identity", [IDENTITY, None])
 def test_status_does_not_count_the_failures_of_a_replaced_cluster(identity):
-    story = health_failure(Story().bind(), identity).bind(OTHER)
+    story = health_failure(LogBuilder().bind(), identity).bind(OTHER_IDENTITY)
     assert status_of(story).splitlines()[:2] == [
         "not counted: 1 failing check of 2026-11-30 03:04Z, from a cluster that has been replaced",
         "  re-run  pytest -m health",
@@ -94,11 +94,13 @@ def test_status_does_not_count_the_failures_of_a_replaced_cluster(identity):
     assert "H16: FAIL, 0 s ago, on a cluster that has been replaced" in status_of(
         story, show_all=True
     )
-    assert status_of(health_failure(story, identity and OTHER)).startswith("FAIL  H16")
+    assert status_of(health_failure(story, identity and OTHER_IDENTITY)).startswith("FAIL  H16")
 
 
 def test_a_pass_on_a_replaced_cluster_is_not_the_last_pass():
-    story = Story().bind().decide("B.3").bind(OTHER).decide("B.3", "FAIL", OTHER)
+    story = (
+        LogBuilder().bind().decide("B.3").bind(OTHER_IDENTITY).decide("B.3", "FAIL", OTHER_IDENTITY)
+    )
     assert "last PASS" not in status_of(story)
 
 
@@ -119,8 +121,8 @@ def test_folded_rows_give_the_total_of_the_run():
 
 def test_a_card_counts_the_findings_that_the_log_does_not_keep():
     findings = [Finding(f"pod web-{number} is crash-looping") for number in range(132)]
-    record = record_of("D2.agents", "FAIL", found=serialize_findings(format_findings(findings)))
-    (card,) = build_problem_cards([record], Story().log)
+    record = build_record("D2.agents", "FAIL", found=serialize_findings(format_findings(findings)))
+    (card,) = build_problem_cards([record], LogBuilder().log)
     lines = list(layout.format_card(card))
     listed = sum("crash-looping" in line for line in lines)
     assert f"and {132 - listed} more: see the report" in "\n".join(lines)

@@ -5,7 +5,7 @@ import pytest
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.inventory.verdicts import Verdict
-from selftests.applylog.story import IDENTITY, Story, record_of
+from selftests.applylog.log_builder import IDENTITY, LogBuilder, build_record
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def ledger(tmp_path):
 @pytest.fixture
 def make_record():
     row = {"title": "the claim", "section": "Validation gate C", "stop": "the runbook's STOP"}
-    return lambda *args, **overrides: record_of(*args, **row | overrides)
+    return lambda *args, **overrides: build_record(*args, **row | overrides)
 
 
 @pytest.fixture
@@ -38,9 +38,9 @@ def decide(ledger, make_record):
 @pytest.fixture
 def story():
     """Return an in-memory log that is bound to its cluster."""
-    return Story().add(LineKind.IDENTITY, identity=IDENTITY)
+    return LogBuilder().add(LineKind.IDENTITY, identity=IDENTITY)
 
 
 @pytest.fixture
 def applied():
-    return Story().accept()
+    return LogBuilder().accept()

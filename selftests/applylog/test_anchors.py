@@ -13,12 +13,12 @@ from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import HEAD_FILE, LOG_FILE, Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.report.command import EXIT_NO_LOG, main
-from selftests.applylog.story import AT, Story
+from selftests.applylog.log_builder import AT, LogBuilder
 
 
 def build_chain(count, rewritten=0):
     """Return correctly chained lines, in which line `rewritten` has a different text."""
-    story = Story()
+    story = LogBuilder()
     for number in range(1, count + 1):
         story.add(LineKind.STEP, text="other" if number == rewritten else "xxx", share=number / 7)
     return story.lines

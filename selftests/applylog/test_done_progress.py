@@ -10,7 +10,13 @@ from rke2_acceptance.gates.done_criteria import DONE_CRITERIA
 from rke2_acceptance.report.command import main
 from rke2_acceptance.report.console import format_done_lines
 from rke2_acceptance.report.run_summary import format_done_summary
-from selftests.applylog.story import IDENTITY, OTHER, Story, keys, usual
+from selftests.applylog.log_builder import (
+    IDENTITY,
+    OTHER_IDENTITY,
+    LogBuilder,
+    get_passing_verdict,
+    list_record_keys,
+)
 
 QUORUM, DRIFT = "etcd has the expected quorum", "drift is detectable"
 UNMEETABLE_ROWS = {
@@ -43,7 +49,11 @@ def format_done(story):
 
 
 def test_nothing_is_met_by_an_empty_log_another_cluster_or_an_unidentified_one():
-    for story in (Story(), Story().accept().bind(OTHER), Story().accept().bind(None)):
+    for story in (
+        LogBuilder(),
+        LogBuilder().accept().bind(OTHER_IDENTITY),
+        LogBuilder().accept().bind(None),
+    ):
         assert (
             get_unmet_rows(story)
             == {row.claim: CriterionState.UNMET for row in DONE_CRITERIA} | UNMEETABLE_ROWS
@@ -70,7 +80,7 @@ def test_a_row_is_met_by_all_its_gates_and_shown_with_them(story):
         assert part in format_done(story)
     assert "            not run: W-1, W-2" in format_done(story)
     assert "  phase D2: not run: D2.nodes, " in format_done(story)
-    assert get_unmet_rows(story.bind(OTHER))[QUORUM] is CriterionState.UNMET
+    assert get_unmet_rows(story.bind(OTHER_IDENTITY))[QUORUM] is CriterionState.UNMET
 
 
 def test_complete_apply_is_done_and_lists_its_gaps(applied):
@@ -85,7 +95,7 @@ def test_complete_apply_is_done_and_lists_its_gaps(applied):
 @pytest.mark.parametrize("verdict", ["FAIL", "UNKNOWN"])
 @pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
 def test_failing_gate_invalidates_only_its_dependents(applied, gate, verdict):
-    failed_key = keys(gate)[-1]
+    failed_key = list_record_keys(gate)[-1]
     first, *stale = get_unsatisfied(applied.decide(failed_key, verdict)).values()
     assert first.key == failed_key
     for proof in stale:
@@ -98,7 +108,7 @@ def test_failing_gate_invalidates_only_its_dependents(applied, gate, verdict):
     assert get_unsatisfied(applied.decide(failed_key, "BLOCKED")), (
         "a gate that did not run changes nothing"
     )
-    assert not get_unsatisfied(applied.decide(failed_key, usual(gate)))
+    assert not get_unsatisfied(applied.decide(failed_key, get_passing_verdict(gate)))
 
 
 @pytest.mark.parametrize("verdict", ["BLOCKED", "UNAUTHORIZED"])
@@ -127,7 +137,9 @@ def test_drift_check_is_deferred_only_while_nothing_can_drift(applied, resources
 
 def test_another_restore_reopens_the_later_gates(applied):
     later = GATES[GATES.index(get_gate("F6-3")) :]
-    assert list(get_unsatisfied(applied.restore())) == [key for gate in later for key in keys(gate)]
+    assert list(get_unsatisfied(applied.restore())) == [
+        key for gate in later for key in list_record_keys(gate)
+    ]
 
 
 def test_a_failed_undo_keeps_it_from_being_complete(applied):

@@ -5,7 +5,7 @@ import pytest
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.gates import GATES
-from selftests.applylog.story import NODES, OTHER, Story, keys
+from selftests.applylog.log_builder import NODES, OTHER_IDENTITY, LogBuilder, list_record_keys
 
 ATTESTABLE = {gate.id for gate in GATES if gate.attested or gate.attestable}
 RETROACTIVE = {gate.id for gate in GATES if gate.attestable_retroactively}
@@ -31,7 +31,7 @@ def test_failed_prerequisite_invalidates_a_pass(story):
 
 
 def test_another_cluster_invalidates_a_pass(story):
-    story.decide("B.1").bind(OTHER)
+    story.decide("B.1").bind(OTHER_IDENTITY)
     assert satisfied_or_reason(story, "B.1") == "does not count: another cluster runs here now"
 
 
@@ -45,7 +45,7 @@ def test_unauthorized_drill_needs_no_further_reason(story):
     [("ATTESTED", ATTESTABLE | RETROACTIVE, "attested"), ("DEFERRED", {"0.8", "G.9"}, "deferred")],
 )
 def test_attestation_and_deferral_count_only_where_allowed(applied, verdict, allowed, action):
-    for key in (key for gate in GATES for key in keys(gate)):
+    for key in (key for gate in GATES for key in list_record_keys(gate)):
         applied.decide(key, verdict)
     for status in list_gate_statuses(applied.log):
         if status.record.verdict == verdict:
@@ -67,7 +67,7 @@ def test_retroactive_attestation_counts_until_the_drill_is_run(story, drill, mea
 
 
 def test_gate_deferred_without_a_cluster_is_due_once_there_is_one():
-    story = Story().decide("0.8", "DEFERRED", identity=None)
+    story = LogBuilder().decide("0.8", "DEFERRED", identity=None)
     assert satisfied_or_reason(story, "0.8") is True
     assert (
         satisfied_or_reason(story.bind(), "0.8") == "due now, the cluster exists: pytest --gate=0.8"

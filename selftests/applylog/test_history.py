@@ -11,7 +11,13 @@ from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_dri
 from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.milestones import LOCKING, RECOVERED
-from selftests.applylog.story import IDENTITY, NODES, OTHER, Story, keys
+from selftests.applylog.log_builder import (
+    IDENTITY,
+    NODES,
+    OTHER_IDENTITY,
+    LogBuilder,
+    list_record_keys,
+)
 
 
 def verdicts(story, identity=IDENTITY):
@@ -31,9 +37,9 @@ def test_records_are_kept_per_node(story):
 
 
 def test_records_without_a_cluster_are_bound_to_the_first_identity():
-    story = Story().decide("0.4", identity=None)
+    story = LogBuilder().decide("0.4", identity=None)
     assert verdicts(story, None) == verdicts(story.bind()) == {"0.4": "PASS"}
-    assert (verdicts(story, OTHER), story.log.current.identity) == ({}, IDENTITY)
+    assert (verdicts(story, OTHER_IDENTITY), story.log.current.identity) == ({}, IDENTITY)
 
 
 def test_nothing_counts_for_a_cluster_that_cannot_be_identified(story):
@@ -41,8 +47,10 @@ def test_nothing_counts_for_a_cluster_that_cannot_be_identified(story):
 
 
 def test_another_identity_invalidates_records_permanently(story):
-    story.decide("B.1", applied=["rke-cp01"]).bind(OTHER).decide("B.2", identity=OTHER)
-    assert verdicts(story, OTHER) == {"B.2": "PASS"}
+    story.decide("B.1", applied=["rke-cp01"]).bind(OTHER_IDENTITY).decide(
+        "B.2", identity=OTHER_IDENTITY
+    )
+    assert verdicts(story, OTHER_IDENTITY) == {"B.2": "PASS"}
     assert (set(story.log.current.invalidated), story.log.current.applied_servers) == (
         {"B.1"},
         set(),
@@ -51,7 +59,9 @@ def test_another_identity_invalidates_records_permanently(story):
 
 
 def test_only_the_restore_drill_may_change_the_identity(story):
-    assert verdicts(story.decide("B.1").bind(OTHER, drill="F6-3"), OTHER) == {"B.1": "PASS"}
+    assert verdicts(story.decide("B.1").bind(OTHER_IDENTITY, drill="F6-3"), OTHER_IDENTITY) == {
+        "B.1": "PASS"
+    }
 
 
 def test_only_the_reset_step_invalidates_records(story):
@@ -62,7 +72,9 @@ def test_only_the_reset_step_invalidates_records(story):
 
 @pytest.mark.parametrize("identity", [IDENTITY, None])
 def test_latch_invalidates_its_own_gate(story, identity):
-    story.decide("G.3").decide("G.4").add(LineKind.LATCH, gate="G.4", identity=OTHER, voids=True)
+    story.decide("G.3").decide("G.4").add(
+        LineKind.LATCH, gate="G.4", identity=OTHER_IDENTITY, voids=True
+    )
     both = verdicts(story.add(LineKind.LATCH, gate="G.4", state="released", identity=IDENTITY))
     story.add(LineKind.LATCH, gate="G.4", identity=identity, voids=True)
     assert verdicts(story) == {"G.3": "PASS"}
@@ -76,8 +88,8 @@ def test_unidentified_record_can_fail_a_gate_but_not_pass_it(story):
 
 
 def test_line_of_another_cluster_or_without_a_gate_is_ignored(story):
-    assert verdicts(story.decide("B.1", identity=OTHER)) == {}
-    assert verdicts(Story().add(LineKind.GATE, verdict="PASS")) == {}
+    assert verdicts(story.decide("B.1", identity=OTHER_IDENTITY)) == {}
+    assert verdicts(LogBuilder().add(LineKind.GATE, verdict="PASS")) == {}
 
 
 def test_applied_control_planes_never_shrink(story):
@@ -96,7 +108,7 @@ def test_a_run_without_an_end_is_unfinished(story):
 @pytest.mark.parametrize("phase", [Phase.B, Phase.C])
 def test_phase_passes_when_every_gate_passes_on_every_node(story, phase):
     for gate in list_phase_gates(phase):
-        for key in keys(gate):
+        for key in list_record_keys(gate):
             records = story.decide(key).log.current.records
     assert history.is_phase_satisfied(phase, records, NODES)
     assert not history.is_phase_satisfied(Phase.C, records, {})

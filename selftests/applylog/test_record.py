@@ -21,7 +21,7 @@ from rke2_acceptance.applylog.record import (
     LogLine,
 )
 from rke2_acceptance.inventory.verdicts import Verdict
-from selftests.applylog.story import Story, record_of
+from selftests.applylog.log_builder import LogBuilder, build_record
 
 AT = datetime(2026, 11, 30, 3, 4, 5, 678901, tzinfo=UTC)
 LINE = LogLine.from_previous(
@@ -134,8 +134,8 @@ def test_a_head_is_read_as_it_was_written():
 
 
 def gate_line(**changes):
-    record = record_of("C.3[rke-cp01]", evidence=[{"host": "rke-cp01", "rc": 0}], stop="stop")
-    return Story().add(LineKind.GATE, **record.to_fields() | changes).lines[0]
+    record = build_record("C.3[rke-cp01]", evidence=[{"host": "rke-cp01", "rc": 0}], stop="stop")
+    return LogBuilder().add(LineKind.GATE, **record.to_fields() | changes).lines[0]
 
 
 def test_a_gates_record_is_read_as_it_was_written():

@@ -10,7 +10,7 @@ from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_dri
 from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
 from rke2_acceptance.report.advice import get_next_step
 from rke2_acceptance.report.console import format_status_lines
-from selftests.applylog.story import AT, OTHER
+from selftests.applylog.log_builder import AT, OTHER_IDENTITY
 from selftests.applylog.test_done_progress import format_done, get_unsatisfied
 
 LOCK, STOP, RESET = [(step, "sending") for step in ("take the lock", "stop rke2-server", "reset")]
@@ -111,7 +111,13 @@ def test_status_starts_with_the_undo_and_gives_the_next_command(killed):
 
 def test_undo_is_settled_by_a_passing_drill_but_not_by_attestation(killed, story):
     for builder in (killed, story.decide("C.6.undo", "UNKNOWN")):
-        for arguments in (["ATTESTED"], ["DEFERRED"], ["BLOCKED"], ["PASS", None], ["PASS", OTHER]):
+        for arguments in (
+            ["ATTESTED"],
+            ["DEFERRED"],
+            ["BLOCKED"],
+            ["PASS", None],
+            ["PASS", OTHER_IDENTITY],
+        ):
             assert list_open_undos(builder.decide("C.6", *arguments)) == OPEN_UNDO
         assert list_open_undos(builder.decide("C.5")) == OPEN_UNDO
         assert list_open_undos(builder.decide("C.6")) == []

@@ -16,7 +16,7 @@ class Captured:
     rc: int
 
 
-def captured(file):
+def load_captures(file):
     """Return every captured command in the file, which may use either capture format."""
     text = (CAPTURES / file).read_text()
     return tuple(
@@ -26,9 +26,9 @@ def captured(file):
     )
 
 
-def like(file, command):
+def find_captures(file, command):
     """Return the captures whose command matches the regular expression; require at least one."""
-    matches = [capture for capture in captured(file) if re.search(command, capture.command)]
+    matches = [capture for capture in load_captures(file) if re.search(command, capture.command)]
     assert matches, f"{file} has no `{command}`"
     return matches
 
@@ -55,14 +55,14 @@ def _parse_heading_format(text):
         yield Captured(command, stdout, stderr, int(rc))
 
 
-def titled(file, title, command=""):
+def find_capture_by_title(file, title, command=""):
     """Return the capture whose command line ends in that comment."""
-    (capture,) = like(file, f"{command}.* # {re.escape(title)}$")
+    (capture,) = find_captures(file, f"{command}.* # {re.escape(title)}$")
     return capture
 
 
 @dataclass
-class Replaying:
+class ReplayClient:
     """A client that replies to each request with `answer(request)` and counts the requests."""
 
     answer: Callable

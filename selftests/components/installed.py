@@ -13,7 +13,7 @@ from rke2_acceptance.queries.requests import (
     KubeExec,
     NoResponse,
 )
-from selftests.components.joined import ADDRESSES, NODES, Joined, joined
+from selftests.components.joined import ADDRESSES, NODES, JoinedWorld, build_joined_world
 from selftests.components.world import AT, Reply, wetopi
 from selftests.lab.world import ask, world_at
 
@@ -60,7 +60,7 @@ DIGEST = "ab" * 32
 
 
 @dataclass
-class Installed(Joined):
+class CiliumWorld(JoinedWorld):
     """A joined cluster that also serves phase E's DaemonSets, endpoints and Cilium state."""
 
     daemonsets: list[Any] = field(default_factory=list)
@@ -110,7 +110,7 @@ class Installed(Joined):
         results = {name.replace("_", "-"): text for name, text in answers.items()}
         others = [name for name in NODES if name != source]
         lines = [f"{address(name)} {results.get(name, '0')}" for name in others]
-        self.say(source, knocking(source), Reply("\n".join([*lines, ""])))
+        self.say(source, build_port_probe_command(source), Reply("\n".join([*lines, ""])))
 
     def probe(self, source, target, **ways):
         """Set the results of one agent's latest health probes of another node's endpoint."""
@@ -129,7 +129,7 @@ def agent(node):
     return f"cilium-{NODES.index(node)}"
 
 
-def knocking(source, among=NODES):
+def build_port_probe_command(source, among=NODES):
     """Return the command with which a node probes TCP port 4244 on the other nodes."""
     addresses = " ".join(address(name) for name in among if name != source)
     return (
@@ -210,7 +210,7 @@ def release(**changes):
     } | changes
 
 
-def own_digest():
+def build_workstation_digest_command():
     return f"sha256sum {wetopi().controller['hosts_json']}"
 
 
@@ -221,10 +221,10 @@ def kubeconfigs():
     return (ask(lab, FIRST, READ_ORIGINAL).out, ask(lab, OPS, f"cat {KUBECONFIG}").out)
 
 
-def installed():
+def build_cilium_world():
     """Return a fake cluster with Cilium, in the state that the runbook expects after phase D."""
-    base = joined()
-    world = Installed(**{name: getattr(base, name) for name in vars(base) if name[0] != "_"})
+    base = build_joined_world()
+    world = CiliumWorld(**{name: getattr(base, name) for name in vars(base) if name[0] != "_"})
     _provision(world)
     for number, pod in enumerate(world.pods):
         on_host = not pod["metadata"]["name"].startswith(ON_POD_NETWORK)
@@ -273,7 +273,7 @@ def _provision(world):
     }.items():
         world.say(OPS, command, Reply(text))
     world.say(OPS, HIDDEN, Reply(rc=1))
-    world.say(WORKSTATION, own_digest(), Reply(f"{DIGEST}  hosts.json\n"))
+    world.say(WORKSTATION, build_workstation_digest_command(), Reply(f"{DIGEST}  hosts.json\n"))
     world.say(FIRST, READ_ORIGINAL, Reply(original))
     world.say(FIRST, FIND, Reply())
     world.say(WORKSTATION, FIND, Reply())

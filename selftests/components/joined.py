@@ -17,7 +17,7 @@ from rke2_acceptance.queries.requests import (
     NoResponse,
 )
 from selftests.components.texts import CONFIG, CPS, FIND_RKE2, SED, unit
-from selftests.components.world import AT, Reply, World, answer, wetopi
+from selftests.components.world import AT, Reply, World, build_result, wetopi
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,7 +63,7 @@ def at(seconds):
 
 
 @dataclass
-class Joined(World):
+class JoinedWorld(World):
     """A fake cluster that serves API responses from its objects, unless `bodies` has the path.
 
     Attributes:
@@ -79,7 +79,7 @@ class Joined(World):
     renewed_ago: dict[str, float | None] = field(default_factory=dict)
     ahead: dict[str, float] = field(default_factory=dict)
     bodies: dict[str, Reply | ConnectionRejected] = field(default_factory=dict)
-    happens: Callable[[Joined, float], None] = lambda _world, _now: None
+    happens: Callable[[JoinedWorld, float], None] = lambda _world, _now: None
     slow: float = 0.0
 
     def _answer(self, request):
@@ -92,7 +92,7 @@ class Joined(World):
                 assert request.command == CLOCK
                 ahead = timedelta(seconds=self.ahead[request.host] + self.slow / 2)
                 replies = [Reply(f"{(now + ahead).timestamp():.9f}\n")]
-            return answer(request, replies[0], now, self.slow)
+            return build_result(request, replies[0], now, self.slow)
         assert isinstance(request, KubeGet)
         if (body := self.bodies.get(request.path)) is not None:
             if isinstance(body, ConnectionRejected):
@@ -127,7 +127,11 @@ class Joined(World):
                 return 200, {"kind": f"{kind}List", "items": list(items.values())}
             name = path.removeprefix(f"{listing}/")
             if name != path:
-                return (200, {"kind": kind, **items[name]}) if name in items else absent(name)
+                return (
+                    (200, {"kind": kind, **items[name]})
+                    if name in items
+                    else not_found_response(name)
+                )
         raise AssertionError(path)
 
     def leases(self, now):
@@ -178,7 +182,7 @@ class Joined(World):
         return pod
 
 
-def absent(name):
+def not_found_response(name):
     return 404, {"kind": "Status", "reason": "NotFound", "code": 404, "details": {"name": name}}
 
 
@@ -221,9 +225,9 @@ def pod_object(name, node, labels, kind="ReplicaSet"):
     }
 
 
-def joined():
+def build_joined_world():
     """Return a fake cluster in the state that the runbook expects after phase D."""
-    world = Joined(wetopi())
+    world = JoinedWorld(wetopi())
     for number, name in enumerate(NODES):
         world.nodes[name] = node_object(name)
         world.ready(name)

@@ -34,9 +34,9 @@ from rke2_acceptance.queries.kube.namespaces import parse_namespace, parse_names
 from rke2_acceptance.queries.kube.nodes import parse_node, parse_nodes
 from rke2_acceptance.queries.kube.pod import parse_pod
 from rke2_acceptance.queries.kube.pods import parse_pods
-from selftests.components.damage import VALUES, AnyAnswer
-from selftests.components.deciding import decide
-from selftests.components.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, joined
+from selftests.components.fuzzing import VALUES, ParserFuzzTests
+from selftests.components.gate_runner import run_gate
+from selftests.components.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, build_joined_world
 from selftests.components.texts import (
     CPS,
     PING_OK,
@@ -68,7 +68,7 @@ def conf_parser(text):
 
 def objects(kind, path):
     """Return the JSON that the API of a healthy cluster serves at the path."""
-    _, document = joined().document(path, AT)
+    _, document = build_joined_world().document(path, AT)
     assert document["kind"] == kind
     return json.dumps(document)
 
@@ -138,7 +138,7 @@ def test_every_sample_is_parsed():
         parse(text)
 
 
-class TestAnyAnswer(AnyAnswer):
+class TestAnyAnswer(ParserFuzzTests):
     samples = SAMPLES
 
 
@@ -163,10 +163,10 @@ def test_a_gate_gives_a_verdict_for_any_reply(gate, data):
     """An arbitrary reply never causes an exception or control characters in the message."""
     node = "rke-cp02" if gate.scope is GateScope.CONTROL_PLANE else ""
     world = healthy()
-    decide(world, gate.id, node)
+    run_gate(world, gate.id, node)
     sent = sorted(key for key in world.replies if key[1] in world.commands(key[0]))
     if sent:
         world.say(*data.draw(st.sampled_from(sent)), data.draw(REPLIES))
-    outcome = decide(world, gate.id, node)
+    outcome = run_gate(world, gate.id, node)
     assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
     assert all(char.isprintable() for char in outcome.text)

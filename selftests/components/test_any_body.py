@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.gates import GateScope, phase_d, phase_d2
 from rke2_acceptance.queries.requests import KubeGet
-from selftests.components.damage import retyped
-from selftests.components.deciding import decide, named_by, observations_used
-from selftests.components.joined import WORKERS, joined
+from selftests.components.fuzzing import replace_random_json_value
+from selftests.components.gate_runner import list_declared_queries, record_queries_used, run_gate
+from selftests.components.joined import WORKERS, build_joined_world
 from selftests.components.world import AT, Reply
 
 GATES = [*phase_d.GATES, *phase_d2.GATES]
@@ -25,20 +25,20 @@ def get_worker_for(gate):
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
 def test_a_gate_gives_a_verdict_for_any_object(gate, data):
-    world = joined()
-    assert decide(world, gate.id, get_worker_for(gate)).verdict == "PASS"
+    world = build_joined_world()
+    assert run_gate(world, gate.id, get_worker_for(gate)).verdict == "PASS"
     paths = sorted({request.path for request in world.sent if isinstance(request, KubeGet)})
     if not paths:
         return
     path = data.draw(st.sampled_from(paths))
     _, document = world.document(path, AT)
-    world.bodies = {path: Reply(retyped(data, json.dumps(document)))}
-    outcome = decide(world, gate.id, get_worker_for(gate))
+    world.bodies = {path: Reply(replace_random_json_value(data, json.dumps(document)))}
+    outcome = run_gate(world, gate.id, get_worker_for(gate))
     assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
     assert outcome.text.isprintable()
 
 
 @each_gate
 def test_a_gate_uses_exactly_its_declared_queries(gate, monkeypatch):
-    used = observations_used(joined(), gate.id, get_worker_for(gate), monkeypatch)
-    assert used == named_by(gate.id)
+    used = record_queries_used(build_joined_world(), gate.id, get_worker_for(gate), monkeypatch)
+    assert used == list_declared_queries(gate.id)

@@ -30,10 +30,10 @@ from rke2_acceptance.drills.units import (
 from rke2_acceptance.queries.host.machine import parse_boot_id
 from selftests.components import k3s
 from selftests.components.control_plane.test_fault_proof import LISTENERS, ROOT
-from selftests.components.damage import AnyAnswer
 from selftests.components.etcd.test_etcd_status import endpoint, statuses
+from selftests.components.fuzzing import ParserFuzzTests
 from selftests.components.restore.test_journal import ETCD, STARTED
-from selftests.components.restore.test_occupancy import BUILT_IN, daemonset, namespaces, thing
+from selftests.components.restore.test_occupancy import BUILT_IN, daemonset, kube_object, namespaces
 from selftests.components.restore.test_restore import SANDBOXES, config_map
 from selftests.components.secrets.test_encryption import TEXT, status
 from selftests.components.texts import CPS, items, unit
@@ -59,7 +59,7 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
     "etcd status": (parse_member_statuses, statuses(map(endpoint, CPS))),
     "listeners": (parse_listeners, LISTENERS),
     "mounts": (parse_mounts, ROOT),
-    "objects": (parse_object_names, items([thing("PersistentVolumeClaim", "a", "b")])),
+    "objects": (parse_object_names, items([kube_object("PersistentVolumeClaim", "a", "b")])),
     "networks": (parse_cni_daemonsets, items([daemonset("cilium", "/etc/cni/net.d")])),
     "namespaces": (parse_namespace_names, namespaces(*BUILT_IN)),
     "marker": (parse_marker, config_map()),
@@ -81,5 +81,5 @@ def test_every_sample_is_parsed(name):
     parse(text)
 
 
-class TestAnyAnswer(AnyAnswer):
+class TestAnyAnswer(ParserFuzzTests):
     samples = SAMPLES

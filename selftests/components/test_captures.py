@@ -10,8 +10,8 @@ from rke2_acceptance.components.nodes.network import parse_ping_statistics
 from rke2_acceptance.components.vip.vip import parse_interface_addresses
 from rke2_acceptance.queries.kube.pods import parse_pods
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.captured import captured, like
-from selftests.components.deciding import decide
+from selftests.components.captured import find_captures, load_captures
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import BASTION, GET_NODES, PING
 from selftests.components.world import Reply, healthy
 
@@ -20,19 +20,19 @@ ETCD = ("etcd.out", "etcd-3.6.14.out", "kube-1.36.3.out")
 
 @pytest.mark.parametrize("file", [*ETCD, "net.out"])
 def test_the_capture_files_are_read_completely(file):
-    assert len(captured(file)) >= 15
+    assert len(load_captures(file)) >= 15
 
 
 @pytest.mark.parametrize("file", ETCD)
 def test_member_lists_keep_ids_beyond_2_to_the_53(file):
-    for capture in like(file, r"member list -w json$"):
+    for capture in find_captures(file, r"member list -w json$"):
         listing = parse_member_list(capture.stdout)
         assert all(member.started and not member.learner for member in listing.members)
         assert max(member.id for member in listing.members) > 2**53
 
 
 def test_three_members_of_3_6():
-    (capture,) = like("etcd-3.6.14.out", r"member list -w json$")
+    (capture,) = find_captures("etcd-3.6.14.out", r"member list -w json$")
     listing = parse_member_list(capture.stdout)
     assert listing.cluster_id == 17495100640981928781
     assert {f"{member.id:x}": member.name for member in listing.members} == {
@@ -43,14 +43,14 @@ def test_three_members_of_3_6():
 
 
 def test_hexadecimal_ids_are_refused_because_they_come_without_learners():
-    (capture,) = like("kube-1.36.3.out", r"--hex -w json member list$")
+    (capture,) = find_captures("kube-1.36.3.out", r"--hex -w json member list$")
     with pytest.raises(ParseError, match="not a 64-bit integer"):
         parse_member_list(capture.stdout)
 
 
 @pytest.mark.parametrize("file", ETCD)
 def test_text_forms_are_refused(file):
-    for capture in like(file, r"member list$"):
+    for capture in find_captures(file, r"member list$"):
         with pytest.raises(ParseError):
             parse_member_list(capture.stdout)
 
@@ -67,7 +67,9 @@ def test_text_forms_are_refused(file):
     ],
 )
 def test_health(file, number, dead):
-    health = parse_endpoint_health(like(file, r"endpoint health.* -w json$")[number].stdout)
+    health = parse_endpoint_health(
+        find_captures(file, r"endpoint health.* -w json$")[number].stdout
+    )
     assert [endpoint.endpoint for endpoint in health if not endpoint.healthy] == dead
     assert all(
         endpoint.error == "context deadline exceeded" for endpoint in health if not endpoint.healthy
@@ -79,56 +81,58 @@ def replayed(capture):
 
 
 def test_readyz_answers_as_a_real_api_gives_them():
-    (ok,) = like("kube-1.36.3.out", r"^curl -s --cacert .* --cert .*/readyz$")
+    (ok,) = find_captures("kube-1.36.3.out", r"^curl -s --cacert .* --cert .*/readyz$")
     assert parse_readyz(f"{ok.stdout.strip()}\n200").ready
-    anonymous = like("kube-1.36.3.out", r"^curl -sk https")[0]
+    anonymous = find_captures("kube-1.36.3.out", r"^curl -sk https")[0]
     assert anonymous.rc == 0
     assert parse_readyz(f"{anonymous.stdout}\n401").unauthorized
-    failing = like("kube-1.36.3.out", r"^curl -s -m 15 .*verbose'$")[0]
+    failing = find_captures("kube-1.36.3.out", r"^curl -s -m 15 .*verbose'$")[0]
     readyz = parse_readyz(f"{failing.stdout}\n500")
     assert not readyz.ready
     assert readyz.failing_checks == ("etcd", "etcd-readiness")
-    verbose = like("kube-1.36.3.out", r"--raw '/readyz\?verbose'$")[0]
+    verbose = find_captures("kube-1.36.3.out", r"--raw '/readyz\?verbose'$")[0]
     assert not parse_readyz(f"{verbose.stdout}\n200").ready
 
 
 def test_addresses():
     answers = [
         parse_interface_addresses(item.stdout)
-        for item in like("net.out", r"ip -j -4 addr show eth0")
+        for item in find_captures("net.out", r"ip -j -4 addr show eth0")
     ]
     vip = IPv4Address("10.72.0.20")
     assert [[(a.interface, a.prefix) for a in item if a.address == vip] for item in answers] == [
         [("eth0", 23)],
         [("eth0", 32)],
     ]
-    for text in like("net.out", r"^ip -4 (?:-o )?addr show eth0"):
+    for text in find_captures("net.out", r"^ip -4 (?:-o )?addr show eth0"):
         with pytest.raises(ParseError):
             parse_interface_addresses(text.stdout)
 
 
 def test_pings():
-    healthy_ping, *lost = like("net.out", r"^ping -c 3 -i 0\.2(?: -W 1)? [\d.]+$")
+    healthy_ping, *lost = find_captures("net.out", r"^ping -c 3 -i 0\.2(?: -W 1)? [\d.]+$")
     match = parse_ping_statistics(healthy_ping.stdout)
     assert (match["sent"], match["received"], match["loss"]) == ("3", "3", "0")
     assert [parse_ping_statistics(capture.stdout)["loss"] for capture in lost] == ["100"]
-    (too_long,) = like("net.out", r"-s 1473")
+    (too_long,) = find_captures("net.out", r"-s 1473")
     assert parse_ping_statistics(too_long.stdout)["errors"] == "3"
 
 
-@pytest.mark.parametrize("capture", like("net.out", r"^ping"), ids=lambda capture: capture.command)
+@pytest.mark.parametrize(
+    "capture", find_captures("net.out", r"^ping"), ids=lambda capture: capture.command
+)
 def test_captured_pings_get_the_expected_verdict(capture):
     world = healthy()
     world.say(BASTION, PING, replayed(capture))
     good = capture.rc == 0 and "3 packets transmitted, 3 received" in capture.stdout
-    assert decide(world, "B.4").verdict == ("PASS" if good else "FAIL")
+    assert run_gate(world, "B.4").verdict == ("PASS" if good else "FAIL")
 
 
 @pytest.mark.parametrize(
     "capture",
     [
         capture
-        for capture in like("kube-1.36.3.out", r"kubectl")
+        for capture in find_captures("kube-1.36.3.out", r"kubectl")
         if capture.rc or "get nodes" in capture.command
     ],
     ids=lambda capture: capture.command,
@@ -136,10 +140,10 @@ def test_captured_pings_get_the_expected_verdict(capture):
 def test_other_kubectl_output_is_not_taken_for_a_node_list(capture):
     world = healthy()
     world.say("rke-cp01", GET_NODES, replayed(capture))
-    assert decide(world, "C.4").verdict == "UNKNOWN"
+    assert run_gate(world, "C.4").verdict == "UNKNOWN"
 
 
 def test_an_empty_pod_list_is_rejected():
-    (capture,) = like("kube-1.36.3.out", r"k8s-app=cilium -o json$")
+    (capture,) = find_captures("kube-1.36.3.out", r"k8s-app=cilium -o json$")
     with pytest.raises(ParseError, match="no pods are listed"):
         parse_pods(capture.stdout)

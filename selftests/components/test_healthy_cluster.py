@@ -5,7 +5,12 @@ import pytest
 from rke2_acceptance.drills.plan import PlanningClient
 from rke2_acceptance.gates import GATES, GateScope, Phase, get_gate
 from rke2_acceptance.session.batch import list_gate_queries, list_gate_requests
-from selftests.components.deciding import bodies, decide, named_by, observations_used
+from selftests.components.gate_runner import (
+    list_declared_queries,
+    load_gate_functions,
+    record_queries_used,
+    run_gate,
+)
 from selftests.components.texts import CPS
 from selftests.components.world import healthy
 
@@ -18,28 +23,30 @@ def node_for(gate):
 
 
 def test_every_gate_of_b_and_c_has_one_body():
-    assert sorted(id_ for id_ in bodies() if id_[0] in "BC") == sorted(READ_ONLY + DRILLS)
+    assert sorted(id_ for id_ in load_gate_functions() if id_[0] in "BC") == sorted(
+        READ_ONLY + DRILLS
+    )
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
 def test_a_healthy_cluster_passes(gate):
-    outcome = decide(healthy(), gate, node_for(gate))
+    outcome = run_gate(healthy(), gate, node_for(gate))
     assert (outcome.verdict, outcome.waited) == (
         "PASS",
-        10.0 * ("vip.status" in named_by(gate)),
+        10.0 * ("vip.status" in list_declared_queries(gate)),
     ), outcome.text
 
 
 @pytest.mark.parametrize("gate", [gate for gate in READ_ONLY if gate.startswith("B.")])
 @pytest.mark.parametrize("count", [1, 2])
 def test_phase_b_passes_with_fewer_control_planes_applied(gate, count):
-    decide(healthy(CPS[:count]), gate).expect("PASS")
+    run_gate(healthy(CPS[:count]), gate).expect("PASS")
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
 def test_a_gate_uses_exactly_its_declared_queries(gate, monkeypatch):
-    used = observations_used(healthy(), gate, node_for(gate), monkeypatch)
-    assert used == named_by(gate)
+    used = record_queries_used(healthy(), gate, node_for(gate), monkeypatch)
+    assert used == list_declared_queries(gate)
 
 
 @pytest.mark.parametrize("gate", READ_ONLY)
@@ -49,8 +56,8 @@ def test_every_request_is_declared_or_shown_in_the_plan(gate):
     declared = set(
         list_gate_requests(entry, world.cluster.node(node) if node else None, world.cluster)
     )
-    decide(world, gate, node)
-    assert len(world.sent) == len(set(world.sent)) or "vip.status" in named_by(gate), (
+    run_gate(world, gate, node)
+    assert len(world.sent) == len(set(world.sent)) or "vip.status" in list_declared_queries(gate), (
         "only the VIP's status may be polled repeatedly"
     )
     planner = PlanningClient(world.cluster)
@@ -64,7 +71,7 @@ def test_every_request_is_declared_or_shown_in_the_plan(gate):
 
 @pytest.mark.parametrize("gate", READ_ONLY)
 def test_a_gate_docstring_cites_the_runbook_and_its_stop(gate):
-    body = bodies()[gate]
+    body = load_gate_functions()[gate]
     assert body.__doc__ is not None
     assert body.__doc__.startswith("Runbook ")
     assert "STOP: " in body.__doc__
@@ -76,4 +83,4 @@ def test_an_unreachable_bastion_is_unknown(gate):
     for host in {host for host, _ in world.replies}:
         world.silence(host, reason="wetopi-ops01: no answer within 10 s; check your network")
     world.mute("wetopi-ops01: no answer within 10 s; check your network")
-    decide(world, gate, node_for(gate)).expect("UNKNOWN", "check your network", waited=0.0)
+    run_gate(world, gate, node_for(gate)).expect("UNKNOWN", "check your network", waited=0.0)

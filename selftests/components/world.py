@@ -153,21 +153,21 @@ class World:
         assert isinstance(request, HostCommand)
         queue = self.replies[request.host, request.command]
         reply = queue.pop(0) if len(queue) > 1 else queue[0]
-        return answer(request, reply)
+        return build_result(request, reply)
 
 
-def held(node, *also, interface="eth0"):
+def build_addresses_reply(node, *also, interface="eth0"):
     """Return an `ip addr` reply with the node's address and any additional ones."""
     return Reply(addresses(f"{ADDRESSES[node]}/23", *also, interface=interface))
 
 
-def holder(world, *names):
+def assign_vip(world, *names):
     """Assign the VIP to exactly these control-plane nodes."""
     for node in CPS:
-        world.say(node, ADDRS, held(node, *([VIP] if node in names else [])))
+        world.say(node, ADDRS, build_addresses_reply(node, *([VIP] if node in names else [])))
 
 
-def configured(node, old, new):
+def with_keepalived_change(node, old, new):
     """Return a healthy cluster with one substitution in that node's keepalived.conf."""
     world = healthy()
     assert old in conf(node)
@@ -175,7 +175,7 @@ def configured(node, old, new):
     return world
 
 
-def answer(request, reply, at=AT, seconds=0.01):
+def build_result(request, reply, at=AT, seconds=0.01):
     if reply.silent:
         return NoResponse(request, reply.silent, at, 15.0)
     stdout = reply.stdout.encode() if reply.raw is None else reply.raw
@@ -193,7 +193,7 @@ def healthy(applied=CPS):
     world.readyz(200, b"ok")
     world.say(BASTION, PING, Reply(PING_OK))
     for node in CPS:
-        _host(world, node, applied)
+        _set_host_replies(world, node, applied)
     for worker in world.cluster.workers:
         world.say(worker.name, ADDRS, Reply(addresses(f"{worker.address}/23")))
     first = "rke-cp01"
@@ -206,7 +206,7 @@ def healthy(applied=CPS):
     return world
 
 
-def _host(world, node, applied):
+def _set_host_replies(world, node, applied):
     """Set the replies that a control-plane node gives even before RKE2 is applied."""
     node_addresses = [f"{ADDRESSES[node]}/23"] + (["10.72.0.20/23"] if node == applied[0] else [])
     world.say(node, ADDRS, Reply(addresses(*node_addresses)))
@@ -215,7 +215,12 @@ def _host(world, node, applied):
     world.say(node, SHOW_KEEPALIVED, Reply(unit("keepalived.service", **NO_UNIT)))
     absent = "find: '/etc/rancher/rke2': No such file or directory\n"
     world.say(node, FIND_CONFIG, Reply(stderr=absent, rc=1))
-    for command in (question(node), member_list(node), endpoint_health(node), GET_NAMESPACE):
+    for command in (
+        endpoint_status_command(node),
+        member_list(node),
+        endpoint_health(node),
+        GET_NAMESPACE,
+    ):
         world.say(node, command, Reply(stderr=NO_KUBECTL, rc=1))
     world.say(node, CAT_CA, Reply(stderr=f"cat: {TLS}/server-ca.crt: {ABSENT}", rc=1))
 
@@ -243,7 +248,7 @@ def _set_server_replies(world, node, applied):
         CAT_CHECK: SCRIPT,
         RUN_CHECK: "",
         "sudo -n keepalived -t -f /etc/keepalived/keepalived.conf": "",
-        question(node): json.dumps([endpoint(name) for name in applied]),
+        endpoint_status_command(node): json.dumps([endpoint(name) for name in applied]),
         STAT_RKE2: "750 root root directory\n",
         FIND_RKE2: f"/etc/rancher/rke2/rke2.yaml\n{CONFIG}\n",
         SED + CONFIG: rke2_config(node),
@@ -270,5 +275,5 @@ def endpoint(node, **changes):
     return {"Endpoint": f"https://{ADDRESSES[node]}:2379", "Status": status}
 
 
-def question(node):
+def endpoint_status_command(node):
     return etcdctl(node, "endpoint status --cluster")

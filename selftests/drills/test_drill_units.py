@@ -12,7 +12,7 @@ from rke2_acceptance.drills.units import (
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.drilling import drilled, node
+from selftests.components.drill_world import build_drill_world, node
 from selftests.components.texts import unit
 from selftests.components.world import Reply
 
@@ -37,7 +37,7 @@ def shown(name, load, active, sub, **more):
 
 
 def test_services():
-    world = drilled()
+    world = build_drill_world()
     both = unit("keepalived.service") + "\n" + unit("rke2-server.service", ActiveState="failed")
     world.say(HOST, SHOW_SERVICES, Reply(both))
     services = DrillUnits(world.cluster, world).services(node())
@@ -82,7 +82,7 @@ def test_other_units_are_refused(text):
     ],
 )
 def test_step_progress_follows_the_unit_state(states, result, status, progress):
-    world = drilled()
+    world = build_drill_world()
     text = shown(f"{NAME}.service", *states.split(), Result=result, ExecMainStatus=status)
     world.say(HOST, SHOW_STEP, Reply(text))
     step = DrillUnits(world.cluster, world).step_unit(node(), NAME)
@@ -104,7 +104,7 @@ TIMER, SERVICE = f"{UNDO}.timer", f"{UNDO}.service"
     ],
 )
 def test_undo_state_follows_its_timer_and_service(timer, service, armed, gone):
-    world = drilled()
+    world = build_drill_world()
     text = shown(TIMER, *timer.split()) + "\n" + shown(SERVICE, *service.split())
     world.say(HOST, SHOW_UNDO, Reply(text))
     undo = DrillUnits(world.cluster, world).undo_units(node(), UNDO)
@@ -128,14 +128,14 @@ def test_malformed_unit_output_is_rejected(text):
 
 @pytest.mark.parametrize("name", ["", "a b", "a;reboot", "-x", "a.service", "a\n"])
 def test_an_invalid_unit_name_is_never_sent(name):
-    world = drilled()
+    world = build_drill_world()
     with pytest.raises(ValueError, match="invalid unit name"):
         DrillUnits(world.cluster, world).step_unit(node(), name)
     assert not world.sent
 
 
 def test_leftovers():
-    world = drilled()
+    world = build_drill_world()
     listed = (
         f"{UNDO}.timer loaded active waiting /usr/bin/systemctl --no-block start x\n"
         f"{NAME}.service loaded failed failed [systemd-run] systemctl stop x\n"
@@ -159,7 +159,7 @@ def test_unexpected_lines_in_the_leftover_list_are_rejected(line):
 
 
 def test_an_unreachable_node_is_inconclusive():
-    world = drilled()
+    world = build_drill_world()
     world.say(HOST, SHOW_STEP, Reply(silent="rke-cp02: no answer"))
     with pytest.raises(InconclusiveError, match="rke-cp02: no answer"):
         DrillUnits(world.cluster, world).step_unit(node(), NAME)

@@ -20,7 +20,7 @@ from rke2_acceptance.queries.requests import (
     NoResponse,
 )
 from selftests.components.argocd.test_drift import config_map
-from selftests.components.drilling import context_in
+from selftests.components.drill_world import build_drill_context
 from selftests.components.world import AT
 
 ITEM = config_map({"tier": "x", "region": "gra"}, uid="uid-1")
@@ -73,7 +73,7 @@ class Cluster:
 
     @property
     def context(self):
-        return context_in(self, "G.9", self.step)
+        return build_drill_context(self, "G.9", self.step)
 
 
 def test_the_edit_requires_the_observed_version_and_logs_no_value():

@@ -7,7 +7,7 @@ import pytest
 
 from rke2_acceptance.health.checks.addons.argocd import check_applications
 from rke2_acceptance.inventory.cluster import Waiver
-from selftests.components.captured import titled
+from selftests.components.captured import find_capture_by_title
 from selftests.health.harness import delete, fault, merge, timestamp
 
 MANUAL = {"syncPolicy": {"automated": None}}
@@ -61,7 +61,7 @@ def test_a_healthy_cluster_passes_and_records_its_values(lab):
     ],
 )
 def test_real_applications(lab, title, levels, cause):
-    status = json.loads(titled("argocd-3.4.7.out", title, "GET").stdout)["status"]
+    status = json.loads(find_capture_by_title("argocd-3.4.7.out", title, "GET").stdout)["status"]
     status["operationState"]["startedAt"] = timestamp(hours=1)
     result = h27(lab, application(**status))
     assert result.levels == {f"H27.{kind} argocd/root": level for kind, level in levels.items()}

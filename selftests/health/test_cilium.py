@@ -7,7 +7,7 @@ import pytest
 
 from rke2_acceptance.health.checks.addons.cilium import check_cilium, check_lost_events
 from rke2_acceptance.inventory.cluster import Waiver
-from selftests.components.captured import titled
+from selftests.components.captured import find_capture_by_title
 from selftests.health.harness import fault, merge, reply, timestamp
 
 BASTION, WORKER = "wetopi-ops01", "rke-platform02"
@@ -24,7 +24,7 @@ def h26(lab, *changes, **options):
 
 def real_status(title, old="", new=""):
     """Answer with a report of the real CLI, in which the first `old` is replaced."""
-    capture = titled("cilium-cli-0.19.1.out", title)
+    capture = find_capture_by_title("cilium-cli-0.19.1.out", title)
     assert old in capture.stdout
     stdout = capture.stdout.replace(old, new, 1)
     return reply(BASTION, "cilium status", stdout, stderr=capture.stderr, rc=capture.rc)

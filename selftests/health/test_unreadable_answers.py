@@ -9,7 +9,7 @@ from rke2_acceptance.applylog.health.history import CheckHistory
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import HostCommand, HttpResponse
-from selftests.components.world import AT, ROOT, Reply, answer, wetopi
+from selftests.components.world import AT, ROOT, Reply, build_result, wetopi
 
 CHECKS = {
     mark.args[0]: function
@@ -26,7 +26,7 @@ class UniformClient(SimpleNamespace):
 
     def once(self, request):
         if isinstance(request, HostCommand):
-            return answer(request, self.reply)
+            return build_result(request, self.reply)
         return HttpResponse(request, self.status, self.reply.stdout.encode(), AT, 0.1)
 
     def send(self, requests):

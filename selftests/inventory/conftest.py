@@ -121,7 +121,7 @@ def write(tmp_path):
     return write_
 
 
-def refused(path, hosts=None):
+def get_load_error(path, hosts=None):
     """Return the `InventoryError` that loading the inventory must raise."""
     with pytest.raises(InventoryError) as caught:
         load_inventory(path, hosts_json=hosts)

@@ -8,7 +8,7 @@ from ipaddress import IPv4Address
 import pytest
 
 from rke2_acceptance.inventory.loader import load_inventory
-from selftests.inventory.conftest import refused
+from selftests.inventory.conftest import get_load_error
 
 JUMP = {"ansible_ssh_common_args": "-o ProxyJump=ubuntu@192.0.2.10"}
 LOCAL = {"ansible_connection": "local", "ansible_become": False}
@@ -107,7 +107,7 @@ def test_the_bastion_may_be_known_by_its_lan_address(good, write):
 def test_a_missing_vm_is_rejected(shape, bare, write):
     rest = {name: address for name, address in ADDRESSES.items() if name != "cp02"}
     hosts = write(json.dumps(shape(rest)), "hosts.json")
-    error = refused(write(bare), hosts)
+    error = get_load_error(write(bare), hosts)
     assert error.key == "nodes[1]"
     assert f"'cp02' has no ansible_host in {hosts}, expected every VM" in str(error)
 
@@ -115,7 +115,7 @@ def test_a_missing_vm_is_rejected(shape, bare, write):
 @shapes
 def test_an_unknown_vm_is_rejected(shape, bare, write):
     hosts = write(json.dumps(shape({**ADDRESSES, "cp04": "10.72.0.24"}), indent=1), "hosts.json")
-    error = refused(write(bare), hosts)
+    error = get_load_error(write(bare), hosts)
     assert error.file == str(hosts)
     assert "10.72.0.24" in hosts.read_text().splitlines()[error.line - 1]
     assert "unknown VM 'cp04', expected only VMs of the inventory" in str(error)
@@ -126,7 +126,7 @@ def test_an_unknown_vm_is_rejected(shape, bare, write):
 )
 def test_an_address_that_differs_from_the_inventory_is_rejected(name, line, key, good, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, name: "10.72.0.99"})), "hosts.json")
-    error = refused(write(good), hosts)
+    error = get_load_error(write(good), hosts)
     assert (error.line, error.key) == (line, key)
     assert f"but {hosts}:1 says '10.72.0.99'; expected one address" in str(error)
 
@@ -134,14 +134,14 @@ def test_an_address_that_differs_from_the_inventory_is_rejected(name, line, key,
 def test_two_addresses_for_one_host_are_rejected(bare, write):
     tree = grouped(ADDRESSES)
     tree["all"]["hosts"]["cp01"] = {"ansible_host": "10.72.0.99"}
-    error = refused(write(bare), write(json.dumps(tree), "hosts.json"))
+    error = get_load_error(write(bare), write(json.dumps(tree), "hosts.json"))
     assert error.key == "all.children.rke_control_plane.hosts.cp01.ansible_host"
     assert "line 1 says '10.72.0.99'; expected one address per host" in str(error)
 
 
 def test_a_duplicate_address_is_reported_in_hosts_json(bare, write):
     hosts = write(json.dumps(grouped({**ADDRESSES, "cp02": "10.72.0.21"}), indent=1), "hosts.json")
-    error = refused(write(bare), hosts)
+    error = get_load_error(write(bare), hosts)
     assert error.file == str(hosts)
     assert "expected a different address for each" in str(error)
 
@@ -150,7 +150,7 @@ def test_a_duplicate_address_is_reported_in_hosts_json(bare, write):
 def test_an_invalid_address_is_rejected(address, bare, write):
     tree = grouped(ADDRESSES)
     tree["all"]["children"]["rke_control_plane"]["hosts"]["cp02"]["ansible_host"] = address
-    error = refused(write(bare), write(json.dumps(tree), "hosts.json"))
+    error = get_load_error(write(bare), write(json.dumps(tree), "hosts.json"))
     assert error.key == "all.children.rke_control_plane.hosts.cp02.ansible_host"
     assert "expected an IPv4 address" in str(error)
 
@@ -173,13 +173,13 @@ def test_an_invalid_address_is_rejected(address, bare, write):
 )
 def test_a_malformed_file_is_rejected(content, expected, bare, write):
     hosts = write(content, "hosts.json")
-    error = refused(write(bare), hosts)
+    error = get_load_error(write(bare), hosts)
     assert error.file == str(hosts)
     assert expected in str(error)
 
 
 def test_a_missing_file_is_rejected(bare, write, tmp_path):
-    error = refused(write(bare), tmp_path / "none.json")
+    error = get_load_error(write(bare), tmp_path / "none.json")
     assert str(error) == f"{tmp_path}/none.json: cannot be read: No such file or directory"
 
 

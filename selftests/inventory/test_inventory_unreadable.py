@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from selftests.inventory.conftest import refused
+from selftests.inventory.conftest import get_load_error
 
 CONTENTS = {
     b"": " is empty, expected an inventory",
@@ -35,7 +35,7 @@ CONTENTS = {
 
 @pytest.mark.parametrize("content", CONTENTS, ids=lambda content: repr(content[:20]))
 def test_invalid_content_is_rejected(content, write):
-    assert str(refused(path := write(content))) == f"{path}:{CONTENTS[content]}"
+    assert str(get_load_error(path := write(content))) == f"{path}:{CONTENTS[content]}"
 
 
 def test_a_path_that_is_not_a_regular_file_is_rejected(tmp_path, good, write):
@@ -49,7 +49,7 @@ def test_a_path_that_is_not_a_regular_file_is_rejected(tmp_path, good, write):
         tmp_path / "loop": "cannot be read: Too many levels of symbolic links",
         Path("~nosuchuser/inventory.yaml"): "this user has no home directory here",
     }.items():
-        assert str(refused(path)) == f"{path}: {expected}"
+        assert str(get_load_error(path)) == f"{path}: {expected}"
 
 
 def test_a_file_without_permission(good, write):
@@ -57,11 +57,11 @@ def test_a_file_without_permission(good, write):
     path.chmod(0)
     os.seteuid(original_uid or unprivileged_uid)
     try:
-        assert "cannot be read: Permission denied" in str(refused(path))
+        assert "cannot be read: Permission denied" in str(get_load_error(path))
     finally:
         os.seteuid(original_uid)
 
 
 def test_control_characters_in_the_file_name_are_escaped():
-    assert "cannot be read" in (message := str(refused(Path("a\0b\x1b[31m.yaml"))))
+    assert "cannot be read" in (message := str(get_load_error(Path("a\0b\x1b[31m.yaml"))))
     assert message.isprintable()

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from rke2_acceptance.inventory.loader import load_inventory
-from selftests.inventory.conftest import refused
+from selftests.inventory.conftest import get_load_error
 
 FILES = sorted((Path(__file__).parent / "mistakes").glob("*.yaml"))
 MISTAKES = [
@@ -56,14 +56,14 @@ def _without(text, dotted):
 @pytest.mark.parametrize(("text", "replacement", "expected"), MISTAKES)
 def test_mistake(text, replacement, expected, good, write):
     assert text in good
-    error = refused(path := write(good.replace(text, replacement, 1)))
+    error = get_load_error(path := write(good.replace(text, replacement, 1)))
     assert str(error) == f"{path}:{expected}"
     assert str(error).startswith(f"{error.file}:{error.line}: {error.key}")
 
 
 @pytest.mark.parametrize("key", _dotted(REQUIRED))
 def test_a_required_key_is_named_when_it_is_missing(key, good, write):
-    assert f": {key}: required key is missing" in str(refused(write(_without(good, key))))
+    assert f": {key}: required key is missing" in str(get_load_error(write(_without(good, key))))
 
 
 @pytest.mark.parametrize("key", _dotted(OPTIONAL))
@@ -72,18 +72,18 @@ def test_an_optional_key_may_be_missing(key, good, write):
 
 
 def test_a_missing_stop_method_names_both_choices_and_why_there_is_no_default(good, write):
-    error = refused(write(good.replace("stop_method: killall\n", "")))
+    error = get_load_error(write(good.replace("stop_method: killall\n", "")))
     for part in ("`killall`", "`unit`", "no default", "etcd and the API running"):
         assert part in str(error)
 
 
 def test_a_number_of_thousands_of_digits_is_refused_and_cut(good, write):
-    error = refused(write(good.replace("port: 2222", f"port: {'9' * 5000}")))
+    error = get_load_error(write(good.replace("port: 2222", f"port: {'9' * 5000}")))
     assert (error.line, error.key) == (9, "bastion.port")
     assert len(str(error)) < 400
 
 
 @pytest.mark.parametrize("secret", ["  password: hunter2", "  key: |\n    -----BEGIN\n    hunter2"])
 def test_a_secret_in_the_wrong_place_is_not_repeated(secret, good, write):
-    error = refused(write(good.replace("  key: keys/id", secret)))
+    error = get_load_error(write(good.replace("  key: keys/id", secret)))
     assert "hunter2" not in str(error)

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from selftests.components.captured import like
+from selftests.components.captured import find_captures
 from selftests.lab.world import ask, world_at
 
 NODE, GATEWAY = "rke-cp01", "wetopi-natgw01"
@@ -47,7 +47,7 @@ def normalize(text):
     ],
 )
 def test_output_matches_the_capture(host, command, note, fault):
-    (measured,) = like("ceph-way.out", rf"^{command}.*# {note}$")
+    (measured,) = find_captures("ceph-way.out", rf"^{command}.*# {note}$")
     line = measured.command.partition("  #")[0]
     sudo = "sudo -n " if host == GATEWAY else ""
     result = ask(world_at("f", *([fault] if fault else [])), host, f"{sudo}{line}")
@@ -57,7 +57,7 @@ def test_output_matches_the_capture(host, command, note, fault):
 
 
 def test_sysctl_reports_a_missing_setting_and_prints_the_others():
-    (measured,) = like("ceph-way.out", r"^sysctl")
+    (measured,) = find_captures("ceph-way.out", r"^sysctl")
     result = ask(world_at("f"), GATEWAY, measured.command)
     assert (result.rc, result.err) == (measured.rc, measured.stderr)
     assert re.sub(" = .*", "", result.out) == re.sub(" = .*", "", measured.stdout)

@@ -12,7 +12,7 @@ from rke2_acceptance.lab.components.preconditions.checkouts import build_infrast
 from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
 from rke2_acceptance.queries.host.tcp import TcpResult
 from selftests.components import installed
-from selftests.components.installed import FIRST, OPS, knocking
+from selftests.components.installed import FIRST, OPS, build_port_probe_command
 from selftests.lab.world import KUBECTL, ask, world_at
 
 CPS = ("rke-cp01", "rke-cp02", "rke-cp03")
@@ -127,7 +127,7 @@ def test_cilium_health_fails_without_its_socket():
 )
 def test_port_probes_report_each_kind_of_failure(fault, expected):
     world = world_at("e", *([fault] if fault else []))
-    line = knocking(FIRST, CPS).replace("timeout 10", "timeout 0.2")
+    line = build_port_probe_command(FIRST, CPS).replace("timeout 10", "timeout 0.2")
     probes = parse_port_probes(run_supported(world, line, FIRST).out, ADDRESSES)
     assert tuple(probes[address] for address in ADDRESSES) == expected
 

@@ -10,12 +10,12 @@ from rke2_acceptance.lab.components.pods.objects import PodTemplate, build_pod
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
-from selftests.components.captured import captured
+from selftests.components.captured import load_captures
 from selftests.lab.world import SEED, CommandResult, world_at
 
 FQDN = "kubernetes.default.svc.cluster.local"
 BUSYBOX, BIND = "busybox:1.36", "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7"
-CAPTURED = {pod.command: pod for pod in captured("dns2.out")}
+CAPTURED = {pod.command: pod for pod in load_captures("dns2.out")}
 
 
 def add_pod(world, image, name="client", address="10.64.3.200"):

@@ -27,7 +27,7 @@ def check_plan(case, folder, layer, *, record):
         outputs[request] = workstation.run_local_command(request, _MAX_OUTPUT_BYTES)
         return outputs[request]
 
-    verdict, output = real_plans.decided(inventory, run)
+    verdict, output = real_plans.check_saved_plan(inventory, run)
     problems = []
     if verdict != case.verdict or case.expected_text not in output:
         problems.append(
@@ -36,8 +36,8 @@ def check_plan(case, folder, layer, *, record):
         )
     if tofu.HYPERVISOR_PASSWORD in output:
         problems.append(f"{case.name}: the password of the hypervisor is shown")
-    path = real_plans.FOLDER / f"{case.name}.json"
-    text = real_plans.recorded(list(outputs.values()), workspace.production_dir)
+    path = real_plans.PLANS_DIRECTORY / f"{case.name}.json"
+    text = real_plans.serialize_results(list(outputs.values()), workspace.production_dir)
     if record:
         path.write_text(text)
     elif not path.exists() or path.read_text() != text:
@@ -48,7 +48,7 @@ def check_plan(case, folder, layer, *, record):
 def main(folder, layer, *, record):
     """Check all plans, two at a time, and print the problems."""
     if record:
-        for path in real_plans.FOLDER.glob("*.json"):
+        for path in real_plans.PLANS_DIRECTORY.glob("*.json"):
             path.unlink()
     with ThreadPoolExecutor(2) as pool:
         results = pool.map(lambda case: check_plan(case, folder, layer, record=record), CASES)

@@ -4,7 +4,7 @@ import pytest
 
 from machines import tofu, tofu_builtin
 from rke2_acceptance.inventory import loader as inventory_file
-from selftests.components.ceph.real_plans import FOLDER, decided, replayed
+from selftests.components.ceph.real_plans import PLANS_DIRECTORY, check_saved_plan, load_recording
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def test_the_gateway_can_be_a_resource_of_the_built_in_provider(
     assert len(lines) == len(inventory_text.splitlines()) - 1
     path = tmp_path / "builtin.yaml"
     path.write_text("\n".join([*lines, f"tofu: {tofu_section}", ""]))
-    verdict, output = decided(
-        inventory_file.load_inventory(path), replayed(FOLDER / "builtin.json")
+    verdict, output = check_saved_plan(
+        inventory_file.load_inventory(path), load_recording(PLANS_DIRECTORY / "builtin.json")
     )
     assert (verdict, expected[1] in output) == (expected[0], True), output

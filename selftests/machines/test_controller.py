@@ -27,7 +27,7 @@ from rke2_acceptance.inventory import loader as inventory_file
 from rke2_acceptance.queries.findings import check_all
 from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
 from rke2_acceptance.transport import workstation as commands
-from selftests.components.ceph.real_plans import Commands
+from selftests.components.ceph.real_plans import CommandClient
 
 TOKEN = "5ea1" * 8
 WORKSTATION_FAULTS = [
@@ -60,7 +60,7 @@ def cluster(state):
 @pytest.fixture
 def gates(cluster):
     """Return a function for each workstation-only gate of phase 0 that returns its findings."""
-    client = Commands(_run)
+    client = CommandClient(_run)
     checkouts = Checkouts(cluster, client)
     return {
         "0.1": lambda: check_required_adrs_merged(checkouts.docs()),

@@ -7,7 +7,7 @@ import pytest
 from machines import gateway_plan, gateway_plan_faults, tofu
 from machines.errors import LabError
 from machines.tofu import PLAN_FILE, PRODUCTION_DIR, VARIABLES_FILE, Workspace
-from selftests.components.ceph.real_plans import FOLDER, decided, replayed
+from selftests.components.ceph.real_plans import PLANS_DIRECTORY, check_saved_plan, load_recording
 
 
 @pytest.fixture
@@ -57,5 +57,5 @@ def test_without_a_saved_plan_there_is_no_digest(planned):
 
 
 def test_the_lab_inventory_matches_its_plan(inventory):
-    verdict, output = decided(inventory, replayed(FOLDER / "leg.json"))
+    verdict, output = check_saved_plan(inventory, load_recording(PLANS_DIRECTORY / "leg.json"))
     assert verdict == "PASS", output

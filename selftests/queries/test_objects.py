@@ -3,7 +3,7 @@
 import pytest
 
 from selftests.components.cilium.verdicts import expect
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import (
     CPS,
     GET_NODES,
@@ -82,7 +82,7 @@ def test_noise_on_stderr_with_rc_0_changes_nothing():
 def test_registration_is_by_exact_name(names, verdicts):
     for gate, verdict in verdicts.items():
         world = with_nodes(healthy(), *(node_object(name) for name in names))
-        assert decide(world, gate).verdict == verdict, gate
+        assert run_gate(world, gate).verdict == verdict, gate
 
 
 def test_a_node_listed_twice_is_unknown():
@@ -123,7 +123,7 @@ def test_every_taint_of_each_control_plane_is_recorded():
         node_object(FIRST, taints=[control_plane, additional]),
         *(node_object(name) for name in CPS[1:]),
     )
-    assert decide(world, "C.7").facts["taints"] == {
+    assert run_gate(world, "C.7").facts["taints"] == {
         FIRST: [
             "node-role.kubernetes.io/control-plane=true:NoSchedule",
             "node.kubernetes.io/not-ready=:NoExecute",
@@ -198,7 +198,7 @@ def test_a_terminating_pod_still_counts():
 
 
 def test_finished_pods_are_recorded():
-    outcome = decide(world_with_pods(pod_object("job", CP, "default", phase="Succeeded")), "C.8")
+    outcome = run_gate(world_with_pods(pod_object("job", CP, "default", phase="Succeeded")), "C.8")
     assert outcome.facts["finished"][CP] == ["default/job"]
 
 

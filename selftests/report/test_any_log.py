@@ -23,7 +23,7 @@ from rke2_acceptance.applylog.redaction.redact import REDACTED_MARKER
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.milestones import BEGIN, INSPECTED_AFTERWARDS, LOCKING, RECOVERED
 from rke2_acceptance.report.command import main
-from selftests.applylog.story import AT
+from selftests.applylog.log_builder import AT
 
 COMMANDS = (["verify"], ["status"], ["dod"], ["show"], ["show", "--gate=C.5"], ["render"])
 KEYS = [gate.id for gate in gates.GATES] + ["C.5.undo", "C.9", "[", ""]

@@ -14,7 +14,7 @@ from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.command import main
-from selftests.applylog.story import NODES, Story, keys, usual
+from selftests.applylog.log_builder import NODES, LogBuilder, get_passing_verdict, list_record_keys
 
 IDENTITY = "ab" * 32
 ATTEST_OPTIONS = " ".join(
@@ -75,7 +75,7 @@ def test_the_next_command_follows_the_runbook(ledger, decide):
 
 def test_the_next_commands_lead_through_the_whole_runbook():
     """Each advised command makes progress, until nothing is left to do."""
-    story = Story()
+    story = LogBuilder()
     story.add(LineKind.RUN_START, nodes={role: list(names) for role, names in NODES.items()})
     story.add(LineKind.IDENTITY, identity=IDENTITY)
     commands = []
@@ -87,8 +87,8 @@ def test_the_next_commands_lead_through_the_whole_runbook():
         for gate in list_selected_gates(command):
             if gate.id == "F6-3":
                 story.restore()
-            for key in keys(gate):
-                story.decide(key, usual(gate))
+            for key in list_record_keys(gate):
+                story.decide(key, get_passing_verdict(gate))
     assert "pytest -m destructive --authorize=NAME" in commands
     assert len(commands) < 2 * len(gates.Phase)
 

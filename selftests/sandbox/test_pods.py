@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from selftests.sandbox.bodies import decide
-from selftests.sandbox.cluster import RUN, Api, running
+from selftests.sandbox.fake_api import RUN, FakeApi, as_running
+from selftests.sandbox.run_gate import run_gate
 
 RUN_NAME = RUN.lower()
 FQDN = "kubernetes.default.svc.cluster.local"
@@ -19,7 +19,7 @@ SHORT = "Server:\t\t10.68.0.10\nAddress:\t10.68.0.10:53\n\n" + (
 
 def api_with_nslookup(stdout, rc=0, stderr=""):
     """Return a fake API in whose pods nslookup gives this output for the full name."""
-    return Api(runs=lambda argv: (rc, stdout, stderr) if argv[-1] == FQDN else (1, SHORT, ""))
+    return FakeApi(runs=lambda argv: (rc, stdout, stderr) if argv[-1] == FQDN else (1, SHORT, ""))
 
 
 @pytest.mark.parametrize("gate", ["D2.dns", "D2.dns-utils"])
@@ -58,13 +58,13 @@ def api_with_nslookup(stdout, rc=0, stderr=""):
     ],
 )
 def test_only_dns_answers_determine_the_verdict(gate, stdout, rc, verdict):
-    actual, output, _ = decide(api_with_nslookup(stdout, rc), gate)
+    actual, output, _ = run_gate(api_with_nslookup(stdout, rc), gate)
     assert actual == verdict, output
     assert all(char.isprintable() for char in output)
 
 
 def test_the_short_name_lookup_is_recorded_with_the_full_one():
-    verdict, _, facts = decide(api_with_nslookup(GOOD + NO_AAAA, 1), "D2.dns-utils")
+    verdict, _, facts = run_gate(api_with_nslookup(GOOD + NO_AAAA, 1), "D2.dns-utils")
     assert verdict == "PASS"
     full, short = facts["lookups"]
     assert (full["rc"], full["answers"]) == (1, [f"{FQDN} 10.68.0.1"])
@@ -75,8 +75,8 @@ def test_the_short_name_lookup_is_recorded_with_the_full_one():
 @pytest.mark.parametrize("short", [(139, "", "Segmentation fault"), (1, "Address: x", "")])
 @pytest.mark.parametrize(("full", "verdict"), [(GOOD, "PASS"), (SERVER + NO_AAAA, "FAIL")])
 def test_the_short_name_lookup_does_not_affect_the_verdict(short, full, verdict):
-    api = Api(runs=lambda argv: (1, full, "") if argv[-1] == FQDN else short)
-    actual, _, facts = decide(api, "D2.dns-utils")
+    api = FakeApi(runs=lambda argv: (1, full, "") if argv[-1] == FQDN else short)
+    actual, _, facts = run_gate(api, "D2.dns-utils")
     assert actual == verdict
     assert "nslookup kubernetes.default" in facts["lookups"][1]["not known"]
 
@@ -90,7 +90,7 @@ def test_a_pod_that_does_not_run_is_inconclusive(gate):
             "status": {"phase": "Pending", "conditions": [condition | {"message": message}]}
         }
 
-    verdict, output, _ = decide(Api(becomes=pending), gate)
+    verdict, output, _ = run_gate(FakeApi(becomes=pending), gate)
     assert verdict == "UNKNOWN"
     assert "`Unschedulable`: `0/6 nodes are available" in output
 
@@ -101,11 +101,11 @@ def api_with_placements(nodes_by_prefix, **status):
     def becomes(pod):
         name = pod["metadata"]["name"]
         node = next((node for start, node in nodes_by_prefix.items() if name.startswith(start)), "")
-        item = running(pod | {"spec": pod["spec"] | {"nodeName": node}})
+        item = as_running(pod | {"spec": pod["spec"] | {"nodeName": node}})
         item["status"] |= status
         return item
 
-    return Api(becomes=becomes)
+    return FakeApi(becomes=becomes)
 
 
 LABELLED, UNLABELLED = "rke2-sched-check", "rke2-sched-any"
@@ -124,7 +124,7 @@ LABELLED, UNLABELLED = "rke2-sched-check", "rke2-sched-any"
 )
 def test_both_pods_must_be_scheduled_on_platform_workers(labelled, unlabelled, verdict, expected):
     api = api_with_placements({LABELLED: labelled, UNLABELLED: unlabelled})
-    actual, output, facts = decide(api, "D2.sched")
+    actual, output, facts = run_gate(api, "D2.sched")
     assert (actual, expected in output) == (verdict, True), output
     assert facts["placement"][f"{LABELLED}-{RUN_NAME}"].startswith(labelled)
     specs = {
@@ -140,7 +140,7 @@ def test_both_pods_must_be_scheduled_on_platform_workers(labelled, unlabelled, v
 def test_a_pod_that_its_kubelet_rejects_fails():
     both = {LABELLED: "rke-platform01", UNLABELLED: "rke-platform02"}
     refused = api_with_placements(both, phase="Failed", reason="NodeAffinity", message="no match")
-    verdict, output, _ = decide(refused, "D2.sched")
+    verdict, output, _ = run_gate(refused, "D2.sched")
     assert verdict == "FAIL"
     assert "is bound to rke-platform01, whose kubelet did not accept it" in output
     assert "`NodeAffinity`" in output
@@ -150,7 +150,7 @@ def test_a_pod_whose_image_cannot_be_pulled_still_counts_as_scheduled():
     both = {LABELLED: "rke-platform01", UNLABELLED: "rke-platform02"}
     waiting = {"waiting": {"reason": "ImagePullBackOff"}}
     state = [{"name": "trial", "ready": False, "state": waiting}]
-    verdict, output, facts = decide(
+    verdict, output, facts = run_gate(
         api_with_placements(both, phase="Pending", containerStatuses=state), "D2.sched"
     )
     assert verdict == "PASS", output

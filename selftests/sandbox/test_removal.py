@@ -7,8 +7,8 @@ import pytest
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.passed import pass_all_before
-from selftests.sandbox.cluster import Api
-from selftests.sandbox.test_trial import MAKE, REMOVE, SPACE, begin
+from selftests.sandbox.fake_api import FakeApi
+from selftests.sandbox.test_sandbox import CREATE_STEP, NAMESPACE, REMOVE_STEP, start_sandbox
 from selftests.scenarios.replay import replay
 
 
@@ -21,43 +21,43 @@ def fail_to_start(api):
 
 
 def test_a_namespace_created_without_a_response_is_found_by_its_label():
-    api = Api(loses=("POST /api/v1/namespaces",))
+    api = FakeApi(loses=("POST /api/v1/namespaces",))
     sandbox = fail_to_start(api)
     assert api.objects
     sandbox.clean_up()
     assert api.objects == {}
-    assert api.states(MAKE) == ["sending", "unknown"]
-    assert api.states(REMOVE) == ["sending", "done"]
+    assert api.states(CREATE_STEP) == ["sending", "unknown"]
+    assert api.states(REMOVE_STEP) == ["sending", "done"]
 
 
 def test_a_namespace_that_was_never_created_is_checked_twice():
-    api = Api(silent=("POST /api/v1/namespaces",))
+    api = FakeApi(silent=("POST /api/v1/namespaces",))
     sandbox = fail_to_start(api)
     sandbox.clean_up()
-    assert api.lines[2:] == [f"GET /api/v1/namespaces/{SPACE}"] * 2
+    assert api.lines[2:] == [f"GET /api/v1/namespaces/{NAMESPACE}"] * 2
 
 
 def test_an_unrelated_namespace_with_the_same_name_is_kept():
-    api = Api(silent=("POST /api/v1/namespaces",))
+    api = FakeApi(silent=("POST /api/v1/namespaces",))
     sandbox = fail_to_start(api)
-    api.namespace(SPACE, team="theirs")
+    api.namespace(NAMESPACE, team="theirs")
     sandbox.clean_up()
-    assert f"/api/v1/namespaces/{SPACE}" in api.objects
+    assert f"/api/v1/namespaces/{NAMESPACE}" in api.objects
 
 
 def test_a_namespace_that_was_recreated_externally_is_kept():
-    api = Api()
-    sandbox = begin(api)
-    api.namespace(SPACE)
+    api = FakeApi()
+    sandbox = start_sandbox(api)
+    api.namespace(NAMESPACE)
     sandbox.clean_up()
-    assert f"/api/v1/namespaces/{SPACE}" in api.objects
+    assert f"/api/v1/namespaces/{NAMESPACE}" in api.objects
     assert not any(line.startswith("DELETE") for line in api.lines)
 
 
 def test_a_stuck_namespace_is_reported_with_its_reason_and_a_fix():
-    api = Api(lingers=None)
-    sandbox = begin(api)
-    item = api.objects[f"/api/v1/namespaces/{SPACE}"]
+    api = FakeApi(lingers=None)
+    sandbox = start_sandbox(api)
+    item = api.objects[f"/api/v1/namespaces/{NAMESPACE}"]
     message = "Discovery failed for some groups, 1 failing: metrics.k8s.io/v1beta1"
     item["status"] = {
         "conditions": [
@@ -69,14 +69,14 @@ def test_a_stuck_namespace_is_reported_with_its_reason_and_a_fix():
         sandbox.clean_up()
     assert message in str(raised.value)
     assert "all gone" not in str(raised.value)
-    assert f"kubectl delete namespace {SPACE}" in str(raised.value)
-    assert api.states(REMOVE) == ["sending", "failed"]
+    assert f"kubectl delete namespace {NAMESPACE}" in str(raised.value)
+    assert api.states(REMOVE_STEP) == ["sending", "failed"]
     assert 119 < api.now < 122
 
 
 def test_a_removal_tries_again_over_a_new_connection():
-    api = Api()
-    sandbox = begin(api)
+    api = FakeApi()
+    sandbox = start_sandbox(api)
     api.silent = ("/namespaces",)
     attempts = 0
 
@@ -93,20 +93,20 @@ def test_a_removal_tries_again_over_a_new_connection():
 
 
 def test_a_deletion_without_a_response_is_retried():
-    api = Api()
-    sandbox = begin(api)
+    api = FakeApi()
+    sandbox = start_sandbox(api)
     api.silent = ("DELETE",)
     with pytest.raises(
         InconclusiveError, match=r"its deletion has not started.*remove it manually"
     ):
         sandbox.clean_up()
-    assert api.states(REMOVE) == ["sending", "failed"]
+    assert api.states(REMOVE_STEP) == ["sending", "failed"]
     assert sum(line.startswith("DELETE") for line in api.lines) > 100
 
 
 def test_an_unreachable_api_during_removal_is_reported():
-    api = Api()
-    sandbox = begin(api)
+    api = FakeApi()
+    sandbox = start_sandbox(api)
     api.silent = ("/namespaces",)
     with pytest.raises(InconclusiveError, match=r"no answer within 20 s.*remove it manually"):
         sandbox.clean_up()
@@ -114,7 +114,7 @@ def test_an_unreachable_api_during_removal_is_reported():
 
 
 def test_adopted_namespaces_are_removed_and_others_are_kept():
-    api = Api()
+    api = FakeApi()
     api.namespace("cilium-test-1")
     api.namespace("cilium-secrets")
     sandbox = api.trial("D2.connectivity")
@@ -131,15 +131,15 @@ def test_adopted_namespaces_are_removed_and_others_are_kept():
 
 
 def test_stuck_adopted_and_sandbox_namespaces_are_both_reported():
-    api = Api()
-    sandbox = begin(api)
+    api = FakeApi()
+    sandbox = start_sandbox(api)
     sandbox.adopt_namespaces("cilium connectivity test", "cilium-test-", within=1800.0)
     api.namespace("cilium-test-2")
     api.lingers = None
     with pytest.raises(InconclusiveError) as raised:
         sandbox.clean_up()
     assert "cilium-test-2" in str(raised.value)
-    assert SPACE in str(raised.value)
+    assert NAMESPACE in str(raised.value)
     assert api.states("adopt a tool's namespaces") == ["sending"]
 
 

@@ -8,7 +8,7 @@ from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order import attesting
-from selftests.applylog.story import IDENTITY, Story
+from selftests.applylog.log_builder import IDENTITY, LogBuilder
 from selftests.session.suite import log_lines, suite, verdicts
 
 ATTESTATION = "2026-08-29, card t_a88bb36b in the operations log"
@@ -17,7 +17,7 @@ ATTESTATION = "2026-08-29, card t_a88bb36b in the operations log"
 
 def log_with_verdicts(*verdicts):
     """Return a log in which drill C.5 has these verdicts."""
-    log = Story()
+    log = LogBuilder()
     log.add(LineKind.IDENTITY, identity=IDENTITY)
     for verdict in verdicts:
         log.decide("C.5", verdict)
@@ -67,7 +67,7 @@ def test_without_a_log_the_date_must_not_be_in_the_future():
     attesting.require_drills_attestable(
         {"C.5": f"{datetime.now(UTC):%Y-%m-%d}, card t_1234567"}, (), LogState.from_lines(())
     )
-    assert "needs a date" in rejection_message("2999-01-01, card t_1234567", Story())
+    assert "needs a date" in rejection_message("2999-01-01, card t_1234567", LogBuilder())
 
 
 @pytest.mark.parametrize("verdict", [Verdict.PASS, Verdict.FAIL, Verdict.UNKNOWN])

@@ -3,13 +3,13 @@
 from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY, PASSED_AT_KEY
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order.earlier_runs import list_gate_history
-from selftests.applylog.story import AT, IDENTITY, Story
+from selftests.applylog.log_builder import AT, IDENTITY, LogBuilder
 
 OTHER = "cd" * 32
 
 
 def test_history_lists_the_passes_and_failures_of_this_cluster_in_order():
-    story = Story()
+    story = LogBuilder()
     story.decide("G.3", clock=7)
     story.decide("G.3", Verdict.FAIL)
     story.decide("G.3", Verdict.UNKNOWN, clock=8)
@@ -25,7 +25,7 @@ def test_history_lists_the_passes_and_failures_of_this_cluster_in_order():
 
 
 def test_only_failures_count_from_an_unidentified_cluster():
-    story = Story()
+    story = LogBuilder()
     story.decide("G.3", identity=None, clock=7)
     story.decide("G.3", Verdict.FAIL, identity=None)
     assert list_gate_history(story.lines, "G.3", IDENTITY) == [{FAILED_AT_KEY: int(AT.timestamp())}]

@@ -31,7 +31,7 @@ from selftests.components.argocd.test_repository import (
     check_repositories,
     connection,
 )
-from selftests.components.captured import Replaying, titled
+from selftests.components.captured import ReplayClient, find_capture_by_title
 from selftests.lab.world import ask, world_at
 
 FILE = "argocd-3.4.7.out"
@@ -45,17 +45,17 @@ FULL_SYNC = (
 
 def application(title):
     """Return the captured Application as if it was read just after its last comparison."""
-    text = titled(FILE, title, "GET").stdout.replace(CAPTURED_URL, URL)
+    text = find_capture_by_title(FILE, title, "GET").stdout.replace(CAPTURED_URL, URL)
     compared = NOW.fromisoformat(json.loads(text)["status"]["reconciledAt"])
     return parse_application(text, ReadInterval(compared, compared + timedelta(seconds=1)))
 
 
 def cli(title, command):
-    capture = titled(FILE, title, command)
+    capture = find_capture_by_title(FILE, title, command)
     streams = capture.stdout.replace(CAPTURED_URL, URL).encode(), capture.stderr.encode()
     at = NOW.fromisoformat("2026-12-25T22:00:45Z")
     return ArgoCdCli(
-        CLUSTER, Replaying(lambda request: CommandResult(request, capture.rc, *streams, at, 60))
+        CLUSTER, ReplayClient(lambda request: CommandResult(request, capture.rc, *streams, at, 60))
     )
 
 
@@ -203,7 +203,7 @@ def test_the_lab_logs_in_the_same_form_as_the_real_cli(title, faults):
         return rc, [list(json.loads(line)) for line in stderr.splitlines()]
 
     real, command = (
-        titled(FILE, title, "repo list"),
+        find_capture_by_title(FILE, title, "repo list"),
         build_argocd_command(CLUSTER, "repo list -o json"),
     )
     lab = ask(world_at("g", *faults), CLUSTER.bastion.name, command)

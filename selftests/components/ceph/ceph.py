@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from selftests.components.world import AT, wetopi
-from selftests.sandbox.cluster import Api
+from selftests.sandbox.fake_api import FakeApi
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
@@ -35,7 +35,7 @@ def driver(name, uid="", restarts=0):
 
 
 @dataclass
-class CephApi(Api):
+class CephApi(FakeApi):
     """A fake API for a cluster that provisions a volume for each claim.
 
     Attributes:

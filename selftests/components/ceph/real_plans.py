@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-FOLDER: Final = Path(__file__).parent / "plans"
+PLANS_DIRECTORY: Final = Path(__file__).parent / "plans"
 PRODUCTION: Final = "/infrastructure/tofu/proxmox/environments/prod"
 """The path that replaces, in recordings, the directory in which a plan was created."""
 
@@ -34,7 +34,7 @@ _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 @dataclass(frozen=True, slots=True)
-class Commands:
+class CommandClient:
     """A client that can only run commands."""
 
     run: Callable[[HostCommand], CommandResult]
@@ -69,10 +69,10 @@ def cluster(case, production, program="tofu"):
     return replace(base, tofu=facts)
 
 
-def decided(inventory, run):
+def check_saved_plan(inventory, run):
     """Return the verdict on the saved plan, with its message or, for PASS, its facts."""
     try:
-        plan = TofuPlans(inventory, Commands(run)).saved_plan()
+        plan = TofuPlans(inventory, CommandClient(run)).saved_plan()
         findings = check_plan_adds_one_nic(plan, inventory, None)
     except InconclusiveError as error:
         return "UNKNOWN", str(error)
@@ -83,7 +83,7 @@ def decided(inventory, run):
     )
 
 
-def recorded(outputs, production):
+def serialize_results(outputs, production):
     """Serialize the results, without the parts that no gate reads or that vary between runs."""
     parts = {
         _get_command_name(output.request): _format_json_object(_serialize_result(output))
@@ -95,7 +95,7 @@ def recorded(outputs, production):
     )
 
 
-def replayed(path):
+def load_recording(path):
     """Return a function that replays the recorded command results."""
     parts = json.loads(path.read_text())
 

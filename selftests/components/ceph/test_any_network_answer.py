@@ -30,8 +30,8 @@ from selftests.components.ceph.test_network_verdicts import (
     MONITOR,
     ROUTING,
 )
-from selftests.components.damage import VALUES, AnyAnswer, quick
-from selftests.components.deciding import verdict_of
+from selftests.components.fuzzing import VALUES, ParserFuzzTests, quick
+from selftests.components.gate_runner import get_check_verdict
 
 GATEWAY = [
     {"dst": "default", "gateway": "203.0.113.1", "dev": "eth1", "flags": []},
@@ -71,8 +71,10 @@ def get_verdicts(gateway, node, lookup):
     node_routes = [HostRoutes(host.name, parse_routes(node), lookups) for host in CLUSTER.nodes]
     routing = ROUTING
     return (
-        verdict_of(lambda: check_gateway_routes(gateway_routes, INTERFACES, routing, CLUSTER)),
-        verdict_of(
+        get_check_verdict(
+            lambda: check_gateway_routes(gateway_routes, INTERFACES, routing, CLUSTER)
+        ),
+        get_check_verdict(
             lambda: check_no_ceph_network_overlap(node_routes, gateway_routes, INTERFACES, CLUSTER)
         ),
     )
@@ -108,7 +110,7 @@ def test_every_sample_is_parsed():
     )
 
 
-class TestAnyAnswer(AnyAnswer):
+class TestAnyAnswer(ParserFuzzTests):
     samples = SAMPLES
 
 

@@ -34,8 +34,8 @@ from selftests.components.ceph.test_forwarding import (
 )
 from selftests.components.ceph.test_nat import WAN, dispatch, inward
 from selftests.components.ceph.test_tofu import CLUSTER, read
-from selftests.components.damage import retyped
-from selftests.components.deciding import verdict_of
+from selftests.components.fuzzing import replace_random_json_value
+from selftests.components.gate_runner import get_check_verdict
 from selftests.lab.world import world_at
 
 PLAN = tofu_plan.build_plan_document(world_at("f"))
@@ -64,8 +64,8 @@ TABLE = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","fl
 @given(data=st.data())
 def test_any_plan(data):
     with suppress(ParseError):
-        plan = read(retyped(data, json.dumps(PLAN)))
-        assert verdict_of(lambda: check_plan_adds_one_nic(plan, CLUSTER, None))
+        plan = read(replace_random_json_value(data, json.dumps(PLAN)))
+        assert get_check_verdict(lambda: check_plan_adds_one_nic(plan, CLUSTER, None))
         json.dumps(summarize_tofu_plan(plan, CLUSTER))
 
 
@@ -73,7 +73,7 @@ def test_any_plan(data):
 @given(data=st.data())
 def test_any_ruleset(data):
     with suppress(ParseError):
-        rules = parse_ruleset(retyped(data, json.dumps(RULES)))
-        assert verdict_of(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
+        rules = parse_ruleset(replace_random_json_value(data, json.dumps(RULES)))
+        assert get_check_verdict(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
         host_routes = HostRoutes("wetopi-natgw01", TABLE, {})
-        assert verdict_of(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER))
+        assert get_check_verdict(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER))

@@ -17,8 +17,8 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.tcp import TcpResult
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.answering import Answering, output
-from selftests.components.captured import Captured, captured, like
+from selftests.components.capture_client import CaptureClient, build_command_result
+from selftests.components.captured import Captured, find_captures, load_captures
 from selftests.components.world import wetopi
 
 FILE = "ceph-way.out"
@@ -29,12 +29,12 @@ GATEWAY = "10.72.0.2"
 
 def find_capture(command, note):
     """Return the only capture of the command that is labelled with the note."""
-    (capture,) = like(FILE, rf"^{command} .*# {note}$")
+    (capture,) = find_captures(FILE, rf"^{command} .*# {note}$")
     return capture
 
 
 def test_all_captures_are_loaded():
-    assert len(captured(FILE)) == 65
+    assert len(load_captures(FILE)) == 65
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_icmp_annotations():
 def test_a_trace_with_many_probes_silences_the_next():
     repeated = find_capture("traceroute -n -w", "asked again at once, 16 probes at a time")
     assert [hop.addresses for hop in parse_traceroute(repeated.stdout)][1:] == [(), (), ()]
-    (request, *_) = Traceroutes(CLUSTER, Answering({})).to_monitors.definition.first_requests(
+    (request, *_) = Traceroutes(CLUSTER, CaptureClient({})).to_monitors.definition.first_requests(
         CLUSTER
     )
     assert isinstance(request, HostCommand)
@@ -77,12 +77,14 @@ def test_a_trace_with_many_probes_silences_the_next():
 def test_no_route_is_a_definite_result(note):
     request = HostCommand("rke-cp01", "ping", 1.0)
     ping = find_capture("ping -n -c 3 -W 2", note)
-    assert read_ping_result({request: output(request, ping)}, request, MONITOR).no_route
+    assert read_ping_result(
+        {request: build_command_result(request, ping)}, request, MONITOR
+    ).no_route
     nc, bash = find_capture("nc", note), find_capture("timeout", note)
     assert parse_nc_probe(nc.rc, nc.stderr) is TcpResult.NO_ROUTE
     assert parse_bash_probe(bash.rc, bash.stdout, bash.stderr) is TcpResult.NO_ROUTE
     refused = find_capture("ip -j route get", note)
-    assert isinstance(parse_route_lookup(output(request, refused)), NoRoute)
+    assert isinstance(parse_route_lookup(build_command_result(request, refused)), NoRoute)
     with pytest.raises(ParseError):
         parse_tracepath(find_capture("tracepath", note).stdout)
 
@@ -120,12 +122,12 @@ def test_a_cached_path_mtu_outlives_its_cause():
     request = HostCommand("rke-cp01", "ping", 1.0)
     for note in ("the gateway's leg takes 1400 bytes", "mended, and the node has learnt 1400"):
         ping = read_ping_result(
-            {request: output(request, find_capture("ping", note))}, request, MONITOR
+            {request: build_command_result(request, find_capture("ping", note))}, request, MONITOR
         )
         assert (ping.received, ping.errors) == (0, 3)
         assert "mtu=1400" in ping.output
     learnt = find_capture("ip -j route get", "the node has learnt 1400")
-    assert isinstance(parse_route_lookup(output(request, learnt)), Route)
+    assert isinstance(parse_route_lookup(build_command_result(request, learnt)), Route)
 
 
 @pytest.mark.parametrize("arping", ["arping", "busybox arping"])
@@ -138,7 +140,7 @@ def test_arp_replies(arping):
 @pytest.mark.parametrize("note", ["nobody has it", "somebody has it"])
 def test_an_unsupported_arping_falls_back_to_busybox(note):
     other = find_capture("arping", f"the other arping, {note}")
-    client = Answering(
+    client = CaptureClient(
         {
             "sudo -n arping": other,
             "sudo -n busybox arping": find_capture("busybox arping", "nobody else has it"),
@@ -154,13 +156,13 @@ def test_an_unsupported_arping_falls_back_to_busybox(note):
 )
 def test_missing_arping_is_inconclusive(stderr):
     missing = Captured("", "", f"{stderr}\n", 1)
-    client = Answering({"sudo -n": missing})
+    client = CaptureClient({"sudo -n": missing})
     with pytest.raises(InconclusiveError, match="install iputils-arping"):
         ArpProbes(CLUSTER, client).replies(IPv4Address("192.168.96.31"))
 
 
 def test_an_interface_that_is_down_is_not_reported_as_a_missing_tool():
-    client = Answering({"sudo -n arping": find_capture("arping", "the leg is down")})
+    client = CaptureClient({"sudo -n arping": find_capture("arping", "the leg is down")})
     with pytest.raises(InconclusiveError, match="is the Ceph interface up"):
         ArpProbes(CLUSTER, client).replies(IPv4Address("192.168.96.31"))
 
@@ -168,13 +170,13 @@ def test_an_interface_that_is_down_is_not_reported_as_a_missing_tool():
 @pytest.mark.parametrize(
     "unusable",
     [
-        *like(FILE, r"^(?:inetutils-|busybox )traceroute"),
+        *find_captures(FILE, r"^(?:inetutils-|busybox )traceroute"),
         Captured("", "", "bash: line 1: traceroute: command not found\n", 127),
     ],
     ids=lambda capture: capture.command or "none",
 )
 def test_an_unusable_traceroute_falls_back_to_tracepath(unusable):
-    client = Answering(
+    client = CaptureClient(
         {"traceroute": unusable, "tracepath": find_capture("tracepath", "all is well")}
     )
     traces = Traceroutes(CLUSTER, client).to_monitors()
@@ -183,5 +185,5 @@ def test_an_unusable_traceroute_falls_back_to_tracepath(unusable):
 
 
 def test_a_traceroute_that_finds_no_route_does_not_fall_back():
-    client = Answering({"traceroute": find_capture("traceroute", "no route")})
+    client = CaptureClient({"traceroute": find_capture("traceroute", "no route")})
     assert {trace.tool for trace in Traceroutes(CLUSTER, client).to_monitors()} == {"traceroute"}

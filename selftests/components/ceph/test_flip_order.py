@@ -10,7 +10,7 @@ from rke2_acceptance.components.ceph.network.ceph_routing import (
 )
 from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
 from rke2_acceptance.queries.results import Unknown
-from selftests.components.answering import Answering
+from selftests.components.capture_client import CaptureClient
 from selftests.components.captured import Captured
 from selftests.components.world import wetopi
 
@@ -47,5 +47,7 @@ def test_the_commit_time_is_parsed(text, rc, seconds):
     *_, lines, _, time_request = CephRouting.config.first_requests(wetopi())
     assert "--format=%ct" in time_request.command
     outputs = {"": ("a" * 40 + "\n", 0), lines.command: ("", 1), time_request.command: (text, rc)}
-    client = Answering({key: Captured("", out, "", code) for key, (out, code) in outputs.items()})
+    client = CaptureClient(
+        {key: Captured("", out, "", code) for key, (out, code) in outputs.items()}
+    )
     assert CephRouting(wetopi(), client).config().commit_time == seconds

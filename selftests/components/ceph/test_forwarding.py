@@ -8,7 +8,7 @@ import pytest
 from rke2_acceptance.components.ceph.network.forwarding import check_ceph_traffic_forwarded
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import Interface
-from selftests.components.deciding import verdict_of
+from selftests.components.gate_runner import get_check_verdict
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()
@@ -167,4 +167,7 @@ DROP_NODE = [match(SADDR, "10.72.0.43"), {"drop": None}]
     ],
 )
 def test_forwarding(rules, verdict):
-    assert verdict_of(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER)) == verdict
+    assert (
+        get_check_verdict(lambda: check_ceph_traffic_forwarded(rules, INTERFACES, CLUSTER))
+        == verdict
+    )

@@ -10,7 +10,7 @@ from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_rou
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import Unknown
 from selftests.components.ceph.test_forwarding import CLUSTER, LAN, SADDR, match, target
-from selftests.components.deciding import verdict_of
+from selftests.components.gate_runner import get_check_verdict
 
 
 def nat(*rules, more=()):
@@ -134,7 +134,9 @@ IPV6_MASQUERADE = [
 def test_nat(rules, verdict):
     table = parse_routes('[{"dst":"default","gateway":"203.0.113.1","dev":"eth1","flags":[]}]')
     host_routes = HostRoutes("wetopi-natgw01", table, {})
-    assert verdict_of(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER)) == verdict
+    assert (
+        get_check_verdict(lambda: check_nat_limited_to_wan(rules, host_routes, CLUSTER)) == verdict
+    )
 
 
 def test_nat_is_inconclusive_without_exactly_one_wan():

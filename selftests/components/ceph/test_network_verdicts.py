@@ -39,7 +39,7 @@ from rke2_acceptance.components.nodes.network import PingResult
 from rke2_acceptance.inventory.attestations import Attestation
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import Unknown
-from selftests.components.deciding import verdict_of
+from selftests.components.gate_runner import get_check_verdict
 from selftests.components.world import wetopi
 
 CLUSTER = wetopi()
@@ -84,7 +84,7 @@ FULL = PingResult(str(MONITOR), 1, 3, 0, "100", output="ping: sendmsg: No buffer
 def test_mtu(fitting, too_long, verdict):
     probes = [MtuProbe(node.name, str(MONITOR), GOOD, LONG) for node in CLUSTER.nodes[1:]]
     probes.append(MtuProbe(CLUSTER.nodes[0].name, str(MONITOR), fitting, too_long))
-    assert verdict_of(lambda: check_path_mtu(probes, CLUSTER)) == verdict
+    assert get_check_verdict(lambda: check_path_mtu(probes, CLUSTER)) == verdict
 
 
 def test_a_smaller_mtu_is_reported_with_how_to_flush_the_cache():
@@ -147,7 +147,7 @@ def test_trace(text, lookup, verdict):
         for node in CLUSTER.nodes
     ]
     check = check_traces_use_gateway
-    assert verdict_of(lambda: check(probes, lookups, INTERFACES, CLUSTER)) == verdict
+    assert get_check_verdict(lambda: check(probes, lookups, INTERFACES, CLUSTER)) == verdict
 
 
 @pytest.mark.parametrize(
@@ -173,7 +173,7 @@ def test_the_gateways_connected_route(text, verdict):
     table = Unknown("not asked") if text is None else parse_routes(text)
     host_routes = HostRoutes("wetopi-natgw01", table, lookups)
     assert (
-        verdict_of(lambda: check_gateway_routes(host_routes, INTERFACES, ROUTING, CLUSTER))
+        get_check_verdict(lambda: check_gateway_routes(host_routes, INTERFACES, ROUTING, CLUSTER))
         == verdict
     )
 
@@ -196,9 +196,11 @@ def test_reverse_path_filter(before, after, idle_drops, ping, verdict):
     filters = RpFilterSettings({"all": 0, "eth0": 1, "eth2": 2})
     check = check_no_rp_filter_drops
     drops = RpFilterDrops(before, after, pings, idle_drops)
-    assert verdict_of(lambda: check(drops, filters, CLUSTER)) == verdict
+    assert get_check_verdict(lambda: check(drops, filters, CLUSTER)) == verdict
     missing = RpFilterSettings({"all": 1, "eth0": 1})
-    assert verdict_of(lambda: check(RpFilterDrops(7, 7, pings), missing, CLUSTER)) == "UNKNOWN"
+    assert (
+        get_check_verdict(lambda: check(RpFilterDrops(7, 7, pings), missing, CLUSTER)) == "UNKNOWN"
+    )
 
 
 @pytest.mark.parametrize(
@@ -234,4 +236,4 @@ def test_an_interface_without_carrier_is_inconclusive(flags, verdict):
     links = [{"ifname": "eth2", "flags": flags, "addr_info": []}]
     (interface,) = parse_interfaces(json.dumps(links))
     assert interface.up
-    assert verdict_of(lambda: require_carrier(interface) or ()) == verdict
+    assert get_check_verdict(lambda: require_carrier(interface) or ()) == verdict

@@ -7,7 +7,13 @@ import pytest
 from machines import tofu
 from machines.tofu_cases import CASES
 from rke2_acceptance.lab.components.ceph import tofu_plan
-from selftests.components.ceph.real_plans import FOLDER, PRODUCTION, cluster, decided, replayed
+from selftests.components.ceph.real_plans import (
+    PLANS_DIRECTORY,
+    PRODUCTION,
+    check_saved_plan,
+    cluster,
+    load_recording,
+)
 from selftests.lab.world import world_at
 
 # These keys are removed from recordings.
@@ -15,7 +21,7 @@ OMITTED_KEYS = {"output_changes", "prior_state", "relevant_attributes", "timesta
 
 
 def load_recorded_plan(name="drift-of-addresses"):
-    return json.loads((FOLDER / f"{name}.json").read_text())["show"]["document"]
+    return json.loads((PLANS_DIRECTORY / f"{name}.json").read_text())["show"]["document"]
 
 
 def get_gateway_change(document):
@@ -29,13 +35,15 @@ def get_gateway_change(document):
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_each_plan_gets_the_expected_verdict(case):
-    verdict, message = decided(cluster(case, PRODUCTION), replayed(FOLDER / f"{case.name}.json"))
+    verdict, message = check_saved_plan(
+        cluster(case, PRODUCTION), load_recording(PLANS_DIRECTORY / f"{case.name}.json")
+    )
     assert (verdict, case.expected_text in message) == (case.verdict, True), message
     assert tofu.HYPERVISOR_PASSWORD not in message
 
 
 def test_every_case_is_recorded_and_nothing_else():
-    assert {path.stem for path in FOLDER.iterdir()} == {case.name for case in CASES}
+    assert {path.stem for path in PLANS_DIRECTORY.iterdir()} == {case.name for case in CASES}
 
 
 def test_the_planted_password_is_in_the_plan():

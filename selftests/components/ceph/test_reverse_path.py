@@ -8,8 +8,8 @@ from rke2_acceptance.components.ceph.network.ping import Pings
 from rke2_acceptance.components.ceph.network.rp_filter import ReversePathFilter
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown
-from selftests.components.answering import Answering
-from selftests.components.captured import Captured, like
+from selftests.components.capture_client import CaptureClient
+from selftests.components.captured import Captured, find_captures
 from selftests.components.world import Reply, World, wetopi
 
 NETSTAT = "TcpExt: SyncookiesSent IPReversePathFilter\nTcpExt: 0 {}\n"
@@ -53,7 +53,7 @@ def test_the_counter_is_read_around_the_checked_pings():
     ] == ([3] * len(world.cluster.nodes))
 
 
-(REAL_PING,) = like("ceph-way.out", r"^ping -n -c 3 -W 2 192.*# all is well$")
+(REAL_PING,) = find_captures("ceph-way.out", r"^ping -n -c 3 -W 2 192.*# all is well$")
 CLUSTER = wetopi()
 
 
@@ -62,7 +62,7 @@ def counter(value):
     return Captured("", f"TcpExt: IPReversePathFilter\nTcpExt: {value}\n", "", 0)
 
 
-class CountingClient(Answering):
+class CountingClient(CaptureClient):
     """A client that returns the next counter value each time the counter is read."""
 
     def __init__(self, *values):
@@ -97,5 +97,5 @@ def test_sysctl_writes_the_dot_of_a_vlan_interface_as_a_slash():
     cluster = replace(CLUSTER, ceph=replace(CLUSTER.ceph, gateway_interface="eth0.2"))
     keys = [f"net.ipv4.conf.{name}.rp_filter" for name in ("all", "default", "eth0", "eth0/2")]
     text = "".join(f"{key} = {value}\n" for key, value in zip(keys, (0, 0, 1, 2), strict=True))
-    client = Answering({f"sudo -n sysctl {' '.join(keys)}": Captured("", text, "", 0)})
+    client = CaptureClient({f"sudo -n sysctl {' '.join(keys)}": Captured("", text, "", 0)})
     assert ReversePathFilter(cluster, client).settings().get_effective_value("eth0.2") == 2

@@ -24,7 +24,7 @@ from rke2_acceptance.queries.findings import format_findings
 from rke2_acceptance.queries.kube.pod_logs import PodLog, parse_container_log
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.damage import AnyAnswer, quick
+from selftests.components.fuzzing import ParserFuzzTests, quick
 from selftests.components.world import World, wetopi
 
 CLASS = {
@@ -108,7 +108,7 @@ SAMPLES = {
 }
 
 
-class TestAnyAnswer(AnyAnswer):
+class TestAnyAnswer(ParserFuzzTests):
     samples = SAMPLES
 
 

@@ -19,7 +19,7 @@ from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan
 from rke2_acceptance.inventory.attestations import Attestation
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.lab.components.ceph import tofu_plan
-from selftests.components.deciding import verdict_of
+from selftests.components.gate_runner import get_check_verdict
 from selftests.components.world import wetopi
 from selftests.lab.world import world_at
 
@@ -176,7 +176,10 @@ def test_a_second_change_fails_even_if_the_gateway_is_not_found(actions, verdict
         move_gateway(OTHER_ADDRESS)(document)
         document["resource_changes"][1]["change"]["actions"] = actions
 
-    assert verdict_of(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None)) == verdict
+    assert (
+        get_check_verdict(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
+        == verdict
+    )
 
 
 @pytest.mark.parametrize("actions", [["create"], ["no-op"]])
@@ -185,7 +188,7 @@ def test_a_single_change_is_the_gateways_only_if_it_is_an_update(actions):
         move_gateway(OTHER_ADDRESS)(document)
         gateway(document)["actions"] = actions
 
-    verdict = verdict_of(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
+    verdict = get_check_verdict(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
     assert verdict == ("FAIL" if actions == ["create"] else "UNKNOWN")
 
 
@@ -248,7 +251,10 @@ def test_the_new_nic(nic, verdict):
     def change(document):
         gateway(document)["after"]["network_device"][-1].update(nic)
 
-    assert verdict_of(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None)) == verdict
+    assert (
+        get_check_verdict(lambda: check_plan_adds_one_nic(build_plan(change), CLUSTER, None))
+        == verdict
+    )
 
 
 def test_an_import_fails():

@@ -9,7 +9,7 @@ from rke2_acceptance.queries.findings import format_findings
 from rke2_acceptance.queries.requests import HttpResponse, KubeGet
 from selftests.components.ceph.ceph import CephApi, driver
 from selftests.components.world import AT
-from selftests.sandbox.cluster import RUN, running
+from selftests.sandbox.fake_api import RUN, as_running
 
 NAME = f"ceph-rbd-test-{RUN.lower()}"
 STEPS = ("bound", "b", "c", "d")
@@ -172,7 +172,7 @@ def test_volumes_of_other_namespaces_are_left_alone():
     ],
 )
 def test_lost_logs_are_inconclusive(later_pods, message):
-    api = CephApi(becomes=running)
+    api = CephApi(becomes=as_running)
     lifecycle = VolumeLifecycle(api.trial("F2.volume"))
     for step in (
         lifecycle.provision,

@@ -2,9 +2,9 @@
 
 import pytest
 
-from selftests.components.installed import installed
+from selftests.components.installed import build_cilium_world
 
 
 @pytest.fixture
 def world():
-    return installed()
+    return build_cilium_world()

@@ -17,14 +17,14 @@ from rke2_acceptance.components.preconditions.bastion.tools import parse_tool_ve
 from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
 from rke2_acceptance.queries.host.tcp import TcpResult
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.damage import AnyAnswer, quick
+from selftests.components.fuzzing import ParserFuzzTests, quick
 from selftests.components.installed import (
     COMMIT,
     CONFIG,
     DAEMONSETS,
     ENDPOINTS,
+    build_cilium_world,
     daemonset,
-    installed,
     release,
     status,
     view,
@@ -45,7 +45,7 @@ VERSIONS = {
 
 def api_response(path):
     """Return the API's JSON response for this path in a cluster with Cilium."""
-    return json.dumps(installed().document(path, AT)[1])
+    return json.dumps(build_cilium_world().document(path, AT)[1])
 
 
 def version_parser(name):
@@ -82,7 +82,7 @@ def test_every_sample_parses(name):
     assert parse(text) is not None
 
 
-class TestAnyAnswer(AnyAnswer):
+class TestAnyAnswer(ParserFuzzTests):
     samples = SAMPLES
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from selftests.components.cilium.verdicts import expect
-from selftests.components.installed import installed
+from selftests.components.installed import build_cilium_world
 
 NOT_READY = {"key": "node.cilium.io/agent-not-ready", "effect": "NoSchedule"}
 OTHER = {"key": "node.cilium.io/agent-not-ready-soon", "effect": "NoSchedule"}
@@ -45,7 +45,7 @@ def remove_app_labels(world):
     ],
 )
 def test_a_missing_or_unready_agent_fails(change, message):
-    change(world := installed())
+    change(world := build_cilium_world())
     assert expect(world, "E.3", "FAIL", message).waited == world.cluster.limits.cilium_status
 
 

@@ -9,10 +9,10 @@ from rke2_acceptance.components.cilium.traffic import hubble
 from rke2_acceptance.components.cilium.traffic.flows import parse_flows
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult, NoResponse
-from selftests.components.captured import Replaying, titled
+from selftests.components.captured import ReplayClient, find_capture_by_title
 from selftests.components.cilium.verdicts import expect
 from selftests.components.installed import OPS, STATUS
-from selftests.components.world import AT, Reply, answer, wetopi
+from selftests.components.world import AT, Reply, build_result, wetopi
 from selftests.lab.world import ask, world_at
 
 CILIUM, HUBBLE = "cilium-cli-0.19.1.out", "hubble-0.13.6.out"
@@ -20,13 +20,13 @@ CANCELLED = 'Get "https://10.72.0.20:6443/api/v1/pods": context canceled'
 
 
 def reply(title):
-    capture = titled(CILIUM, title)
+    capture = find_capture_by_title(CILIUM, title)
     return Reply(capture.stdout, capture.stderr, capture.rc)
 
 
 def healthy_but(error, rc):
     """Return the healthy report with one error about an agent."""
-    report = json.loads(titled(CILIUM, "well").stdout)
+    report = json.loads(find_capture_by_title(CILIUM, "well").stdout)
     report["errors"]["cilium"] = {"cilium-58fvd": {"Errors": [error], "Warnings": []}}
     return Reply(json.dumps(report), f"status check failed: [{error}]" * rc, rc)
 
@@ -56,7 +56,7 @@ def test_real_reports_give_their_verdict_and_cause(world, title, verdict, cause)
 def test_a_call_that_hangs_or_cancels_itself_is_tried_three_times(first):
     def status_after(*replies):
         queue = iter(replies)
-        client = Replaying(lambda request: answer(request, next(queue)))
+        client = ReplayClient(lambda request: build_result(request, next(queue)))
         return CiliumStatus(wetopi(), client).report()
 
     assert status_after(first, first, reply("well")).is_complete
@@ -71,7 +71,7 @@ def test_a_timeout_names_its_limit(world):
 
 @pytest.mark.parametrize(("seconds", "calls"), [(40.0, 3), (0.1, 1)])
 def test_an_unanswered_call_is_retried_only_if_it_timed_out(seconds, calls):
-    client = Replaying(lambda request: NoResponse(request, "no answer", AT, seconds))
+    client = ReplayClient(lambda request: NoResponse(request, "no answer", AT, seconds))
     with pytest.raises(InconclusiveError):
         CiliumStatus(wetopi(), client).report()
     assert client.calls == calls
@@ -114,14 +114,14 @@ def test_the_lab_prints_the_same_form_as_the_real_cli(title, faults):
             "agents": {type(agent) for agent in report.get("cilium_status", {}).values()},
         }
 
-    real, lab = titled(CILIUM, title), ask(world_at("g", *faults), OPS, STATUS)
+    real, lab = find_capture_by_title(CILIUM, title), ask(world_at("g", *faults), OPS, STATUS)
     assert form(lab.out, lab.rc) == form(real.stdout, real.rc)
 
 
 def replay_hubble(title):
-    capture = titled(HUBBLE, title)
+    capture = find_capture_by_title(HUBBLE, title)
     streams = capture.stdout.encode(), capture.stderr.encode()
-    client = Replaying(lambda request: CommandResult(request, capture.rc, *streams, AT, 0.1))
+    client = ReplayClient(lambda request: CommandResult(request, capture.rc, *streams, AT, 0.1))
     return hubble.Hubble(wetopi(), client)
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from selftests.components.cilium.verdicts import expect
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.installed import endpoint
 
 
@@ -114,7 +114,7 @@ def test_a_cluster_without_pods_is_inconclusive(world):
 def test_many_failing_pods_are_truncated_but_all_recorded(world):
     for number in range(20):
         world.copy("coredns-1", f"early-{number:02}")
-    outcome = decide(world, "E.6")
+    outcome = run_gate(world, "E.6")
     assert "and 10 more pods" in outcome.text
     assert len(outcome.facts["pod network"]["exceptions"]) == 20
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from selftests.components.cilium.verdicts import expect
-from selftests.components.installed import agent, installed, knocking, view
+from selftests.components.installed import agent, build_cilium_world, build_port_probe_command, view
 from selftests.components.joined import WORKERS
 from selftests.components.texts import CPS
 from selftests.components.world import Reply
@@ -48,7 +48,7 @@ def test_one_port(world, text, verdict, message):
     ],
 )
 def test_unusable_port_probe_output_is_inconclusive(world, reply):
-    world.say("rke-cp01", knocking("rke-cp01"), reply)
+    world.say("rke-cp01", build_port_probe_command("rke-cp01"), reply)
     expect(world, "E.5", "UNKNOWN")
     world.knocks("rke-cp02", rke_cp03=REFUSED)
     expect(world, "E.5", "FAIL")
@@ -129,13 +129,13 @@ def test_only_registered_nodes_take_part():
 
 
 def control_planes_only():
-    world = installed()
+    world = build_cilium_world()
     for name in WORKERS:
         del world.nodes[name]
     for name in CPS:
         others = [node for node in CPS if node != name]
         lines = "".join(f"10.72.0.2{CPS.index(node) + 1} 0\n" for node in others)
-        world.say(name, knocking(name, CPS), Reply(lines))
+        world.say(name, build_port_probe_command(name, CPS), Reply(lines))
     return world
 
 
@@ -151,9 +151,11 @@ def test_a_control_plane_that_is_not_registered_is_unknown(world):
     del world.nodes["rke-cp02"]
     others = tuple(name for name in (*CPS, *WORKERS) if name != "rke-cp02")
     for name in others:
-        lines = world.replies[name, knocking(name)][0].stdout.splitlines(keepends=True)
+        lines = world.replies[name, build_port_probe_command(name)][0].stdout.splitlines(
+            keepends=True
+        )
         text = "".join(line for line in lines if not line.startswith("10.72.0.22 "))
-        world.say(name, knocking(name, others), Reply(text))
+        world.say(name, build_port_probe_command(name, others), Reply(text))
     expect(world, "E.5", "UNKNOWN", "rke-cp02 is not registered")
 
 

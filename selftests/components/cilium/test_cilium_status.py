@@ -5,8 +5,8 @@ import json
 import pytest
 
 from selftests.components.cilium.verdicts import expect
-from selftests.components.deciding import decide
-from selftests.components.installed import OPS, STATUS, installed, status
+from selftests.components.gate_runner import run_gate
+from selftests.components.installed import OPS, STATUS, build_cilium_world, status
 from selftests.components.world import Reply
 
 NO_PROBLEMS = {"Errors": None, "Warnings": None, "Disabled": False}
@@ -14,9 +14,9 @@ RELAY = {"hubble-relay": {"hubble-relay": NO_PROBLEMS}}
 
 
 def run_gate_with_status(**changes):
-    world = installed()
+    world = build_cilium_world()
     world.status(**changes)
-    return decide(world, "E.2")
+    return run_gate(world, "E.2")
 
 
 def agents(desired, ready, available):

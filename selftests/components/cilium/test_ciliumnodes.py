@@ -8,23 +8,23 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.components.cilium.ciliumnodes import CiliumNode, check_ciliumnodes
 from selftests.components.cilium.verdicts import expect
-from selftests.components.deciding import decide
-from selftests.components.joined import LIST_CILIUMNODES, NODES, joined
+from selftests.components.gate_runner import run_gate
+from selftests.components.joined import LIST_CILIUMNODES, NODES, build_joined_world
 from selftests.components.world import Reply, wetopi
 
 GATE = "D2.ciliumnodes"
 NODE = "rke-platform02"
-world = pytest.fixture(joined, name="world")
+world = pytest.fixture(build_joined_world, name="world")
 
 
 def with_cidrs(*cidrs):
-    world = joined()
+    world = build_joined_world()
     world.ciliumnodes[NODE]["spec"]["ipam"]["podCIDRs"] = list(cidrs)
     return world
 
 
 def test_a_healthy_cluster_passes_at_once_and_is_recorded():
-    outcome = decide(joined(), GATE).expect("PASS", waited=0.0)
+    outcome = run_gate(build_joined_world(), GATE).expect("PASS", waited=0.0)
     assert outcome.facts["podCIDRs"][NODE] == ["10.64.4.0/24"]
 
 
@@ -56,8 +56,8 @@ def test_networks(cidrs, verdict, message):
 
 
 def test_a_permanent_problem_is_not_waited_for():
-    assert decide(with_cidrs("10.0.3.0/24"), GATE).waited == 0
-    assert decide(with_cidrs(), GATE).waited == 300
+    assert run_gate(with_cidrs("10.0.3.0/24"), GATE).waited == 0
+    assert run_gate(with_cidrs(), GATE).waited == 300
 
 
 def test_the_pod_cidr_of_the_node_object_is_ignored():
@@ -91,7 +91,7 @@ def test_a_late_allocation_is_waited_for(world):
         world.ciliumnodes[NODE]["spec"]["ipam"]["podCIDRs"] = cidrs
 
     world.happens = allocate
-    decide(world, GATE).expect("PASS", waited=60)
+    run_gate(world, GATE).expect("PASS", waited=60)
 
 
 @pytest.mark.parametrize(

@@ -4,15 +4,15 @@ import pytest
 
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.components.cilium.verdicts import expect
-from selftests.components.deciding import decide
-from selftests.components.installed import installed
+from selftests.components.gate_runner import run_gate
+from selftests.components.installed import build_cilium_world
 
 EARLIER = {"E.1": Verdict.PASS, "F6-2R": Verdict.PASS}
 BEFORE = {"F6-2R": Verdict.PASS}
 
 
 def not_installed():
-    world = installed()
+    world = build_cilium_world()
     world.daemonsets.clear()
     world.remove("cilium")
     return world
@@ -41,7 +41,7 @@ def not_installed():
 )
 @pytest.mark.parametrize("has_cilium", [True, False])
 def test_another_cni_fails_with_or_without_cilium(name, image, has_cilium):
-    world = installed() if has_cilium else not_installed()
+    world = build_cilium_world() if has_cilium else not_installed()
     world.daemonset(name, image, namespace="elsewhere")
     outcome = expect(world, "E.1", "FAIL", f"elsewhere/{name}", standing=EARLIER)
     assert outcome.waited == 0.0
@@ -94,18 +94,22 @@ def test_a_mirror_pod_that_is_late_is_waited_for():
 def test_once_installed_only_an_earlier_pass_counts(world, verdict):
     """An attested verdict never turns into a PASS in a later run."""
     world.remove("kube-proxy-rke-cp02")
-    outcome = decide(world, "E.1", standing={"E.1": verdict, "F6-2R": Verdict.PASS})
+    outcome = run_gate(world, "E.1", standing={"E.1": verdict, "F6-2R": Verdict.PASS})
     assert outcome.verdict == ("PASS" if verdict is Verdict.PASS else "FAIL")
 
 
 def test_once_installed_a_pass_of_the_previous_gate_counts():
-    outcome = expect(installed(), "E.1", "PASS", standing=BEFORE)
+    outcome = expect(build_cilium_world(), "E.1", "PASS", standing=BEFORE)
     assert "at F6-2R there was no CNI" in outcome.facts["before Cilium"]
 
 
 def test_once_installed_and_never_measured_is_unknown():
     expect(
-        installed(), "E.1", "UNKNOWN", "Cilium is installed already", "the gate was not attested"
+        build_cilium_world(),
+        "E.1",
+        "UNKNOWN",
+        "Cilium is installed already",
+        "the gate was not attested",
     )
 
 

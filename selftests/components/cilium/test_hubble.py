@@ -15,7 +15,7 @@ from rke2_acceptance.components.cilium.traffic.hubble import (
     parse_hubble_status,
 )
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.damage import VALUES
+from selftests.components.fuzzing import VALUES
 
 # cilium/cilium, hubble/pkg/printer/printer_test.go.
 WITH_NODES = (

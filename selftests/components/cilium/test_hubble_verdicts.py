@@ -24,7 +24,7 @@ from rke2_acceptance.queries.kube.nodes import parse_nodes
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.requests import HostCommand
 from selftests.components.cilium.test_hubble import DENIED, WITH_NODES
-from selftests.components.deciding import Time
+from selftests.components.gate_runner import FakeClock
 from selftests.components.texts import items, node_object
 from selftests.components.world import Reply, World, wetopi
 
@@ -106,7 +106,7 @@ def test_flows_from_another_cluster_are_inconclusive(node):
 
 def seconds_until_growth(*counts):
     """Assert that these flow counts pass as growth, and return the seconds waited."""
-    time, remaining = Time(), list(counts)
+    time, remaining = FakeClock(), list(counts)
 
     def refresh():
         count = remaining.pop(0) if len(remaining) > 1 else remaining[0]

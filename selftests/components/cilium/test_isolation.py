@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from selftests.sandbox.bodies import decide
-from selftests.sandbox.cluster import RUN, Api
+from selftests.sandbox.fake_api import RUN, FakeApi
+from selftests.sandbox.run_gate import run_gate
 
 RUN_NAME = RUN.lower()
 WEB_POD = f"rke2-acceptance-netpol-{RUN_NAME}/web-{RUN_NAME}"
@@ -26,7 +26,7 @@ class Network:
     def __init__(self, after, flows, before=None, to="web"):
         self.after, self.flows, self.to = after, flows, to
         self.before = before or [(0, "<html>", "")]
-        self.api = Api(runs=self._wget, says=self._observe)
+        self.api = FakeApi(runs=self._wget, says=self._observe)
 
     def _wget(self, argv):
         assert argv == ("wget", "-qO-", "--timeout=5", f"http://web-{RUN_NAME}")
@@ -84,14 +84,14 @@ REACHED = (0, "<html>", "")
     ],
 )
 def test_only_a_drop_after_a_successful_baseline_passes(network, verdict, fragment):
-    actual, message, facts = decide(network.api, "D2.netpol")
+    actual, message, facts = run_gate(network.api, "D2.netpol")
     assert (actual, fragment in message) == (verdict, True), message
     assert ("dropped" in facts) == (verdict == "PASS")
 
 
 def test_the_baseline_probe_runs_before_the_policy():
     network = Network([TIMED_OUT], [DROPPED])
-    decide(network.api, "D2.netpol")
+    run_gate(network.api, "D2.netpol")
     kinds = [
         kind
         for line in network.api.lines

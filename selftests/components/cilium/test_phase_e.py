@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from rke2_acceptance.gates import phase_e
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.requests import KubeExec, KubeGet
-from selftests.components.damage import retyped
-from selftests.components.deciding import decide, named_by, observations_used
-from selftests.components.installed import LIST, OPS, STATUS, installed, release, status
+from selftests.components.fuzzing import replace_random_json_value
+from selftests.components.gate_runner import list_declared_queries, record_queries_used, run_gate
+from selftests.components.installed import LIST, OPS, STATUS, build_cilium_world, release, status
 from selftests.components.world import AT, Reply
 
 BEFORE = {"F6-2R": Verdict.PASS}
@@ -21,14 +21,16 @@ COMMANDS = {"E.2": (STATUS, status()), "E.7": (LIST, [release()])}
 
 @each_gate
 def test_gate_passes_on_a_healthy_cluster(gate):
-    outcome = decide(installed(), gate.id, standing=BEFORE).expect("PASS", waited=0.0)
+    outcome = run_gate(build_cilium_world(), gate.id, standing=BEFORE).expect("PASS", waited=0.0)
     assert outcome.facts
     json.dumps(outcome.facts)
 
 
 @each_gate
 def test_gate_runs_the_queries_that_it_declares(gate, monkeypatch):
-    assert observations_used(installed(), gate.id, "", monkeypatch) == named_by(gate.id)
+    assert record_queries_used(
+        build_cilium_world(), gate.id, "", monkeypatch
+    ) == list_declared_queries(gate.id)
 
 
 @each_gate
@@ -45,12 +47,12 @@ def test_gate_runs_the_queries_that_it_declares(gate, monkeypatch):
     ],
 )
 def test_a_failed_api_request_is_inconclusive(gate, reply):
-    world = installed()
-    decide(world, gate.id, standing=BEFORE)
+    world = build_cilium_world()
+    run_gate(world, gate.id, standing=BEFORE)
     for path in {request.path for request in world.sent if isinstance(request, KubeGet)}:
-        world = installed()
+        world = build_cilium_world()
         world.bodies = {path: reply}
-        outcome = decide(world, gate.id, standing=BEFORE)
+        outcome = run_gate(world, gate.id, standing=BEFORE)
         assert outcome.verdict == "UNKNOWN", (path, outcome.text)
 
 
@@ -66,7 +68,7 @@ def corrupt_one_response(world, gate, data):
         document = world.views[chosen]
     else:
         document = world.document(chosen, AT)[1]
-    text = retyped(data, json.dumps(document))
+    text = replace_random_json_value(data, json.dumps(document))
     if chosen in COMMANDS:
         world.say(OPS, COMMANDS[chosen][0], Reply(text))
     elif chosen in world.views:
@@ -79,10 +81,10 @@ def corrupt_one_response(world, gate, data):
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
 def test_gate_gives_a_verdict_for_any_response(gate, data):
-    world = installed()
-    assert decide(world, gate.id, standing=BEFORE).verdict == "PASS"
+    world = build_cilium_world()
+    assert run_gate(world, gate.id, standing=BEFORE).verdict == "PASS"
     corrupt_one_response(world, gate, data)
-    outcome = decide(world, gate.id, standing=BEFORE)
+    outcome = run_gate(world, gate.id, standing=BEFORE)
     assert outcome.verdict in {"PASS", "FAIL", "UNKNOWN"}
     assert outcome.text.isprintable()
     json.dumps(outcome.facts)

@@ -1,8 +1,8 @@
 """A helper that the tests of the Cilium and pod gates share."""
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 
 
 def expect(world, gate, verdict, *fragments, **options):
     """Run the gate and assert its verdict, and that its message contains every fragment."""
-    return decide(world, gate, **options).expect(verdict, *fragments)
+    return run_gate(world, gate, **options).expect(verdict, *fragments)

@@ -15,7 +15,7 @@ from rke2_acceptance.components.control_plane.ports import (
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.drilling import SILENT, drilled, node
+from selftests.components.drill_world import SILENT, build_drill_world, node
 from selftests.components.world import Reply
 
 HOST, ADDRESS = "rke-cp02", "10.72.0.22"
@@ -30,7 +30,7 @@ LISTEN 0      4096            [::]:9345          [::]:*
 
 
 def world(etcd="open", api="open", sockets=None):
-    world = drilled()
+    world = build_drill_world()
     world.doors = {(ADDRESS, 2379): etcd, (ADDRESS, 6443): api}
     world.say(HOST, SS, sockets or Reply(LISTENERS))
     return world
@@ -123,7 +123,7 @@ KUBELET = "/var/lib/kubelet"
     ],
 )
 def test_a_volume_forbids_the_stop(line):
-    world = drilled()
+    world = build_drill_world()
     world.say(HOST, "cat /proc/mounts", Reply(f"{ROOT}{line}\n"))
     mounted = Mounts(world.cluster, world).for_node(node())
     (finding,) = check_no_volumes_mounted(mounted)
@@ -141,7 +141,7 @@ def test_a_volume_forbids_the_stop(line):
     ],
 )
 def test_other_mounts_allow_the_stop(line):
-    world = drilled()
+    world = build_drill_world()
     world.say(HOST, "cat /proc/mounts", Reply(f"{ROOT}{line}\n"))
     assert check_no_volumes_mounted(Mounts(world.cluster, world).for_node(node())) == ()
 
@@ -153,7 +153,7 @@ def test_a_space_in_a_path_is_read():
 
 @pytest.mark.parametrize("text", ["", "x\n", "/dev/vda1 /mnt ext4 rw 0 0\n", f"{ROOT}half of\n"])
 def test_malformed_mount_list_is_inconclusive(text):
-    world = drilled()
+    world = build_drill_world()
     world.say(HOST, "cat /proc/mounts", Reply(text))
     with pytest.raises(InconclusiveError):
         Mounts(world.cluster, world).for_node(node())

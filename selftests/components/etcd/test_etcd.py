@@ -2,7 +2,7 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import (
     CPS,
     IDS,
@@ -44,8 +44,8 @@ def test_noise_on_stderr_changes_nothing():
         for command in (member_list(node), endpoint_health(node)):
             (reply,) = world.replies[node, command]
             world.say(node, command, Reply(reply.stdout, NOISE))
-    assert decide(world, "C.1").verdict == "PASS"
-    assert decide(world, "B.5").verdict == "PASS"
+    assert run_gate(world, "C.1").verdict == "PASS"
+    assert run_gate(world, "B.5").verdict == "PASS"
 
 
 @pytest.mark.parametrize(
@@ -89,21 +89,21 @@ def test_noise_on_stderr_changes_nothing():
     ],
 )
 def test_a_wrong_list_fails(members, expected_text):
-    outcome = decide(reply_on_all_servers(healthy(), listing(members)), "C.1")
+    outcome = run_gate(reply_on_all_servers(healthy(), listing(members)), "C.1")
     assert outcome.verdict == "FAIL"
     assert expected_text in outcome.text
-    assert decide(reply_on_all_servers(healthy(), listing(members)), "B.5").verdict == "FAIL"
+    assert run_gate(reply_on_all_servers(healthy(), listing(members)), "B.5").verdict == "FAIL"
 
 
 def test_a_member_with_a_generic_name_is_matched_by_address():
     members = [member("rke-cp01", name="default"), member("rke-cp02"), member("rke-cp03")]
-    assert decide(reply_on_all_servers(healthy(), listing(members)), "C.1").verdict == "PASS"
+    assert run_gate(reply_on_all_servers(healthy(), listing(members)), "C.1").verdict == "PASS"
 
 
 def test_a_shared_name_prefix_does_not_match_a_node():
     """`rke-cp01` must not own `rke-cp01-old-1a2b3c4d`."""
     odd = member("rke-cp01", name="rke-cp01-old-1a2b3c4d", peerURLs=["https://10.72.0.9:2380"])
-    outcome = decide(
+    outcome = run_gate(
         reply_on_all_servers(healthy(), listing([odd, member("rke-cp02"), member("rke-cp03")])),
         "C.1",
     )
@@ -119,7 +119,7 @@ def test_a_dead_member_still_prints_started(gate):
         world.say(node, endpoint_health(node), Reply(dead, stderr, rc=1))
     for command in (member_list("rke-cp03"), endpoint_health("rke-cp03")):
         world.say("rke-cp03", command, Reply(stderr=NOT_EXECUTED[1], rc=1))
-    outcome = decide(world, gate)
+    outcome = run_gate(world, gate)
     assert outcome.verdict == "FAIL"
     assert "rke-cp01 reports that etcd on rke-cp03 is unhealthy" in outcome.text
 
@@ -132,7 +132,7 @@ def test_two_clusters_fail(gate):
         member_list("rke-cp03"),
         Reply(listing((member(node) for node in CPS), cluster_id=222)),
     )
-    outcome = decide(world, gate)
+    outcome = run_gate(world, gate)
     assert outcome.verdict == "FAIL"
     assert "there are 2 etcd clusters" in outcome.text
 
@@ -146,14 +146,14 @@ def test_two_clusters_fail_even_if_the_third_server_is_unreachable(gate):
         Reply(listing((member(node) for node in CPS), cluster_id=222)),
     )
     world.silence("rke-cp03")
-    assert decide(world, gate).verdict == "FAIL"
+    assert run_gate(world, gate).verdict == "FAIL"
 
 
 def test_lists_that_differ_fail():
     world = healthy()
     lagging = listing([member("rke-cp01"), member("rke-cp02"), member("rke-cp03", ID=5)])
     world.say("rke-cp02", member_list("rke-cp02"), Reply(lagging))
-    outcome = decide(world, "C.1")
+    outcome = run_gate(world, "C.1")
     assert outcome.verdict == "FAIL"
     assert "the etcd member lists differ" in outcome.text
 
@@ -161,7 +161,7 @@ def test_lists_that_differ_fail():
 def test_member_order_is_ignored():
     world = healthy()
     world.say("rke-cp02", member_list("rke-cp02"), Reply(listing(member(n) for n in CPS[::-1])))
-    assert decide(world, "C.1").verdict == "PASS"
+    assert run_gate(world, "C.1").verdict == "PASS"
 
 
 @pytest.mark.parametrize("stderr", NOT_EXECUTED)
@@ -171,7 +171,7 @@ def test_a_failed_exec_is_unknown(gate, build_command, stderr):
     assert callable(build_command)
     world = healthy()
     world.say("rke-cp02", build_command("rke-cp02"), Reply(stderr=stderr, rc=1))
-    outcome = decide(world, gate)
+    outcome = run_gate(world, gate)
     assert outcome.verdict == "UNKNOWN"
     assert "rke-cp02" in outcome.text
     assert '"level"' not in outcome.text
@@ -181,7 +181,7 @@ def test_a_failed_exec_is_unknown(gate, build_command, stderr):
 def test_one_unreachable_server_is_unknown(gate):
     world = healthy()
     world.silence("rke-cp02", reason="rke-cp02: no answer within 10 s")
-    outcome = decide(world, gate)
+    outcome = run_gate(world, gate)
     assert outcome.verdict == "UNKNOWN"
     assert outcome.text == "rke-cp02: no answer within 10 s"
 
@@ -208,13 +208,13 @@ def test_one_unreachable_server_is_unknown(gate):
 def test_a_list_that_cannot_be_read_is_unknown(text):
     world = healthy()
     world.say("rke-cp01", member_list("rke-cp01"), Reply(text))
-    assert decide(world, "C.1").verdict == "UNKNOWN"
+    assert run_gate(world, "C.1").verdict == "UNKNOWN"
 
 
 def test_health_that_leaves_a_member_out_is_unknown():
     world = healthy()
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(health(CPS[:2])))
-    outcome = decide(world, "C.1")
+    outcome = run_gate(world, "C.1")
     assert outcome.verdict == "UNKNOWN"
     assert "does not include member" in outcome.text
     assert f"{IDS['rke-cp03']:x}" in outcome.text
@@ -225,7 +225,7 @@ def test_health_that_contradicts_the_exit_status_is_unknown(rc):
     world = healthy()
     text = health(CPS) if rc else health(CPS, dead=["rke-cp02"])
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(text, rc=rc))
-    assert decide(world, "C.1").verdict == "UNKNOWN"
+    assert run_gate(world, "C.1").verdict == "UNKNOWN"
 
 
 def test_an_alarm_is_unhealthy():
@@ -235,6 +235,6 @@ def test_an_alarm_is_unhealthy():
     )
     world = healthy()
     world.say("rke-cp01", endpoint_health("rke-cp01"), Reply(text, "Error: unhealthy cluster", 1))
-    outcome = decide(world, "C.1")
+    outcome = run_gate(world, "C.1")
     assert outcome.verdict == "FAIL"
     assert "NOSPACE" in outcome.text

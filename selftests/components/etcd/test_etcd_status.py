@@ -16,10 +16,10 @@ from rke2_acceptance.components.etcd.status import (
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import ParseError, Unknown
-from selftests.components.captured import like
-from selftests.components.drilling import drilled
+from selftests.components.captured import find_captures
+from selftests.components.drill_world import build_drill_world
 from selftests.components.texts import ADDRESSES, CPS, GET_NODES, IDS, items, node_object
-from selftests.components.world import Reply, endpoint, question, wetopi
+from selftests.components.world import Reply, endpoint, endpoint_status_command, wetopi
 
 
 def statuses(rows):
@@ -36,12 +36,12 @@ def failure(node):
 
 def build_status_world(**changed):
     """Return a healthy fake cluster, with the status reply of the named nodes overridden."""
-    world = drilled()
+    world = build_drill_world()
     for node in CPS:
-        world.say(node, question(node), Reply(statuses(map(endpoint, CPS))))
+        world.say(node, endpoint_status_command(node), Reply(statuses(map(endpoint, CPS))))
     for node, reply in changed.items():
         name = node.replace("_", "-")
-        world.say(name, question(name), reply)
+        world.say(name, endpoint_status_command(name), reply)
     return world
 
 
@@ -158,7 +158,7 @@ def test_a_node_that_was_not_queried_is_inconclusive():
 
 @pytest.mark.parametrize("file", ["etcd.out", "etcd-3.6.14.out"])
 def test_captured_statuses_are_parsed(file):
-    captures = like(file, r"endpoint status --cluster -w json$")
+    captures = find_captures(file, r"endpoint status --cluster -w json$")
     complete = [capture for capture in captures if capture.stdout.endswith("]\n")]
     assert complete
     for capture in complete:
@@ -168,7 +168,7 @@ def test_captured_statuses_are_parsed(file):
 
 
 def test_a_member_without_a_leader_is_parsed():
-    (capture,) = like("etcd-3.6.14.out", r"endpoint status -w json$")[:1]
+    (capture,) = find_captures("etcd-3.6.14.out", r"endpoint status -w json$")[:1]
     (status,) = parse_member_statuses(capture.stdout)
     assert (status.leader, status.is_leader, status.errors) == (
         0,
@@ -213,7 +213,7 @@ def test_the_voter_condition_must_be_true(condition, expected_text):
         item["status"]["conditions"].append(
             {"type": "EtcdIsVoter", "status": status, "reason": reason}
         )
-    world = drilled()
+    world = build_drill_world()
     world.say("rke-cp01", GET_NODES, Reply(items([item])))
     cluster = wetopi()
     registered = Nodes(cluster, world).via_kubectl()
@@ -223,7 +223,7 @@ def test_the_voter_condition_must_be_true(condition, expected_text):
 
 
 def test_a_node_that_is_not_registered_does_not_vote():
-    world = drilled()
+    world = build_drill_world()
     world.say("rke-cp01", GET_NODES, Reply(items([])))
     findings = check_etcd_voter_condition(
         Nodes(wetopi(), world).via_kubectl(), wetopi().control_planes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import (
     CPS,
     FIND_CONFIG,
@@ -17,7 +17,7 @@ from selftests.components.world import Reply, healthy
 
 @pytest.mark.parametrize("count", [1, 2, 3])
 def test_b5_records_the_servers_where_rke2_is_applied(count):
-    outcome = decide(healthy(CPS[:count]), "B.5")
+    outcome = run_gate(healthy(CPS[:count]), "B.5")
     assert outcome.verdict == "PASS", outcome.text
     assert outcome.facts == {"applied": list(CPS[:count])}
 
@@ -25,7 +25,7 @@ def test_b5_records_the_servers_where_rke2_is_applied(count):
 def test_b5_fails_where_an_applied_control_plane_has_no_voter():
     world = healthy(CPS[:1])
     world.say("rke-cp02", FIND_CONFIG, Reply("/etc/rancher/rke2/config.yaml\n"))
-    outcome = decide(world, "B.5")
+    outcome = run_gate(world, "B.5")
     assert outcome.verdict == "FAIL"
     assert "none of them on rke-cp02" in outcome.text
 
@@ -34,13 +34,13 @@ def test_b5_fails_where_a_member_is_on_a_control_plane_that_is_not_applied():
     world = healthy(CPS[:1])
     two = listing([member("rke-cp01"), member("rke-cp02")])
     world.say("rke-cp01", member_list("rke-cp01"), Reply(two))
-    outcome = decide(world, "B.5")
+    outcome = run_gate(world, "B.5")
     assert outcome.verdict == "FAIL"
     assert "rke-cp02 has an etcd member though RKE2 is not applied there" in outcome.text
 
 
 def test_b5_fails_if_rke2_was_removed_from_a_server():
-    outcome = decide(healthy(CPS[:2]), "B.5", before=frozenset(CPS))
+    outcome = run_gate(healthy(CPS[:2]), "B.5", before=frozenset(CPS))
     assert outcome.verdict == "FAIL"
     assert "rke-cp03 had RKE2 earlier" in outcome.text
 
@@ -51,7 +51,7 @@ def test_b5_fails_where_nothing_is_applied():
     for (host, command), replies in empty.replies.items():
         if host == "rke-cp01":
             world.say(host, command, *replies)
-    outcome = decide(world, "B.5")
+    outcome = run_gate(world, "B.5")
     assert outcome.verdict == "FAIL"
     assert "rke-cp01: RKE2 is not applied" in outcome.text
 
@@ -60,7 +60,7 @@ def test_b5_fails_where_nothing_is_applied():
 def test_b5_is_unknown_while_it_is_not_known_where_rke2_is_applied(count):
     world = healthy(CPS[:count])
     world.silence("rke-cp03")
-    outcome = decide(world, "B.5")
+    outcome = run_gate(world, "B.5")
     assert outcome.verdict == "UNKNOWN"
     assert "rke-cp03" in outcome.text
 
@@ -68,7 +68,7 @@ def test_b5_is_unknown_while_it_is_not_known_where_rke2_is_applied(count):
 def test_b5_counts_a_disabled_but_configured_unit_as_applied():
     world = healthy()
     world.say("rke-cp03", SHOW_SERVER, Reply(unit("rke2-server.service", UnitFileState="disabled")))
-    assert decide(world, "B.5").facts == {"applied": list(CPS)}
+    assert run_gate(world, "B.5").facts == {"applied": list(CPS)}
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def test_b5_counts_a_disabled_but_configured_unit_as_applied():
 def test_b5_is_unknown_where_the_configuration_cannot_be_looked_for(reply):
     world = healthy(CPS[:2])
     world.say("rke-cp03", FIND_CONFIG, reply)
-    assert decide(world, "B.5").verdict == "UNKNOWN"
+    assert run_gate(world, "B.5").verdict == "UNKNOWN"
 
 
 def test_a_sudo_warning_is_not_a_failure():
@@ -98,4 +98,4 @@ def test_a_sudo_warning_is_not_a_failure():
             rc=1,
         ),
     )
-    assert decide(world, "B.5").verdict == "PASS"
+    assert run_gate(world, "B.5").verdict == "PASS"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.world import healthy
 
 GATES = ("B.1", "C.2")
@@ -36,7 +36,7 @@ UNAUTHORIZED = (
 def test_readyz_responses(gate, status, body, verdict, expected_text):
     world = healthy()
     world.readyz(status, body)
-    decide(world, gate).expect(verdict, expected_text)
+    run_gate(world, gate).expect(verdict, expected_text)
 
 
 @pytest.mark.parametrize("gate", GATES)
@@ -47,12 +47,12 @@ def test_readyz_responses(gate, status, body, verdict, expected_text):
 def test_a_rejected_connection_fails(gate, reason):
     world = healthy()
     world.refuse(reason)
-    decide(world, gate).expect("FAIL", reason)
+    run_gate(world, gate).expect("FAIL", reason)
 
 
 def test_the_body_of_a_hostile_api_is_harmless_in_the_message():
     world = healthy()
     world.readyz(500, b"\x1b[2J" + b"x" * 100_000)
-    text = decide(world, "B.1").text
+    text = run_gate(world, "B.1").text
     assert "\x1b" not in text
     assert len(text) < 600

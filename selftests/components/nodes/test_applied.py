@@ -4,7 +4,7 @@ import pytest
 
 from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.secrets.encryption import get_encryption_defer_reason
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import CPS, FIND_CONFIG, SHOW_SERVER, unit
 from selftests.components.world import Reply, healthy
 
@@ -12,14 +12,14 @@ from selftests.components.world import Reply, healthy
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
 def test_only_applied_servers_are_checked(gate):
     world = healthy(CPS[:1])
-    assert decide(world, gate).verdict == "PASS"
+    assert run_gate(world, gate).verdict == "PASS"
     for node in CPS[1:]:
         assert set(world.commands(node)) == {SHOW_SERVER, FIND_CONFIG}
 
 
 @pytest.mark.parametrize("gate", ["B.7", "B.8"])
 def test_the_gate_fails_if_rke2_is_not_applied_anywhere(gate):
-    decide(healthy_but_empty(), gate).expect("FAIL", "RKE2 is not applied on any server")
+    run_gate(healthy_but_empty(), gate).expect("FAIL", "RKE2 is not applied on any server")
 
 
 def healthy_but_empty():
@@ -34,7 +34,7 @@ def healthy_but_empty():
 def test_an_unreachable_server_is_unknown(gate):
     world = healthy(CPS[:1])
     world.silence("rke-cp03", reason="rke-cp03: no answer within 10 s")
-    decide(world, gate).expect("UNKNOWN", "rke-cp03: no answer within 10 s")
+    run_gate(world, gate).expect("UNKNOWN", "rke-cp03: no answer within 10 s")
 
 
 @pytest.mark.parametrize(

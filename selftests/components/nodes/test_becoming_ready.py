@@ -6,14 +6,14 @@ from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.components.nodes.readiness import StableReadinessCheck
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.settling import check_eventually, node_ready_policy
-from selftests.components.deciding import Time, decide
-from selftests.components.joined import LIST_NODES, LONG_AGO, at, joined
+from selftests.components.gate_runner import FakeClock, run_gate
+from selftests.components.joined import LIST_NODES, LONG_AGO, at, build_joined_world
 from selftests.components.world import Reply
 
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]
 for_both_gates = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
-world = pytest.fixture(joined, name="world")
+world = pytest.fixture(build_joined_world, name="world")
 
 
 @for_both_gates
@@ -21,14 +21,14 @@ def test_the_gate_waits_for_a_node_to_become_ready(world, gate, node):
     """The node becomes Ready after nine minutes, and every response takes two seconds."""
     world.slow = 2.0
     becomes_ready(world, 540)
-    outcome = decide(world, gate, node).expect("PASS")
+    outcome = run_gate(world, gate, node).expect("PASS")
     assert 600 <= outcome.waited <= 620
 
 
 @for_both_gates
 def test_a_node_that_never_becomes_ready_fails_at_the_timeout(world, gate, node):
     world.ready(WORKER, "False", at(-3600))
-    outcome = decide(world, gate, node).expect("FAIL", waited=600)
+    outcome = run_gate(world, gate, node).expect("FAIL", waited=600)
     text = outcome.text[:400]
     assert f"{WORKER} is not Ready since 2026-11-30T11:00:00Z (False, Why: because)" in text
     assert "next: check its Cilium agent: kubectl" in text
@@ -40,14 +40,14 @@ def test_a_node_that_never_becomes_ready_fails_at_the_timeout(world, gate, node)
 def test_a_node_that_is_ready_just_in_time_is_watched_past_the_timeout(
     gate, node, when, verdict, waited
 ):
-    world = joined()
+    world = build_joined_world()
     becomes_ready(world, when)
-    decide(world, gate, node).expect(verdict, waited=waited)
+    run_gate(world, gate, node).expect(verdict, waited=waited)
 
 
 def check_with_timeout_used_up(world, poll_heartbeat):
     """Run D.5's check as if earlier gates had used up the shared timeout."""
-    time = Time()
+    time = FakeClock()
     world.clock = lambda: time.now
 
     def wait(*args, shared, within, **rest):
@@ -89,7 +89,7 @@ def test_a_flapping_node_fails(world, gate, node):
         world.ready(WORKER, "True" if up else "False", at(now // 3 * 3))
 
     world.happens = flap
-    outcome = decide(world, gate, node).expect("FAIL")
+    outcome = run_gate(world, gate, node).expect("FAIL")
     assert "it is flapping: Ready was lost" in outcome.text[:400]
 
 
@@ -97,7 +97,7 @@ def test_a_flapping_node_fails(world, gate, node):
 def test_a_node_that_flaps_between_polls_fails(world, gate, node):
     """The node is Ready at every poll, but its transition time keeps changing."""
     world.happens = lambda world, now: world.ready(WORKER, "True", at(now - 3))
-    decide(world, gate, node).expect("FAIL", f"{WORKER} has been Ready only since")
+    run_gate(world, gate, node).expect("FAIL", f"{WORKER} has been Ready only since")
 
 
 @for_both_gates
@@ -105,7 +105,7 @@ def test_a_node_that_flaps_between_polls_fails(world, gate, node):
 def test_a_recently_ready_node_is_watched_until_it_is_stable(world, gate, node, since):
     """This includes a condition with no time, or a future one after the clock was set back."""
     world.ready(WORKER, "True", None if since is None else at(since))
-    decide(world, gate, node).expect("PASS", waited=40 if since == -30 else 60)
+    run_gate(world, gate, node).expect("PASS", waited=40 if since == -30 else 60)
 
 
 @for_both_gates
@@ -120,7 +120,7 @@ def test_a_short_api_outage_during_the_wait_is_tolerated(world, gate, node):
         world.bodies = body if 40 <= now < 80 else {}
 
     world.happens = silence
-    assert decide(world, gate, node).verdict == "PASS"
+    assert run_gate(world, gate, node).verdict == "PASS"
 
 
 @for_both_gates
@@ -132,7 +132,7 @@ def test_an_api_outage_at_the_end_of_the_wait_is_unknown(world, gate, node):
         world.bodies = {LIST_NODES: timeout, f"{LIST_NODES}/{WORKER}": timeout} if now > 590 else {}
 
     world.happens = silence
-    outcome = decide(world, gate, node)
+    outcome = run_gate(world, gate, node)
     assert outcome.verdict == "UNKNOWN"
     assert "the VIP does not answer within 20 s; 600 s, 61 attempts" in outcome.text
 

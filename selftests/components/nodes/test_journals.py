@@ -21,8 +21,8 @@ from selftests.components.restore.test_journal import (
     POD,
     START,
     STARTED,
+    check_entries,
     entry,
-    judged,
     read,
 )
 from selftests.components.world import Reply
@@ -101,7 +101,7 @@ def test_a_real_shell_finds_damage_in_what_the_kubelet_rotated(tmp_path):
     command = POD.removeprefix("sudo -n ").replace("/var/log/pods", str(tmp_path))
     text = subprocess.check_output(command, shell=True, text=True)
     assert len(text) < 1_000
-    assert "different hash" in judged(etcd=text)[0]
+    assert "different hash" in check_entries(etcd=text)[0]
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_a_window_that_is_not_covered_proves_nothing(entries, expected_text):
 
 def test_a_normal_stop_and_an_empty_entry_are_not_damage():
     stop = entry('level=fatal msg="Error: context canceled"')
-    assert judged(stop, '{"__REALTIME_TIMESTAMP": "1796044820000000"}\n') == ()
+    assert check_entries(stop, '{"__REALTIME_TIMESTAMP": "1796044820000000"}\n') == ()
 
 
 def test_an_entry_without_a_message_is_empty_and_not_too_long():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import BASTION, PING, PING_OK
 from selftests.components.world import Reply, healthy
 
@@ -46,7 +46,7 @@ def statistics_reply(text, rc):
 def test_ping(reply, verdict):
     world = healthy()
     world.say(BASTION, PING, reply)
-    assert decide(world, "B.4").verdict == verdict
+    assert run_gate(world, "B.4").verdict == verdict
 
 
 def test_duplicates_are_recorded():
@@ -56,4 +56,4 @@ def test_duplicates_are_recorded():
         PING,
         statistics_reply("3 packets transmitted, 3 received, +2 duplicates, 0% packet loss", 0),
     )
-    assert decide(world, "B.4").facts["ping"]["duplicates"] == 2
+    assert run_gate(world, "B.4").facts["ping"]["duplicates"] == 2

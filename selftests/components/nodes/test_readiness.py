@@ -3,14 +3,14 @@
 import pytest
 
 from rke2_acceptance.queries.requests import ConnectionRejected, KubeGet
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.joined import (
     CLOCK,
     LIST_LEASES,
     LIST_NODES,
     NODES,
     at,
-    joined,
+    build_joined_world,
     node_object,
 )
 from selftests.components.world import AT, Reply
@@ -18,12 +18,12 @@ from selftests.components.world import AT, Reply
 WORKER = "rke-platform01"
 GATES = [("D.5", WORKER), ("D2.nodes", "")]
 for_both_gates = pytest.mark.parametrize(("gate", "node"), GATES, ids=["D.5", "D2.nodes"])
-world = pytest.fixture(joined, name="world")
+world = pytest.fixture(build_joined_world, name="world")
 
 
 @for_both_gates
 def test_a_healthy_cluster_passes_at_once(gate, node):
-    decide(joined(), gate, node).expect("PASS", waited=0.0)
+    run_gate(build_joined_world(), gate, node).expect("PASS", waited=0.0)
 
 
 @for_both_gates
@@ -48,7 +48,7 @@ def test_a_healthy_cluster_passes_at_once(gate, node):
 )
 def test_every_sign_of_an_unready_node_fails(world, gate, node, break_, expected_text):
     break_(world)
-    outcome = decide(world, gate, node).expect("FAIL", WORKER)
+    outcome = run_gate(world, gate, node).expect("FAIL", WORKER)
     assert expected_text in outcome.text[:400]
     assert "next: " in outcome.text[:400]
 
@@ -58,17 +58,17 @@ def test_a_lease_is_compared_with_the_clock_that_wrote_it(world, gate, node):
     world.ahead[WORKER] = -7200.0
     world.ready(WORKER, "True", at(-7200 - 600))
     world.renewed_ago[WORKER] = 30.0
-    assert decide(world, gate, node).verdict == "PASS"
+    assert run_gate(world, gate, node).verdict == "PASS"
     world.renewed_ago[WORKER] = 90.0
-    assert decide(world, gate, node).verdict == "FAIL"
+    assert run_gate(world, gate, node).verdict == "FAIL"
 
 
 @for_both_gates
 def test_a_lease_renewed_in_the_future_is_unknown(world, gate, node):
     world.renewed_ago[WORKER] = -30.0
-    decide(world, gate, node).expect("UNKNOWN", "chrony", waited=0.0)
+    run_gate(world, gate, node).expect("UNKNOWN", "chrony", waited=0.0)
     world.renewed_ago[WORKER] = -1.5
-    assert decide(world, gate, node).verdict == "PASS"
+    assert run_gate(world, gate, node).verdict == "PASS"
 
 
 @for_both_gates
@@ -84,14 +84,14 @@ def test_a_lease_renewed_in_the_future_is_unknown(world, gate, node):
 )
 def test_without_the_nodes_clock_it_is_unknown(world, gate, node, reply):
     world.say(WORKER, CLOCK, reply)
-    decide(world, gate, node).expect("UNKNOWN", WORKER, waited=0.0)
+    run_gate(world, gate, node).expect("UNKNOWN", WORKER, waited=0.0)
 
 
 @for_both_gates
 def test_an_unreachable_clock_does_not_hide_a_failure(world, gate, node):
     world.say(WORKER, CLOCK, Reply(silent=f"{WORKER}: no answer within 15 s"))
     world.ready(WORKER, "False")
-    assert decide(world, gate, node).verdict == "FAIL"
+    assert run_gate(world, gate, node).verdict == "FAIL"
 
 
 @for_both_gates
@@ -110,45 +110,45 @@ def test_an_unreachable_clock_does_not_hide_a_failure(world, gate, node):
 @pytest.mark.parametrize("listing", [LIST_NODES, LIST_LEASES])
 def test_an_unavailable_api_is_unknown(world, gate, node, body, listing):
     world.bodies = {listing: body, f"{listing}/{WORKER}": body}
-    decide(world, gate, node).expect("UNKNOWN", waited=0.0)
+    run_gate(world, gate, node).expect("UNKNOWN", waited=0.0)
 
 
 def test_d5_checks_only_the_given_worker(world):
     world.ready("rke-platform02", "False")
     world.say("rke-platform02", CLOCK, Reply(silent="rke-platform02: no answer within 15 s"))
-    assert decide(world, "D.5", WORKER).verdict == "PASS"
-    assert decide(world, "D2.nodes").verdict == "FAIL"
+    assert run_gate(world, "D.5", WORKER).verdict == "PASS"
+    assert run_gate(world, "D2.nodes").verdict == "FAIL"
 
 
 def test_a_foreign_node_fails_at_once(world):
     world.nodes["ubuntu"] = node_object(NODES[0])
     world.nodes["ubuntu"]["metadata"]["name"] = "ubuntu"
-    outcome = decide(world, "D2.nodes")
+    outcome = run_gate(world, "D2.nodes")
     assert (outcome.verdict, outcome.waited) == ("FAIL", 0.0)
     assert "node `ubuntu` is registered but not in the inventory" in outcome.text
 
 
 def test_an_empty_node_list_fails(world):
     world.nodes.clear()
-    outcome = decide(world, "D2.nodes").expect("FAIL")
+    outcome = run_gate(world, "D2.nodes").expect("FAIL")
     assert all(f"{name} is not registered" in outcome.text for name in NODES)
 
 
 @pytest.mark.parametrize("name", ["rke-cp02", "rke-platform03"])
 def test_a_failed_unit_fails_even_if_the_node_is_ready(world, name):
     world.unit(name, ActiveState="failed", SubState="failed")
-    outcome = decide(world, "D2.nodes").expect("FAIL")
+    outcome = run_gate(world, "D2.nodes").expect("FAIL")
     unit = "rke2-server" if name == "rke-cp02" else "rke2-agent"
     assert f"{name}: {unit}.service is loaded, failed" in outcome.text
 
 
 def test_a_unit_on_an_unreachable_node_is_unknown(world):
     world.silence("rke-cp03")
-    decide(world, "D2.nodes").expect("UNKNOWN", waited=0.0)
+    run_gate(world, "D2.nodes").expect("UNKNOWN", waited=0.0)
 
 
 def test_a_cordoned_node_is_ready(world):
     world.nodes[WORKER]["spec"]["unschedulable"] = True
     world.taint(WORKER, {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"})
-    assert decide(world, "D2.nodes").verdict == "PASS"
-    assert decide(world, "D.6", WORKER).verdict == "FAIL"
+    assert run_gate(world, "D2.nodes").verdict == "PASS"
+    assert run_gate(world, "D.6", WORKER).verdict == "FAIL"

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import CONFIG, FIND_RKE2, SED, STAT_RKE2, rke2_config
 from selftests.components.world import Reply, healthy
 
@@ -49,12 +49,12 @@ def rke2(text, node=CP):
 )
 def test_rke2_values(old, new, verdict, expected_text):
     assert old in rke2_config(CP)
-    decide(rke2(rke2_config(CP).replace(old, new, 1)), "B.8").expect(verdict, expected_text)
+    run_gate(rke2(rke2_config(CP).replace(old, new, 1)), "B.8").expect(verdict, expected_text)
 
 
 def test_the_first_server_must_not_set_server():
     world = rke2("server: https://10.72.0.20:9345\n" + rke2_config("rke-cp01"), "rke-cp01")
-    decide(world, "B.8").expect("FAIL", "expected no value on the first server")
+    run_gate(world, "B.8").expect("FAIL", "expected no value on the first server")
 
 
 @pytest.mark.parametrize(
@@ -78,12 +78,12 @@ def test_drop_ins_are_merged_in_order(drop_ins, verdict):
     world.say(CP, FIND_RKE2, Reply("".join(f"{path}\n" for path in paths)))
     for name, text in drop_ins.items():
         world.say(CP, f"{SED}{directory}/{name}", Reply(text))
-    assert decide(world, "B.8").verdict == verdict
+    assert run_gate(world, "B.8").verdict == verdict
     assert not any("rke2.yaml" in command for command in world.commands(CP))
 
 
 def test_the_content_of_invalid_yaml_is_not_shown():
-    outcome = decide(rke2("secret-thing: 'hunter2"), "B.8").expect("UNKNOWN")
+    outcome = run_gate(rke2("secret-thing: 'hunter2"), "B.8").expect("UNKNOWN")
     assert "hunter2" not in outcome.text
 
 
@@ -102,13 +102,13 @@ def test_the_content_of_invalid_yaml_is_not_shown():
 def test_config_directory_mode_and_owner(reply, verdict):
     world = healthy()
     world.say(CP, STAT_RKE2, reply)
-    assert decide(world, "B.8").verdict == verdict
+    assert run_gate(world, "B.8").verdict == verdict
 
 
 def test_an_enabled_unit_without_any_file_fails():
     world = healthy()
     world.say(CP, FIND_RKE2, Reply("/etc/rancher/rke2/rke2.yaml\n"))
-    decide(world, "B.8").expect("FAIL", "cni is not set")
+    run_gate(world, "B.8").expect("FAIL", "cni is not set")
 
 
 SECRETS = """\

@@ -2,9 +2,9 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import NO_UNIT, SHOW_KEEPALIVED, unit
-from selftests.components.world import Reply, healthy, holder
+from selftests.components.world import Reply, assign_vip, healthy
 
 KILLED = {"ActiveState": "failed", "SubState": "failed", "Result": "signal"}
 world = pytest.fixture(healthy, name="world")
@@ -27,7 +27,7 @@ world = pytest.fixture(healthy, name="world")
 def test_keepalived_states(gate, node, state, verdict, expected_text):
     world = healthy()
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **state)))
-    decide(world, gate, node).expect(verdict, expected_text)
+    run_gate(world, gate, node).expect(verdict, expected_text)
 
 
 @pytest.mark.parametrize(
@@ -47,27 +47,27 @@ def test_keepalived_states(gate, node, state, verdict, expected_text):
 )
 def test_a_unit_that_cannot_be_read_is_unknown(world, reply):
     world.say("rke-cp01", SHOW_KEEPALIVED, reply)
-    assert decide(world, "B.2").verdict == "UNKNOWN"
-    assert decide(world, "C.3", "rke-cp01").verdict == "UNKNOWN"
+    assert run_gate(world, "B.2").verdict == "UNKNOWN"
+    assert run_gate(world, "C.3", "rke-cp01").verdict == "UNKNOWN"
 
 
 def test_a_killed_keepalived_that_left_its_address_fails_everywhere(world):
-    holder(world, "rke-cp01", "rke-cp02")
+    assign_vip(world, "rke-cp01", "rke-cp02")
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **KILLED)))
-    decide(world, "C.3", "rke-cp01").expect("FAIL", "result signal", "2 nodes hold the VIP")
-    assert decide(world, "B.2").verdict == "FAIL"
+    run_gate(world, "C.3", "rke-cp01").expect("FAIL", "result signal", "2 nodes hold the VIP")
+    assert run_gate(world, "B.2").verdict == "FAIL"
 
 
 def test_a_killed_keepalived_that_still_holds_the_address_alone_fails(world):
     world.say("rke-cp01", SHOW_KEEPALIVED, Reply(unit("keepalived.service", **KILLED)))
-    assert decide(world, "B.3").verdict == "PASS"
-    assert decide(world, "C.3", "rke-cp01").verdict == "FAIL"
-    assert decide(world, "C.3", "rke-cp02").verdict == "PASS"
+    assert run_gate(world, "B.3").verdict == "PASS"
+    assert run_gate(world, "C.3", "rke-cp01").verdict == "FAIL"
+    assert run_gate(world, "C.3", "rke-cp02").verdict == "PASS"
 
 
 def test_a_stopped_keepalived_fails_even_if_another_server_is_unreachable(world):
     world.silence("rke-cp03")
     stopped = unit("keepalived.service", ActiveState="inactive", SubState="dead")
     world.say("rke-cp02", SHOW_KEEPALIVED, Reply(stopped))
-    assert decide(world, "C.3", "rke-cp02").verdict == "FAIL"
-    assert decide(world, "C.3", "rke-cp01").verdict == "UNKNOWN"
+    assert run_gate(world, "C.3", "rke-cp02").verdict == "FAIL"
+    assert run_gate(world, "C.3", "rke-cp01").verdict == "UNKNOWN"

@@ -3,8 +3,8 @@
 import pytest
 
 from selftests.components.cilium.verdicts import expect
-from selftests.components.deciding import decide
-from selftests.components.joined import NODES, joined, select
+from selftests.components.gate_runner import run_gate
+from selftests.components.joined import NODES, build_joined_world, select
 from selftests.components.world import Reply
 
 # For each gate: the name prefix of its pods, and the runbook's selector.
@@ -22,7 +22,7 @@ SINCE = "2026-11-30T11:48:02Z"
 GRACE = 300
 CRASH_LOOPING = {"restartCount": 12, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
 each_gate = pytest.mark.parametrize("gate", COMPONENTS)
-world = pytest.fixture(joined, name="world")
+world = pytest.fixture(build_joined_world, name="world")
 
 
 def condition(status, kind="Ready", **more):
@@ -30,14 +30,14 @@ def condition(status, kind="Ready", **more):
 
 
 def broken(gate, **status):
-    world = joined()
+    world = build_joined_world()
     world.pod(COMPONENTS[gate][0])["status"] |= status
     return world
 
 
 @each_gate
 def test_a_healthy_component_passes_at_once(gate):
-    outcome = decide(joined(), gate).expect("PASS", waited=0.0)
+    outcome = run_gate(build_joined_world(), gate).expect("PASS", waited=0.0)
     assert outcome.facts["pods"]
 
 
@@ -45,14 +45,14 @@ def test_a_healthy_component_passes_at_once(gate):
 def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
     """The chart lost its label, or another namespace has such a pod."""
     name, selector = COMPONENTS[gate]
-    world = joined()
+    world = build_joined_world()
     world.copy(name, f"{name}elsewhere", namespace="default")
     for pod in world.pods:
         key, value = selector.split("=")
         labels = pod["metadata"]["labels"]
         if labels.get(key) == value and pod["metadata"]["namespace"] == "kube-system":
             labels[key] = f"{value}-2"
-    outcome = decide(world, gate).expect("FAIL", waited=GRACE)
+    outcome = run_gate(world, gate).expect("FAIL", waited=GRACE)
     assert f"no pod in kube-system has the label {selector}; next: " in outcome.text[:400]
 
 
@@ -90,7 +90,7 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
 def test_a_pod_that_is_not_healthy_fails(gate, status, expected_text):
     world = broken(gate, **status)
     pod = world.pod(COMPONENTS[gate][0])
-    outcome = decide(world, gate).expect("FAIL", waited=GRACE)
+    outcome = run_gate(world, gate).expect("FAIL", waited=GRACE)
     summary = outcome.text[:400]
     assert f"pod `{pod['metadata']['name']}` on {pod['spec']['nodeName']} is " in summary
     assert expected_text in summary
@@ -164,7 +164,7 @@ def test_a_node_without_a_pod_is_named(world, gate, node):
         if not (pod["metadata"]["name"].startswith(name) and pod["spec"]["nodeName"] == node)
         or "envoy" in pod["metadata"]["name"]
     ]
-    decide(world, gate).expect("FAIL", f"no pod on {node}", waited=GRACE)
+    run_gate(world, gate).expect("FAIL", f"no pod on {node}", waited=GRACE)
 
 
 @pytest.mark.parametrize("gate", PER_NODE_GATES)
@@ -187,7 +187,7 @@ def test_a_pod_on_an_unknown_node_is_named(world, gate, node):
 )
 def test_an_invalid_pod_list_is_unknown(world, gate, body):
     world.bodies = {select(COMPONENTS[gate][1]): body}
-    decide(world, gate).expect("UNKNOWN", waited=0.0)
+    run_gate(world, gate).expect("UNKNOWN", waited=0.0)
 
 
 @each_gate

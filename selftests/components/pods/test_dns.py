@@ -8,12 +8,12 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.components.pods.dns import parse_nslookup
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.captured import captured
+from selftests.components.captured import load_captures
 
 LOOKUPS = [
     capture
     for file in ("dns.out", "dns2.out")
-    for capture in captured(file)
+    for capture in load_captures(file)
     if "nslookup" in capture.command
 ]
 # These are all the records of the DNS server that was captured.

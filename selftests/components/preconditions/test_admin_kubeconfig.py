@@ -2,13 +2,13 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.installed import (
     FIRST,
     OPS,
     READ_KUBECONFIG,
     READ_ORIGINAL,
-    installed,
+    build_cilium_world,
     kubeconfigs,
 )
 from selftests.components.preconditions.test_provisioning import LOCALE, provisioned
@@ -74,13 +74,13 @@ def test_a_kubeconfig_that_cannot_be_read(stderr, verdict):
 )
 def test_an_unreadable_server_kubeconfig_is_inconclusive(reply):
     assert provisioned(READ_ORIGINAL, reply, FIRST).verdict == "UNKNOWN"
-    world = installed()
+    world = build_cilium_world()
     world.say(FIRST, READ_ORIGINAL, reply)
     world.say(OPS, READ_KUBECONFIG, Reply(f"644 ubuntu regular file\n{BASTION_COPY}"))
-    assert decide(world, "E.0").verdict == "FAIL"
+    assert run_gate(world, "E.0").verdict == "FAIL"
 
 
 def test_the_kubeconfig_lists_every_control_plane():
-    world = installed()
+    world = build_cilium_world()
     del world.nodes["rke-cp03"]
-    decide(world, "E.0").expect("FAIL", "has no node rke-cp03")
+    run_gate(world, "E.0").expect("FAIL", "has no node rke-cp03")

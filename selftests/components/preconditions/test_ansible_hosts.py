@@ -16,7 +16,7 @@ from rke2_acceptance.components.preconditions.ansible_inventory import parse_ans
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.files import FileStat
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.damage import quick
+from selftests.components.fuzzing import quick
 from selftests.components.world import wetopi
 
 PRIVATE = FileStat(0o600, "ada", "ada", "regular file")

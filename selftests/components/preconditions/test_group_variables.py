@@ -15,7 +15,7 @@ from rke2_acceptance.components.preconditions.group_variables import (
 )
 from rke2_acceptance.inventory.cluster import GroupVars
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.damage import quick
+from selftests.components.fuzzing import quick
 from selftests.components.preconditions.git_helpers import LocalClient, get_outcome
 from selftests.components.world import wetopi
 

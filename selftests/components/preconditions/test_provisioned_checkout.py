@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.installed import (
     CHANGES,
     COMMIT,
@@ -16,7 +16,7 @@ from selftests.components.installed import (
     OPS,
     REVIEWED,
     SHALLOW,
-    installed,
+    build_cilium_world,
 )
 from selftests.components.preconditions.test_provisioning import LOCALE, provisioned
 from selftests.components.world import Reply
@@ -84,26 +84,26 @@ def test_checkout(command, reply, verdict, message):
 
 @pytest.mark.parametrize("shallow", ["true\n", "?\n"])
 def test_a_commit_missing_from_a_shallow_clone_is_inconclusive(shallow):
-    world = installed()
+    world = build_cilium_world()
     world.say(OPS, SHALLOW, Reply(shallow))
     world.say(OPS, CONTAINS, unknown_commit("d553643"))
-    assert decide(world, "E.0").verdict == "UNKNOWN"
+    assert run_gate(world, "E.0").verdict == "UNKNOWN"
 
 
 @pytest.mark.parametrize("command", [CONTAINS, REVIEWED])
 def test_missing_ancestry_in_a_shallow_clone_is_inconclusive(command):
-    world = installed()
+    world = build_cilium_world()
     world.say(OPS, SHALLOW, Reply("true\n"))
-    assert decide(world, "E.0").verdict == "PASS"
+    assert run_gate(world, "E.0").verdict == "PASS"
     world.say(OPS, command, Reply(rc=1))
-    decide(world, "E.0").expect("UNKNOWN", "fetch --unshallow")
+    run_gate(world, "E.0").expect("UNKNOWN", "fetch --unshallow")
 
 
 def test_changes_fail_even_if_skipped_files_cannot_be_listed():
-    world = installed()
+    world = build_cilium_world()
     world.say(OPS, CHANGES, Reply(" M ansible/x.yml\n"))
     world.say(OPS, HIDDEN, Reply(silent="ops01: no answer within 15 s"))
-    assert decide(world, "E.0").verdict == "FAIL"
+    assert run_gate(world, "E.0").verdict == "FAIL"
 
 
 def test_a_long_list_of_changes_is_truncated():
@@ -114,11 +114,11 @@ def test_a_long_list_of_changes_is_truncated():
 
 
 def test_without_a_commit_in_the_inventory_the_key_is_named():
-    world = installed()
+    world = build_cilium_world()
     world.cluster = replace(world.cluster, commits={})
     for command in (NAMED, CONTAINS):
         world.say(OPS, command.replace("d553643", "HEAD"), *world.replies.pop((OPS, command)))
-    outcome = decide(world, "E.0")
+    outcome = run_gate(world, "E.0")
     assert (outcome.verdict, "commits: {infrastructure" in outcome.text) == ("UNKNOWN", True)
     world.say(OPS, CHANGES, Reply(" M ansible/x.yml\n"))
-    assert decide(world, "E.0").verdict == "FAIL"
+    assert run_gate(world, "E.0").verdict == "FAIL"

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.queries.requests import WORKSTATION
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.installed import (
     ANSIBLE,
     CILIUM,
@@ -19,8 +19,8 @@ from selftests.components.installed import (
     OPS,
     STAT_HOSTS,
     SUM_HOSTS,
-    installed,
-    own_digest,
+    build_cilium_world,
+    build_workstation_digest_command,
 )
 from selftests.components.world import Reply
 
@@ -29,10 +29,10 @@ LOCALE = "bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n
 
 
 def provisioned(command, reply, host=OPS):
-    world = installed()
+    world = build_cilium_world()
     assert (host, command) in world.replies
     world.say(host, command, reply)
-    return decide(world, "E.0")
+    return run_gate(world, "E.0")
 
 
 @pytest.mark.parametrize(
@@ -73,10 +73,10 @@ def test_tool_versions(command, reply, verdict, message):
 
 @pytest.mark.parametrize("version", ["v2.17.0", "v4.0.1"])
 def test_helm_is_v3_whatever_is_pinned(version):
-    world = installed()
+    world = build_cilium_world()
     world.cluster = replace(world.cluster, versions={})
     world.say(OPS, HELM, Reply(f"{version}+gabc\n"))
-    decide(world, "E.0").expect("FAIL", "needs Helm v3")
+    run_gate(world, "E.0").expect("FAIL", "needs Helm v3")
 
 
 @pytest.mark.parametrize(
@@ -108,10 +108,10 @@ def test_rendered_inventory(reply, verdict, message):
     ],
 )  # fmt: skip
 def test_how_the_inventory_got_there_is_recorded(on_bastion, on_workstation, origin):
-    world = installed()
+    world = build_cilium_world()
     world.say(OPS, SUM_HOSTS, on_bastion)
-    world.say(WORKSTATION, own_digest(), on_workstation)
-    outcome = decide(world, "E.0").expect("PASS")
+    world.say(WORKSTATION, build_workstation_digest_command(), on_workstation)
+    outcome = run_gate(world, "E.0").expect("PASS")
     facts = outcome.facts["provisioning"]
     assert origin in facts["hosts.json"]["how it got there"]
     assert facts["hosts.json"]["changed"] == "2026-08-30T03:10:00Z"

@@ -23,7 +23,7 @@ from rke2_acceptance.components.preconditions.proxmox import (
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.queries.results import ParseError, Unknown
-from selftests.components.damage import quick
+from selftests.components.fuzzing import quick
 from selftests.components.world import wetopi
 
 AT = datetime(2026, 8, 30, 12, 0, tzinfo=UTC)

@@ -9,7 +9,7 @@ from rke2_acceptance.components.preconditions.ssh_jump import (
     JumpHostError,
     parse_jump_host,
 )
-from selftests.components.damage import quick
+from selftests.components.fuzzing import quick
 
 OPS = JumpHost("ubuntu", "192.0.2.1", None)
 FORWARD = "ssh -i /opt/key -o IdentitiesOnly=yes -W %h:%p ubuntu@192.0.2.1"

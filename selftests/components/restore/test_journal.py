@@ -12,7 +12,7 @@ from rke2_acceptance.components.restore.journal import check_journal_clean
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.components import k3s
-from selftests.components.drilling import drilled, node
+from selftests.components.drill_world import build_drill_world, node
 from selftests.components.texts import unit
 from selftests.components.world import Reply, wetopi
 from selftests.drills.test_drill_units import SHOW_SERVICES
@@ -47,7 +47,7 @@ ETCD = '2026-11-30T13:24:00.123456789Z stderr F {"level":"info","msg":"ready"}\n
 
 
 def read(*entries, etcd=None, restarts=0, journal=None):
-    world = drilled()
+    world = build_drill_world()
     server = unit("rke2-server.service", NRestarts=str(restarts))
     world.say(HOST, SHOW_SERVICES, Reply(unit("keepalived.service") + "\n" + server))
     world.say(HOST, JOURNAL, journal or Reply("".join(f"{item}\n" for item in entries)))
@@ -56,7 +56,7 @@ def read(*entries, etcd=None, restarts=0, journal=None):
     return Journals(world.cluster, world).for_node(node(), START)
 
 
-def judged(*entries, etcd="", restarts=0):
+def check_entries(*entries, etcd="", restarts=0):
     journal = read(STARTED, *entries, etcd=Reply(ETCD + etcd), restarts=restarts)
     return check_journal_clean(journal, LIMITS, 0)
 
@@ -74,7 +74,7 @@ def judged(*entries, etcd="", restarts=0):
     ],
 )
 def test_lines_below_error_level_pass(line):
-    assert judged(entry(line, at=599)) == ()
+    assert check_entries(entry(line, at=599)) == ()
 
 
 TRANSIENT_ERRORS = [
@@ -89,15 +89,15 @@ TRANSIENT_ERRORS = [
 
 @pytest.mark.parametrize("line", TRANSIENT_ERRORS)
 def test_error_that_stopped_passes(line):
-    assert judged(*(entry(line, at) for at in (20, 30, 40))) == ()
-    assert judged(etcd=ETCD.replace('{"level":"info","msg":"ready"}', line)) == ()
+    assert check_entries(*(entry(line, at) for at in (20, 30, 40))) == ()
+    assert check_entries(etcd=ETCD.replace('{"level":"info","msg":"ready"}', line)) == ()
 
 
 @pytest.mark.parametrize("line", TRANSIENT_ERRORS)
 @pytest.mark.parametrize("times", [1, 3])
 def test_recent_error_is_inconclusive_and_counted(line, times):
     with pytest.raises(InconclusiveError) as raised:
-        judged(*(entry(line, 590 + n) for n in range(times)))
+        check_entries(*(entry(line, 590 + n) for n in range(times)))
     text = str(raised.value)
     assert text.startswith("rke-cp02: rke2-server still logs an error, ")
     assert ("once" if times == 1 else "3 times") in text
@@ -107,7 +107,7 @@ def test_recent_error_is_inconclusive_and_counted(line, times):
 def test_errors_that_differ_only_in_numbers_are_one_kind():
     lines = [entry(logged("error", f"error ID {n}: 10.72.0.{n}:{n}"), 599) for n in range(100, 105)]
     with pytest.raises(InconclusiveError, match="5 times"):
-        judged(*lines)
+        check_entries(*lines)
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_errors_that_differ_only_in_numbers_are_one_kind():
 )
 @pytest.mark.parametrize("at", [15, 599])
 def test_corruption_fails_whenever_it_was_logged(line, expected_text, at):
-    (finding,) = judged(entry(line, at))
+    (finding,) = check_entries(entry(line, at))
     assert finding.startswith("rke-cp02: rke2-server: ")
     assert expected_text in finding
     assert "STOP" in finding
@@ -151,34 +151,36 @@ def test_corruption_fails_whenever_it_was_logged(line, expected_text, at):
     ],
 )
 def test_damage_in_etcd_s_own_log_is_a_failure(line):
-    (finding,) = judged(etcd=f"2026-11-30T13:25:00Z stdout F {line}\n")
+    (finding,) = check_entries(etcd=f"2026-11-30T13:25:00Z stdout F {line}\n")
     assert finding.startswith("rke-cp02: etcd: ")
 
 
 def test_crash_in_invalid_utf8_fails():
     message = list(b"panic: \xff\xfe")
-    assert judged(entry(message))
+    assert check_entries(entry(message))
 
 
 def test_lines_before_the_drill_are_ignored():
-    assert judged(etcd="2026-11-30T13:00:00Z stderr F panic: old\n") == ()
+    assert check_entries(etcd="2026-11-30T13:00:00Z stderr F panic: old\n") == ()
 
 
 @pytest.mark.parametrize(("at", "fails"), [(100, False), (129, False), (131, True)])
 def test_persisting_may_fail_for_two_minutes_after_the_start(at, fails):
-    assert bool(judged(entry(logged("warning", "failed to start persisting x"), at))) is fails
+    assert (
+        bool(check_entries(entry(logged("warning", "failed to start persisting x"), at))) is fails
+    )
 
 
 def test_the_two_minutes_restart_with_each_start():
     second = {"_SYSTEMD_INVOCATION_ID": "two"}
     persisting = logged("info", "failed to start persisting x")
-    assert judged(entry("start", 400, **second), entry(persisting, 450, **second)) == ()
-    (finding,) = judged(entry("start", 400, **second), entry(persisting, 530, **second))
+    assert check_entries(entry("start", 400, **second), entry(persisting, 450, **second)) == ()
+    (finding,) = check_entries(entry("start", 400, **second), entry(persisting, 530, **second))
     assert "130 s after its start" in finding
 
 
 def test_a_restart_by_systemd_is_a_failure():
-    (finding,) = judged(restarts=2)
+    (finding,) = check_entries(restarts=2)
     assert "NRestarts is 2, it was 0" in finding
 
 
@@ -233,7 +235,7 @@ def test_a_clean_restore_as_it_was_captured():
         line.split(" ", 2)[2] for line in map(str.strip, table.splitlines()) if ".." in line[:30]
     ]
     assert len(lines) > 25
-    assert judged(*(entry(line, 60) for line in lines)) == ()
+    assert check_entries(*(entry(line, 60) for line in lines)) == ()
 
 
 @pytest.mark.parametrize(
@@ -251,7 +253,7 @@ def test_captured_damage(piece):
     ]
     assert lines
     for line in lines:
-        assert judged(entry(line)), line
+        assert check_entries(entry(line)), line
 
 
 def test_quiet_period_is_configurable():
@@ -263,5 +265,5 @@ def test_quiet_period_is_configurable():
 
 @given(st.text(max_size=60))
 def test_hostile_lines_stay_harmless(text):
-    findings = judged(entry(logged("error", f"the db {text} is damaged \x1b[2J")))
+    findings = check_entries(entry(logged("error", f"the db {text} is damaged \x1b[2J")))
     assert all(finding.isprintable() for finding in findings)

@@ -9,7 +9,7 @@ from rke2_acceptance.components.restore.workloads_before_restore import (
     check_only_control_planes,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from selftests.components.drilling import drilled, node
+from selftests.components.drill_world import build_drill_world, node
 from selftests.components.texts import CPS, KUBECTL, items, node_object
 from selftests.components.world import Reply
 
@@ -23,7 +23,7 @@ NO_TYPE = 'error: the server doesn\'t have a resource type "ciliumnodes"\n'
 BUILT_IN = ("default", "kube-node-lease", "kube-public", "kube-system")
 
 
-def thing(kind, name, namespace="", **more):
+def kube_object(kind, name, namespace="", **more):
     metadata = {"name": name} | ({"namespace": namespace} if namespace else {})
     return {"kind": kind, "metadata": metadata} | more
 
@@ -31,15 +31,15 @@ def thing(kind, name, namespace="", **more):
 def daemonset(name, *directories):
     volumes = [{"name": "v", "hostPath": {"path": directory}} for directory in directories]
     template = {"spec": {"volumes": [*volumes, {"name": "c", "configMap": {}}]}}
-    return thing("DaemonSet", name, "kube-system", spec={"template": template})
+    return kube_object("DaemonSet", name, "kube-system", spec={"template": template})
 
 
 def namespaces(*names):
-    return items(thing("Namespace", name) for name in names)
+    return items(kube_object("Namespace", name) for name in names)
 
 
 def world(**replies):
-    world = drilled()
+    world = build_drill_world()
     for command, reply in {
         NODES: Reply(items(node_object(name) for name in CPS)),
         DAEMONSETS: Reply(items([daemonset("rke2-traefik", "/var/log")])),
@@ -83,17 +83,17 @@ def test_empty_ciliumnode_list_passes():
         ("DAEMONSETS", items([daemonset("x", "/opt/cni")]), "a CNI is installed"),
         (
             "CILIUM",
-            items([thing("CiliumNode", "rke-cp01")]),
+            items([kube_object("CiliumNode", "rke-cp01")]),
             "CiliumNode objects exist: `CiliumNode rke-cp01`",
         ),
         (
             "VOLUMES",
-            items([thing("PersistentVolume", "pvc-1")]),
+            items([kube_object("PersistentVolume", "pvc-1")]),
             "storage in use: `PersistentVolume pvc-1`",
         ),
         (
             "VOLUMES",
-            items([thing("PersistentVolumeClaim", "data", "app")]),
+            items([kube_object("PersistentVolumeClaim", "data", "app")]),
             "PersistentVolumeClaim app/data",
         ),
         ("NAMESPACES", namespaces(*BUILT_IN, "argocd"), "namespaces beyond RKE2's own: `argocd`"),

@@ -19,7 +19,7 @@ from rke2_acceptance.components.restore.server_setup import (
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import Unknown
-from selftests.components.drilling import node
+from selftests.components.drill_world import node
 from selftests.components.world import wetopi
 
 HOST = "rke-cp01"

@@ -12,7 +12,7 @@ from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import ApiGet, HostCommand
-from selftests.components.drilling import context_in
+from selftests.components.drill_world import build_drill_context
 from selftests.components.world import healthy, wetopi
 
 LIMIT = 300.0
@@ -27,7 +27,7 @@ class QuorumHarness:
         self.state = RestoreState()
         self.steps = []
         assert world.cluster.limits.p1_max_age == LIMIT
-        self.context = context_in(world, "F6-2", self._log)
+        self.context = build_drill_context(world, "F6-2", self._log)
 
     def _log(self, title, /, **fields):
         self.steps.append((title, fields["state"], fields["why"]))

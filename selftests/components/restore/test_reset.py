@@ -19,7 +19,7 @@ from rke2_acceptance.components.restore.reset import (
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.log_lines import parse_log_line
 from selftests.components import k3s
-from selftests.components.drilling import drilled, node
+from selftests.components.drill_world import build_drill_world, node
 from selftests.components.world import Reply
 from selftests.drills.test_drill_units import shown
 
@@ -55,7 +55,7 @@ UNIT_STATES = {
 def query_reset(rc, output, result="exit-code"):
     load, active, sub, unit_result = UNIT_STATES.get(rc, ("loaded", "failed", "failed", result))
     status = str(rc) if isinstance(rc, int) else "0"
-    world = drilled()
+    world = build_drill_world()
     text = shown(UNIT, load, active, sub, Result=unit_result, ExecMainStatus=status)
     world.say(HOST, SHOW, Reply(text))
     world.say(HOST, TAIL, output)

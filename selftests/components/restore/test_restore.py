@@ -29,7 +29,7 @@ from rke2_acceptance.drills.units import parse_server_services
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.results import Unknown
-from selftests.components.drilling import drilled, node
+from selftests.components.drill_world import build_drill_world, node
 from selftests.components.texts import ADDRESSES, CPS, GET_PODS, KUBECTL, items, pod_object, unit
 from selftests.components.world import Reply, wetopi
 
@@ -53,13 +53,13 @@ def marker(uid="u1", name=NAME):
 
 
 def query_marker(reply):
-    world = drilled()
+    world = build_drill_world()
     world.say(HOST, GET, reply)
     return Markers(world.cluster, world).marker(node(), RUN, 1)
 
 
 def test_a_marker_is_made_read_and_removed_by_name():
-    world = drilled()
+    world = build_drill_world()
     request = markers.build_create_marker_command(world.cluster, node(), RUN, 1)
     assert request.command == CREATE
     world.say(HOST, CREATE, Reply(config_map()))
@@ -263,7 +263,7 @@ SANDBOXES = [
 
 
 def compare_with_runtime(pods, sandboxes):
-    world = drilled()
+    world = build_drill_world()
     world.say("rke-cp01", GET_PODS, Reply(items(pods)))
     world.say(HOST, CRICTL, Reply(json.dumps({"items": sandboxes})))
     running = ContainerRuntime(world.cluster, world).pod_sandboxes(node())
@@ -305,7 +305,7 @@ def test_empty_runtime_is_inconclusive():
 
 @pytest.mark.parametrize("text", ["{}", '{"items": 7}', '{"items": [{}]}', "[]", ""])
 def test_malformed_sandbox_list_is_inconclusive(text):
-    world = drilled()
+    world = build_drill_world()
     world.say(HOST, CRICTL, Reply(text))
     with pytest.raises(InconclusiveError):
         ContainerRuntime(world.cluster, world).pod_sandboxes(node())

@@ -32,7 +32,7 @@ from rke2_acceptance.inventory.cluster import Vm
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.files import FileStat
 from rke2_acceptance.queries.requests import HostCommand
-from selftests.components.world import Reply, answer, wetopi
+from selftests.components.world import Reply, build_result, wetopi
 
 BASE, NODE = "pre-addons-fase6", "rke-cp01"
 NAME = f"{BASE}-{NODE}-1796044509"
@@ -244,5 +244,5 @@ def test_nothing_is_left_in_tmp():
 
 def test_snapshot_also_saved_to_s3_counts_once():
     reply = Reply(stderr='level=info msg="Snapshot pre-rke-cp01-1788059400 saved."\n' * 2)
-    output = answer(HostCommand("rke-cp01", "save", 1), reply)
+    output = build_result(HostCommand("rke-cp01", "save", 1), reply)
     assert parse_save_output(output, "rke-cp01", "pre").names == ("pre-rke-cp01-1788059400",)

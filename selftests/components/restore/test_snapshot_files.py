@@ -15,7 +15,7 @@ from rke2_acceptance.components.restore.snapshot.files import (
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.files import parse_sha256sum, quote_path
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.drilling import drilled, node
+from selftests.components.drill_world import build_drill_world, node
 from selftests.components.world import Reply
 
 DIRECTORY = "/var/lib/rancher/rke2/server/db/snapshots"
@@ -28,7 +28,7 @@ OD = "\n".join("".join(f" {byte:02x}" for byte in TRAILER[start : start + 16]) f
 
 
 def query_file(host="rke-cp01", sudo="sudo -n ", path=PATH, **changed):
-    world = drilled()
+    world = build_drill_world()
     replies = {
         "stat": (f"{sudo}stat -c '%F %s %Y' {path}", Reply("regular file 544 1796044509\n")),
         "whole": (f"{sudo}sha256sum {path}", Reply(f"{FILE_SHA256}  {path}\n")),
@@ -115,7 +115,7 @@ def test_any_text_parses_or_raises_parse_error(text):
 
 
 def test_free_space_leftovers_and_modes():
-    world = drilled()
+    world = build_drill_world()
     files = SnapshotFiles(world.cluster, world)
     world.say("wetopi-ops01", "df -B1 --output=avail ~/rke2-snapshots", Reply("Avail\n7\n"))
     assert files.free_bytes("wetopi-ops01", "~/rke2-snapshots") == 7

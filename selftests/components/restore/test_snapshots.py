@@ -23,7 +23,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.queries.results import ParseError
 from selftests.components import k3s
-from selftests.components.drilling import drilled, node
+from selftests.components.drill_world import build_drill_world, node
 from selftests.components.world import Reply
 
 AT = datetime(2026, 11, 30, tzinfo=UTC)
@@ -112,7 +112,7 @@ def test_any_name_is_read(name):
 
 
 def test_saving_is_one_command_on_the_first_control_plane():
-    world = drilled()
+    world = build_drill_world()
     request = build_save_command(world.cluster)
     assert (request.host, request.command) == ("rke-cp01", SAVE)
     assert request.limit == world.cluster.limits.snapshot_save
@@ -126,7 +126,7 @@ def test_saving_is_one_command_on_the_first_control_plane():
 
 
 def query_snapshots(reply):
-    world = drilled()
+    world = build_drill_world()
     world.say("rke-cp01", LIST, reply)
     return Snapshots(world.cluster, world).on_node(node("rke-cp01"))
 

@@ -16,7 +16,7 @@ from rke2_acceptance.components.secrets.encryption import (
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import ParseError
 from selftests.components import k3s
-from selftests.components.drilling import drilled
+from selftests.components.drill_world import build_drill_world
 from selftests.components.texts import CPS, GET_NODES, items, node_object
 from selftests.components.world import Reply, wetopi
 
@@ -55,7 +55,7 @@ def annotated(**hashes):
 
 
 def world(nodes=None, **changed):
-    world = drilled()
+    world = build_drill_world()
     for name in CPS:
         world.say(name, STATUS, changed.get(name.replace("-", "_"), status()))
     world.say("rke-cp01", GET_NODES, nodes or annotated())

@@ -2,9 +2,9 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import CAT_CHECK, CHECK, CURL, GETENT, RUN_CHECK, SCRIPT, STAT_CHECK
-from selftests.components.world import Reply, configured, healthy
+from selftests.components.world import Reply, healthy, with_keepalived_change
 
 CP = "rke-cp02"
 NO_FILE = "No such file or directory\n"
@@ -62,27 +62,27 @@ DOUBLING = "A0=xxxxxxxxxx\n" + "".join(f"A{n + 1}=$A{n}$A{n}\n" for n in range(6
 def test_the_check_script(command, reply, verdict, expected_text):
     world = healthy()
     world.say(CP, command, reply)
-    decide(world, "B.7").expect(verdict, expected_text)
+    run_gate(world, "B.7").expect(verdict, expected_text)
 
 
 def test_failing_script_on_an_unready_server_is_inconclusive():
     world = healthy()
     world.say(CP, CURL, Reply("\n000", rc=7))
     world.say(CP, RUN_CHECK, Reply(rc=1))
-    decide(world, "B.7").expect("UNKNOWN", "the local API is not ready")
+    run_gate(world, "B.7").expect("UNKNOWN", "the local API is not ready")
 
 
 @pytest.mark.parametrize("mode", ["777 root root", "755 ubuntu root", "644 root root"])
 def test_a_script_that_others_can_change_is_never_run(mode):
     world = healthy()
     world.say(CP, STAT_CHECK, Reply(f"{mode} regular file\n"))
-    assert decide(world, "B.7").verdict == "FAIL"
+    assert run_gate(world, "B.7").verdict == "FAIL"
     assert RUN_CHECK not in world.commands(CP)
 
 
 def test_only_the_designed_script_is_ever_run():
-    world = configured(CP, '"/etc/keepalived/check_rke2_api.sh"', '"/bin/rm -rf /"')
-    assert decide(world, "B.7").verdict == "FAIL"
+    world = with_keepalived_change(CP, '"/etc/keepalived/check_rke2_api.sh"', '"/bin/rm -rf /"')
+    assert run_gate(world, "B.7").verdict == "FAIL"
     assert not any("/bin/rm" in command for command in world.commands(CP))
 
 
@@ -99,11 +99,11 @@ def test_only_the_designed_script_is_ever_run():
     ],
 )  # fmt: skip
 def test_the_script_runs_as_keepalived_would_run_it(users, getent, run, verdict):
-    world = configured(CP, "    script_user root\n", users)
+    world = with_keepalived_change(CP, "    script_user root\n", users)
     world.say(CP, GETENT, getent)
     if run:
         world.say(CP, run, Reply())
-    decide(world, "B.7").expect(verdict)
+    run_gate(world, "B.7").expect(verdict)
     read = {CAT_CHECK, STAT_CHECK}
     executed = [
         command for command in world.commands(CP) if command.endswith(CHECK) and command not in read
@@ -112,13 +112,13 @@ def test_the_script_runs_as_keepalived_would_run_it(users, getent, run, verdict)
 
 
 def test_a_user_that_cannot_read_the_key_fails():
-    world = configured(CP, "script_user root", "script_user probe")
+    world = with_keepalived_change(CP, "script_user root", "script_user probe")
     refused = Reply(stderr="curl: (58) could not load PEM client certificate\n", rc=58)
     world.say(CP, f"sudo -n -u probe {CHECK}", refused)
-    decide(world, "B.7").expect("FAIL", "run as probe exits with status 58")
+    run_gate(world, "B.7").expect("FAIL", "run as probe exits with status 58")
 
 
 def test_the_blocks_own_user_wins():
-    world = configured(CP, "    interval 2\n", "    interval 2\n    user probe\n")
+    world = with_keepalived_change(CP, "    interval 2\n", "    interval 2\n    user probe\n")
     world.say(CP, f"sudo -n -u probe {CHECK}", Reply(rc=1))
-    assert decide(world, "B.7").verdict == "FAIL"
+    assert run_gate(world, "B.7").verdict == "FAIL"

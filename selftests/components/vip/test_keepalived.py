@@ -2,9 +2,9 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import CAT_CONF, conf
-from selftests.components.world import Reply, configured, healthy
+from selftests.components.world import Reply, healthy, with_keepalived_change
 
 CP = "rke-cp02"
 SECOND = "vrrp_instance VI_0 {\nvirtual_ipaddress {\n10.72.0.20\n}\n}\nvrrp_instance VI_1 {"
@@ -40,7 +40,7 @@ NO_FILE = "No such file or directory\n"
     ],
 )
 def test_a_configuration_that_differs_fails(old, new, expected_text):
-    outcome = decide(configured(CP, old, new), "B.7").expect("FAIL")
+    outcome = run_gate(with_keepalived_change(CP, old, new), "B.7").expect("FAIL")
     assert outcome.text.startswith(f"{CP}: ")
     assert expected_text in outcome.text
 
@@ -61,7 +61,7 @@ def test_a_configuration_that_differs_fails(old, new, expected_text):
     ],
 )
 def test_a_configuration_that_means_the_same_passes(old, new):
-    decide(configured(CP, old, new), "B.7").expect("PASS")
+    run_gate(with_keepalived_change(CP, old, new), "B.7").expect("PASS")
 
 
 @pytest.mark.parametrize(
@@ -85,21 +85,21 @@ def test_a_configuration_that_means_the_same_passes(old, new):
     ],
 )
 def test_a_configuration_that_is_not_understood_is_unknown(old, new):
-    outcome = decide(configured(CP, old, new), "B.7").expect("UNKNOWN")
+    outcome = run_gate(with_keepalived_change(CP, old, new), "B.7").expect("UNKNOWN")
     assert outcome.text.startswith(f"{CP}: ")
 
 
 def test_a_known_difference_fails_though_another_cannot_be_read():
-    world = configured(CP, "priority 100", "priority high")
+    world = with_keepalived_change(CP, "priority 100", "priority high")
     world.say("rke-cp03", CAT_CONF, Reply(conf("rke-cp03").replace("fall 3", "fall 4")))
-    outcome = decide(world, "B.7").expect("FAIL")
+    outcome = run_gate(world, "B.7").expect("FAIL")
     assert outcome.text.startswith("rke-cp03: ")
 
 
 def test_a_missing_configuration_fails():
     world = healthy()
     world.say(CP, CAT_CONF, Reply(stderr=f"cat: /etc/keepalived/keepalived.conf: {NO_FILE}", rc=1))
-    decide(world, "B.7").expect("FAIL", f"{CP}: there is no keepalived.conf")
+    run_gate(world, "B.7").expect("FAIL", f"{CP}: there is no keepalived.conf")
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_a_missing_configuration_fails():
 def test_a_configuration_that_cannot_be_read_is_unknown(reply):
     world = healthy()
     world.say(CP, CAT_CONF, reply)
-    assert decide(world, "B.7").verdict == "UNKNOWN"
+    assert run_gate(world, "B.7").verdict == "UNKNOWN"
 
 
 CONF_D = "sudo -n find /etc/keepalived/conf.d -maxdepth 1 -name '*.conf'"
@@ -143,19 +143,21 @@ def test_included_files_are_read_in_order_and_relative_to_their_includer():
     )
     inner = "sudo -n cat /etc/keepalived/conf.d/inner"
     world.say(CP, inner, Reply("# nothing\n"))
-    assert decide(world, "B.7").verdict == "PASS"
+    assert run_gate(world, "B.7").verdict == "PASS"
     world.say(CP, inner, Reply("nopreempt\n"))
-    assert decide(world, "B.7").verdict == "FAIL"
+    assert run_gate(world, "B.7").verdict == "FAIL"
 
 
 def test_include_without_matches_is_ignored():
-    world = configured(CP, "global_defs {", "include conf.d/*.conf\ninclude extra\nglobal_defs {")
+    world = with_keepalived_change(
+        CP, "global_defs {", "include conf.d/*.conf\ninclude extra\nglobal_defs {"
+    )
     world.say(CP, CONF_D, Reply(stderr=f"find: '/etc/keepalived/conf.d': {NO_FILE}", rc=1))
     absent = Reply(stderr=f"cat: /etc/keepalived/extra: {NO_FILE}", rc=1)
     world.say(CP, "sudo -n cat /etc/keepalived/extra", absent)
-    assert decide(world, "B.7").verdict == "PASS"
+    assert run_gate(world, "B.7").verdict == "PASS"
 
 
 def test_recursive_include_is_inconclusive():
-    world = configured(CP, "global_defs {", "include keepalived.conf\nglobal_defs {")
-    assert decide(world, "B.7").verdict == "UNKNOWN"
+    world = with_keepalived_change(CP, "global_defs {", "include keepalived.conf\nglobal_defs {")
+    assert run_gate(world, "B.7").verdict == "UNKNOWN"

@@ -2,9 +2,9 @@
 
 import pytest
 
-from selftests.components.deciding import decide
+from selftests.components.gate_runner import run_gate
 from selftests.components.texts import ADDRS, CPS, CURL, FIND_CONFIG, SHOW_SERVER, VIP, unit
-from selftests.components.world import Reply, healthy, held, holder
+from selftests.components.world import Reply, assign_vip, build_addresses_reply, healthy
 
 REFUSED = Reply("\n000", rc=7)
 world = pytest.fixture(healthy, name="world")
@@ -12,7 +12,7 @@ world = pytest.fixture(healthy, name="world")
 
 def run_both_gates(world):
     """Run B.3 and C.3, assert that their verdicts agree, and return the outcome of B.3."""
-    verdicts = decide(world, "B.3"), decide(world, "C.3", "rke-cp03")
+    verdicts = run_gate(world, "B.3"), run_gate(world, "C.3", "rke-cp03")
     assert verdicts[0].verdict == verdicts[1].verdict
     return verdicts[0]
 
@@ -29,33 +29,35 @@ def run_both_gates(world):
     ],
 )
 def test_holders(world, holders, verdict, expected_text):
-    holder(world, *holders)
+    assign_vip(world, *holders)
     run_both_gates(world).expect(verdict, expected_text)
 
 
 def test_the_decoy_address_is_not_the_vip(world):
-    world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.200/32", "10.72.0.201/32"))
+    world.say(
+        "rke-cp01", ADDRS, build_addresses_reply("rke-cp01", "10.72.0.200/32", "10.72.0.201/32")
+    )
     assert run_both_gates(world).verdict == "FAIL"
 
 
 @pytest.mark.parametrize("where", ["eth1", "lo0", "keepalived.51"])
 def test_the_vip_counts_on_any_interface(world, where):
-    world.say("rke-cp02", ADDRS, held("rke-cp02", VIP, interface=where))
+    world.say("rke-cp02", ADDRS, build_addresses_reply("rke-cp02", VIP, interface=where))
     run_both_gates(world).expect("FAIL", f"rke-cp02  10.72.0.20/23 on {where}")
 
 
 def test_a_wrong_prefix_is_held_and_recorded(world):
-    world.say("rke-cp01", ADDRS, held("rke-cp01", "10.72.0.20/32"))
-    outcome = decide(world, "B.3").expect("PASS")
+    world.say("rke-cp01", ADDRS, build_addresses_reply("rke-cp01", "10.72.0.20/32"))
+    outcome = run_gate(world, "B.3").expect("PASS")
     assert outcome.facts == {"vip": ["rke-cp01: 10.72.0.20/32 on eth0"]}
 
 
 def test_server_without_a_ready_api_must_release_the_vip(world):
     world.say("rke-cp01", CURL, REFUSED)
     run_both_gates(world).expect("FAIL", "while its own API is not ready (refused)")
-    holder(world, "rke-cp02")
+    assign_vip(world, "rke-cp02")
     assert run_both_gates(world).verdict == "PASS"
-    holder(world, "rke-cp03")
+    assign_vip(world, "rke-cp03")
     assert run_both_gates(world).verdict == "FAIL"
 
 
@@ -88,7 +90,7 @@ def test_server_without_a_ready_api_must_release_the_vip(world):
 )
 def test_readiness_of_the_better_control_plane(world, reply, ready):
     """The second server may hold the VIP only if the first is known not to be ready."""
-    holder(world, "rke-cp02")
+    assign_vip(world, "rke-cp02")
     world.say("rke-cp01", CURL, reply)
     assert run_both_gates(world).verdict == ("UNKNOWN" if ready is None else "PASS")
 
@@ -100,21 +102,21 @@ def test_unknown_api_of_a_lower_priority_server_is_ignored(world):
 
 def test_unreachable_server_is_unknown_and_named(world):
     world.silence("rke-cp03")
-    decide(world, "B.3").expect("UNKNOWN", "rke-cp03")
+    run_gate(world, "B.3").expect("UNKNOWN", "rke-cp03")
 
 
 def test_two_holders_fail_although_the_third_server_is_unreachable(world):
-    holder(world, "rke-cp01", "rke-cp02")
+    assign_vip(world, "rke-cp01", "rke-cp02")
     world.silence("rke-cp03")
-    for outcome in (decide(world, "B.3"), decide(world, "C.3", "rke-cp03")):
+    for outcome in (run_gate(world, "B.3"), run_gate(world, "C.3", "rke-cp03")):
         assert outcome.verdict == "FAIL"
         assert "2 nodes hold the VIP" in outcome.text
 
 
 def test_no_holder_with_an_unreachable_server_is_unknown(world):
-    holder(world)
+    assign_vip(world)
     world.silence("rke-cp02")
-    assert decide(world, "B.3").verdict == "UNKNOWN"
+    assert run_gate(world, "B.3").verdict == "UNKNOWN"
 
 
 @pytest.mark.parametrize(
@@ -138,7 +140,7 @@ def test_output_without_addresses_is_unknown(world, reply):
 
 
 def test_no_api_and_no_holder_anywhere_fails(world):
-    holder(world)
+    assign_vip(world)
     for node in CPS:
         world.say(node, CURL, REFUSED)
     assert run_both_gates(world).verdict == "FAIL"
@@ -146,9 +148,9 @@ def test_no_api_and_no_holder_anywhere_fails(world):
 
 def test_where_rke2_is_not_applied_no_api_is_ready():
     world = healthy(["rke-cp02"])
-    assert decide(world, "B.3").verdict == "PASS"
-    holder(world, "rke-cp01")
-    decide(world, "B.3").expect("FAIL", "RKE2 is not applied there")
+    assert run_gate(world, "B.3").verdict == "PASS"
+    assign_vip(world, "rke-cp01")
+    run_gate(world, "B.3").expect("FAIL", "RKE2 is not applied there")
 
 
 @pytest.mark.parametrize("applied_by", ["unit", "file"])
@@ -158,27 +160,32 @@ def test_applied_server_that_cannot_be_queried_is_unknown(applied_by):
         world.say("rke-cp01", SHOW_SERVER, Reply(unit("rke2-server.service")))
     else:
         world.say("rke-cp01", FIND_CONFIG, Reply("/etc/rancher/rke2/config.yaml\n"))
-    assert decide(world, "B.3").verdict == "UNKNOWN"
+    assert run_gate(world, "B.3").verdict == "UNKNOWN"
 
 
 def test_the_vip_may_be_moving_for_the_runbooks_ten_seconds(world):
-    away, back = held("rke-cp01"), held("rke-cp01", VIP)
+    away, back = build_addresses_reply("rke-cp01"), build_addresses_reply("rke-cp01", VIP)
     world.say("rke-cp01", ADDRS, away, away, away, back)
-    outcome = decide(world, "B.3").expect("PASS")
+    outcome = run_gate(world, "B.3").expect("PASS")
     assert 0 < outcome.waited - world.cluster.limits.vip_holds <= world.cluster.limits.vip_settle
     world = healthy()
     world.say("rke-cp01", ADDRS, *[away] * 40, back)
-    decide(world, "B.3").expect("FAIL", waited=world.cluster.limits.vip_settle)
+    run_gate(world, "B.3").expect("FAIL", waited=world.cluster.limits.vip_settle)
 
 
 def test_connection_lost_during_the_wait_is_unknown(world):
-    world.say("rke-cp01", ADDRS, held("rke-cp01"), Reply(silent="rke-cp01: the link is gone"))
-    decide(world, "B.3").expect("UNKNOWN", "the link is gone")
+    world.say(
+        "rke-cp01",
+        ADDRS,
+        build_addresses_reply("rke-cp01"),
+        Reply(silent="rke-cp01: the link is gone"),
+    )
+    run_gate(world, "B.3").expect("UNKNOWN", "the link is gone")
 
 
 def test_finding_for_two_holders_has_all_its_fields(world):
-    holder(world, "rke-cp01", "rke-cp02")
-    (finding,) = decide(world, "B.3").text.findings
+    assign_vip(world, "rke-cp01", "rke-cp02")
+    (finding,) = run_gate(world, "B.3").text.findings
     assert (finding.observed, finding.expected) == ("2 nodes hold the VIP 10.72.0.20", "expected 1")
     assert finding.where == "rke-cp01, rke-cp02"
     assert finding.details == (

@@ -25,7 +25,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.nodes import parse_nodes
 from rke2_acceptance.queries.kube.pod import OwnerReference
 from rke2_acceptance.queries.kube.pods import parse_pods
-from selftests.components.captured import like
+from selftests.components.captured import find_captures
 from selftests.components.texts import items, node_object, pod_object
 from selftests.components.world import wetopi
 
@@ -143,7 +143,7 @@ def run(lines, *, active="failed", result="exit-code", status=1):
 
 
 def captured(command):
-    capture = like("kube-1.36.3.out", command)[-1]
+    capture = find_captures("kube-1.36.3.out", command)[-1]
     return capture.stdout + capture.stderr
 
 
@@ -217,7 +217,7 @@ def test_a_pod_that_left_after_all_is_not_blamed():
 def test_a_bare_pod_that_kubectl_refuses_is_named():
     refused = captured("drain rke-platform01 ").replace("evicted", "")
     capture = next(
-        item for item in like("kube-1.36.3.out", "drain") if "no controller" in item.stderr
+        item for item in find_captures("kube-1.36.3.out", "drain") if "no controller" in item.stderr
     )
     blocker, summary = check_drain_succeeded(run(refused + capture.stderr), NODE, [WEB], [])
     assert "(use --force to override): default/bare" in blocker

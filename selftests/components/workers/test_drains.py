@@ -12,7 +12,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.pod import OwnerReference
 from rke2_acceptance.queries.kube.pods import parse_pods
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.drilling import drilled
+from selftests.components.drill_world import build_drill_world
 from selftests.components.restore.test_journal import entry
 from selftests.components.texts import items, pod_object
 from selftests.components.world import Reply
@@ -26,7 +26,7 @@ POD = replace(
 
 
 def test_unit_and_own_lines_of_a_drain_are_read():
-    world = drilled()
+    world = build_drill_world()
     state = shown(
         f"{UNIT}.service", "loaded", "active", "exited", Result="success", ExecMainStatus="0"
     )

@@ -23,7 +23,7 @@ from rke2_acceptance.queries.host.machine import MachineIdentity, parse_boot_id
 from rke2_acceptance.queries.host.units import parse_unit
 from rke2_acceptance.queries.kube.nodes import parse_nodes
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.drilling import drilled
+from selftests.components.drill_world import build_drill_world
 from selftests.components.texts import items, node_object, unit
 from selftests.components.world import Reply, wetopi
 from selftests.drills.test_drill_units import shown
@@ -130,7 +130,7 @@ def test_an_agent_that_would_not_start_forbids_the_drill(state, passes):
 
 
 def test_boot_id_and_unit_are_queried_together():
-    world = drilled()
+    world = build_drill_world()
     show = (
         f"systemctl show -p Id,LoadState,ActiveState,SubState,Result,ExecMainStatus {UNIT}.service"
     )

@@ -2,8 +2,15 @@
 
 import pytest
 
-from selftests.components.deciding import decide
-from selftests.components.joined import CP_TAINT, LIST_NODES, STAT_KUBECONFIG, WORKERS, joined, show
+from selftests.components.gate_runner import run_gate
+from selftests.components.joined import (
+    CP_TAINT,
+    LIST_NODES,
+    STAT_KUBECONFIG,
+    WORKERS,
+    build_joined_world,
+    show,
+)
 from selftests.components.world import Reply
 
 WORKER = "rke-platform02"
@@ -14,7 +21,7 @@ CLUSTER_WIDE = ("D.2", "D.3", "D2.labels")
 
 @pytest.mark.parametrize("gate", [*PER_WORKER, *CLUSTER_WIDE])
 def test_a_healthy_cluster_passes_at_once(gate):
-    outcome = decide(joined(), gate, WORKER if gate in PER_WORKER else "")
+    outcome = run_gate(build_joined_world(), gate, WORKER if gate in PER_WORKER else "")
     assert (outcome.verdict, outcome.waited) == ("PASS", 0.0), outcome.text
 
 
@@ -30,9 +37,9 @@ def test_a_healthy_cluster_passes_at_once(gate):
     ],
 )
 def test_failed_api_request_is_unknown(gate, body):
-    world = joined()
+    world = build_joined_world()
     world.bodies = {LIST_NODES: body, f"{LIST_NODES}/{WORKER}": body}
-    outcome = decide(world, gate, WORKER if gate in PER_WORKER else "")
+    outcome = run_gate(world, gate, WORKER if gate in PER_WORKER else "")
     assert (outcome.verdict, outcome.waited) == ("UNKNOWN", 0.0)
 
 
@@ -50,16 +57,16 @@ def test_failed_api_request_is_unknown(gate, body):
     ],
 )
 def test_the_address_is_the_inventorys(addresses, verdict, waited):
-    world = joined()
+    world = build_joined_world()
     world.nodes[WORKER]["status"]["addresses"] = [
         {"type": "InternalIP", "address": address} for address in addresses
     ] + [{"type": "ExternalIP", "address": "192.0.2.1"}]
-    outcome = decide(world, "D.1", WORKER)
+    outcome = run_gate(world, "D.1", WORKER)
     assert (outcome.verdict, outcome.waited) == (verdict, waited), outcome.text
 
 
 def test_a_worker_that_is_late_is_waited_for():
-    world = joined()
+    world = build_joined_world()
     late = world.nodes.pop(WORKER)
     world.unit(WORKER, ActiveState="activating", SubState="start")
 
@@ -69,15 +76,15 @@ def test_a_worker_that_is_late_is_waited_for():
             world.unit(WORKER)
 
     world.happens = arrive
-    outcome = decide(world, "D.1", WORKER)
+    outcome = run_gate(world, "D.1", WORKER)
     assert (outcome.verdict, outcome.waited) == ("PASS", 580), outcome.text
 
 
 @pytest.mark.parametrize("name", ["rke-platform2", "RKE-PLATFORM02", "rke-platform02.local"])
 def test_a_worker_under_another_name_is_not_registered(name):
-    world = joined()
+    world = build_joined_world()
     world.nodes[name] = world.nodes.pop(WORKER)
-    outcome = decide(world, "D.1", WORKER)
+    outcome = run_gate(world, "D.1", WORKER)
     assert (outcome.verdict, outcome.waited) == ("FAIL", 600)
     assert "rke-platform02 is not registered under that name" in outcome.text[:400]
     assert "for 10.72.0.42 under another name" in outcome.text[:400]
@@ -93,17 +100,17 @@ def test_a_worker_under_another_name_is_not_registered(name):
     ],
 )
 def test_the_agent_must_be_active(reply, verdict, waited):
-    world = joined()
+    world = build_joined_world()
     world.unit(WORKER, **reply)
-    outcome = decide(world, "D.1", WORKER)
+    outcome = run_gate(world, "D.1", WORKER)
     assert (outcome.verdict, outcome.waited) == (verdict, waited), outcome.text
     assert "rke2-agent.service" in outcome.text[:400]
 
 
 def test_unreachable_agent_is_unknown():
-    world = joined()
+    world = build_joined_world()
     world.say(WORKER, show(WORKER), Reply(silent=f"{WORKER}: no answer within 15 s"))
-    assert decide(world, "D.1", WORKER).verdict == "UNKNOWN"
+    assert run_gate(world, "D.1", WORKER).verdict == "UNKNOWN"
 
 
 @pytest.mark.parametrize("gate", ["D.2", "D2.labels"])
@@ -124,11 +131,11 @@ def test_unreachable_agent_is_unknown():
     ],
 )
 def test_the_label_is_exact_and_on_exactly_the_workers(gate, name, labels, verdict):
-    world = joined()
+    world = build_joined_world()
     if name == "foreign":
         world.nodes[name] = {"metadata": {"name": name}}
     world.nodes[name]["metadata"]["labels"] = labels
-    outcome = decide(world, gate)
+    outcome = run_gate(world, gate)
     assert outcome.verdict == verdict, outcome.text
     if verdict == "FAIL":
         assert name in outcome.text
@@ -136,11 +143,11 @@ def test_the_label_is_exact_and_on_exactly_the_workers(gate, name, labels, verdi
 
 @pytest.mark.parametrize("gate", ["D.2", "D2.labels"])
 def test_a_worker_that_is_missing_has_no_label(gate):
-    world = joined()
+    world = build_joined_world()
     del world.nodes[WORKER]
-    assert decide(world, gate).verdict == "FAIL"
+    assert run_gate(world, gate).verdict == "FAIL"
     world.nodes.clear()
-    assert decide(world, gate).verdict == "FAIL"
+    assert run_gate(world, gate).verdict == "FAIL"
 
 
 OTHER = {"key": "CriticalAddonsOnly", "value": "true", "effect": "NoExecute"}
@@ -162,9 +169,9 @@ OTHER = {"key": "CriticalAddonsOnly", "value": "true", "effect": "NoExecute"}
     ],
 )
 def test_the_taint_is_exact_and_on_each_control_plane(taints, verdict):
-    world = joined()
+    world = build_joined_world()
     world.taint("rke-cp03", *taints)
-    outcome = decide(world, "D.3")
+    outcome = run_gate(world, "D.3")
     assert outcome.verdict == verdict, outcome.text
     if verdict == "FAIL":
         assert "rke-cp03 lacks the taint node-role.kubernetes.io/control-plane=true" in (
@@ -173,9 +180,9 @@ def test_the_taint_is_exact_and_on_each_control_plane(taints, verdict):
 
 
 def test_a_control_plane_that_is_missing_has_no_taint():
-    world = joined()
+    world = build_joined_world()
     del world.nodes["rke-cp01"]
-    assert decide(world, "D.3").verdict == "FAIL"
+    assert run_gate(world, "D.3").verdict == "FAIL"
 
 
 @pytest.mark.parametrize(
@@ -206,12 +213,12 @@ def test_a_control_plane_that_is_missing_has_no_taint():
     ],
 )
 def test_kubeconfig_must_be_private_to_root(reply, verdict):
-    world = joined()
+    world = build_joined_world()
     world.say(WORKER, STAT_KUBECONFIG, reply)
-    outcome = decide(world, "D.4", WORKER)
+    outcome = run_gate(world, "D.4", WORKER)
     assert outcome.verdict == verdict, outcome.text
     assert WORKER in outcome.text or verdict == "PASS"
-    assert decide(world, "D.4", WORKERS[0]).verdict == "PASS"
+    assert run_gate(world, "D.4", WORKERS[0]).verdict == "PASS"
 
 
 @pytest.mark.parametrize(
@@ -223,9 +230,9 @@ def test_kubeconfig_must_be_private_to_root(reply, verdict):
     ],
 )
 def test_permanent_taint_fails_and_temporary_taint_passes(taint):
-    world = joined()
+    world = build_joined_world()
     world.taint(WORKER, taint)
-    outcome = decide(world, "D.6", WORKER)
+    outcome = run_gate(world, "D.6", WORKER)
     assert (outcome.verdict, outcome.waited) == ("FAIL", 600)
     assert f"{WORKER} has the taint {taint['key']}" in outcome.text[:400]
 
@@ -233,20 +240,20 @@ def test_permanent_taint_fails_and_temporary_taint_passes(taint):
         world.taint(WORKER, *([taint] if now < 500 else []))
 
     world.happens = remove_taint_later
-    outcome = decide(world, "D.6", WORKER)
+    outcome = run_gate(world, "D.6", WORKER)
     assert (outcome.verdict, outcome.waited) == ("PASS", 500)
 
 
 def test_taint_on_another_node_is_ignored():
-    world = joined()
+    world = build_joined_world()
     world.taint("rke-platform03", {"key": "x", "effect": "NoSchedule"})
-    assert decide(world, "D.6", WORKER).verdict == "PASS"
+    assert run_gate(world, "D.6", WORKER).verdict == "PASS"
 
 
 def test_missing_worker_fails_the_taint_check():
-    world = joined()
+    world = build_joined_world()
     del world.nodes[WORKER]
-    assert decide(world, "D.6", WORKER).verdict == "FAIL"
+    assert run_gate(world, "D.6", WORKER).verdict == "FAIL"
 
 
 @pytest.mark.parametrize(
@@ -258,8 +265,8 @@ def test_missing_worker_fails_the_taint_check():
     ],
 )
 def test_hostile_text_is_harmless(gate, change):
-    world = joined()
+    world = build_joined_world()
     change(world)
-    outcome = decide(world, gate, WORKER if gate in PER_WORKER else "")
+    outcome = run_gate(world, gate, WORKER if gate in PER_WORKER else "")
     assert outcome.verdict == "FAIL"
     assert outcome.text.isprintable()

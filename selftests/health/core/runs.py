@@ -7,7 +7,7 @@ from datetime import timedelta
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
-from selftests.applylog.story import AT, IDENTITY, Story
+from selftests.applylog.log_builder import AT, IDENTITY, LogBuilder
 from selftests.components.world import wetopi
 
 
@@ -16,7 +16,9 @@ class Runs:
 
     def __init__(self, **inventory):
         self.cluster = replace(wetopi(), **inventory)
-        self.story = Story().add(LineKind.RUN_START, cluster="lab", mode="lab", operator="test")
+        self.story = LogBuilder().add(
+            LineKind.RUN_START, cluster="lab", mode="lab", operator="test"
+        )
         self.log, self.running = self.story.log, []
 
     def check(self, check, body, *, hours=0.0, identity=IDENTITY):

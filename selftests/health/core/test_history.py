@@ -7,7 +7,7 @@ import pytest
 
 from rke2_acceptance.applylog.health.history import HealthHistory
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, get_findings
-from selftests.applylog.story import AT, IDENTITY, OTHER
+from selftests.applylog.log_builder import AT, IDENTITY, OTHER_IDENTITY
 from selftests.health.core.runs import Runs
 
 FULL = Finding("H11.disk", "rke-cp01", "/ is 100 % full")
@@ -73,7 +73,7 @@ def test_a_drill_excuses_one_election_but_no_restart_of_a_unit():
 def test_another_cluster_has_its_own_counters():
     runs = Runs()
     growth(runs, 0, 0)
-    assert growth(runs, 1, 60, identity=OTHER) == 0
+    assert growth(runs, 1, 60, identity=OTHER_IDENTITY) == 0
 
 
 def test_the_baseline_is_about_a_day_old_and_the_history_is_bounded():

@@ -6,7 +6,7 @@ from rke2_acceptance.applylog.health.results import Finding, Level, Measurement
 from rke2_acceptance.report import run_summary
 from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.health.values import format_number
-from selftests.applylog.story import AT
+from selftests.applylog.log_builder import AT
 from selftests.health.core.runs import Runs
 
 MARKUP = "<script>document.title='changed'</script>" + "x" * 200

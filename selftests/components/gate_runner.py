@@ -25,7 +25,7 @@ FILES = (
 
 
 @dataclass
-class Decided:
+class GateOutcome:
     verdict: str
     text: str = ""
     facts: dict[str, Any] = field(default_factory=dict)
@@ -40,7 +40,7 @@ class Decided:
 
 
 @cache
-def bodies():
+def load_gate_functions():
     """Return each gate's test function, by gate ID."""
     functions = {}
     for file in FILES:
@@ -52,7 +52,7 @@ def bodies():
     return functions
 
 
-class Time:
+class FakeClock:
     """A fake clock that advances only when `sleep` is called."""
 
     now = 0.0
@@ -61,13 +61,13 @@ class Time:
         self.now += seconds
 
 
-def decide(world, gate, node="", before=frozenset(), standing=None):
+def run_gate(world, gate, node="", before=frozenset(), standing=None):
     """Run the gate and return its outcome: PASS, FAIL or UNKNOWN, as the session would.
 
     Any other exception propagates.
     """
     world.forget()
-    time, facts = Time(), dict[str, Any]()
+    time, facts = FakeClock(), dict[str, Any]()
     world.clock = lambda: time.now
 
     def wait(*args, shared="", **limits):
@@ -80,7 +80,7 @@ def decide(world, gate, node="", before=frozenset(), standing=None):
         "record": facts.__setitem__,
         "applied_before": before,
         "current_verdicts": standing or {},
-        "statement": nobody_states_it,
+        "statement": raise_not_attested,
         **{
             fixture_name: get_observer_class(fixture_name)(world.cluster, world)
             for fixture_name in OBSERVERS
@@ -88,22 +88,22 @@ def decide(world, gate, node="", before=frozenset(), standing=None):
     }
     if node:
         fixtures["node"] = world.cluster.node(node)
-    body = bodies()[gate]
+    body = load_gate_functions()[gate]
     try:
         body(**{name: fixtures[name] for name in inspect.signature(body).parameters})
     except AssertionError as error:
-        return Decided("FAIL", str(error), facts, time.now)
+        return GateOutcome("FAIL", str(error), facts, time.now)
     except InconclusiveError as error:
-        return Decided("UNKNOWN", str(error), facts, time.now)
-    return Decided("PASS", get_gate(gate).title, facts, time.now)
+        return GateOutcome("UNKNOWN", str(error), facts, time.now)
+    return GateOutcome("PASS", get_gate(gate).title, facts, time.now)
 
 
-def nobody_states_it():
+def raise_not_attested():
     """Stand in for the `statement` fixture when no attestation was given."""
     raise InconclusiveError("nobody has stated it")
 
 
-def observations_used(world, gate, node, monkeypatch):
+def record_queries_used(world, gate, node, monkeypatch):
     """Run the gate and return the queries that it calls directly, as `fixture.query`."""
     fixture_names = {get_observer_class(name): name for name in OBSERVERS}
     used = set()
@@ -120,11 +120,11 @@ def observations_used(world, gate, node, monkeypatch):
             call_stack.pop()
 
     monkeypatch.setattr(BoundQueryMethod, "__call__", record_call)
-    decide(world, gate, node)
+    run_gate(world, gate, node)
     return used
 
 
-def named_by(gate):
+def list_declared_queries(gate):
     """Return the queries that the phase's batch prefetches for the gate, as `fixture.query`."""
     fixture_names = {get_observer_class(name): name for name in OBSERVERS}
     return {
@@ -133,7 +133,7 @@ def named_by(gate):
     }
 
 
-def verdict_of(judge):
+def get_check_verdict(judge):
     """Run a single check and return its verdict: PASS, FAIL or UNKNOWN."""
     try:
         findings = judge()

@@ -6,15 +6,15 @@ import pytest
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import KubeChange
-from selftests.sandbox.cluster import RUN, Api, running
+from selftests.sandbox.fake_api import RUN, FakeApi, as_running
 
-SPACE = f"rke2-acceptance-dns-{RUN.lower()}"
+NAMESPACE = f"rke2-acceptance-dns-{RUN.lower()}"
 POD = f"rke2-dns-check-{RUN.lower()}"
-MAKE = f"make Namespace {SPACE}"
-REMOVE = f"remove Namespace {SPACE}"
+CREATE_STEP = f"make Namespace {NAMESPACE}"
+REMOVE_STEP = f"remove Namespace {NAMESPACE}"
 
 
-def begin(api):
+def start_sandbox(api):
     """Return a started sandbox with one idle pod."""
     sandbox = api.trial()
     sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
@@ -38,9 +38,9 @@ def posted(api):
 
 
 def test_every_object_has_the_labels_and_the_name_of_its_run():
-    api = Api()
-    sandbox = begin(api)
-    assert [manifest["metadata"]["name"] for manifest in posted(api)] == [SPACE, POD]
+    api = FakeApi()
+    sandbox = start_sandbox(api)
+    assert [manifest["metadata"]["name"] for manifest in posted(api)] == [NAMESPACE, POD]
     for manifest in posted(api):
         labels = manifest["metadata"]["labels"]
         assert labels["app.kubernetes.io/managed-by"] == "rke2-acceptance"
@@ -50,7 +50,7 @@ def test_every_object_has_the_labels_and_the_name_of_its_run():
 
 
 def test_nothing_is_created_if_the_api_is_unreachable():
-    api = Api(silent=(f"GET /api/v1/namespaces/{SPACE}",))
+    api = FakeApi(silent=(f"GET /api/v1/namespaces/{NAMESPACE}",))
     sandbox = api.trial()
     with pytest.raises(InconclusiveError):
         sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
@@ -61,8 +61,8 @@ def test_nothing_is_created_if_the_api_is_unreachable():
 
 
 def test_a_pod_has_limits_no_privileges_and_a_deadline():
-    api = Api()
-    begin(api)
+    api = FakeApi()
+    start_sandbox(api)
     spec = posted(api)[1]["spec"]
     assert spec["restartPolicy"] == "Never"
     assert spec["automountServiceAccountToken"] is False
@@ -78,7 +78,7 @@ def test_a_pod_has_limits_no_privileges_and_a_deadline():
 
 
 def test_each_step_is_in_the_log_before_it_is_sent():
-    api = Api()
+    api = FakeApi()
     steps = []
     sandbox = api.trial()
     write = sandbox.log
@@ -91,18 +91,18 @@ def test_each_step_is_in_the_log_before_it_is_sent():
     sandbox.log = log
     sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
     sandbox.clean_up()
-    assert [title for title, _ in steps] == [MAKE, f"make Pod {POD}", REMOVE]
+    assert [title for title, _ in steps] == [CREATE_STEP, f"make Pod {POD}", REMOVE_STEP]
     for title, index in steps:
         verb = "DELETE" if title.startswith("remove") else "POST"
         assert api.lines[index].startswith(verb), title
     assert all("command" in entry for entry in api.log if entry["state"] == "sending")
-    assert api.states(MAKE) == ["sending", "done"]
-    assert api.states(REMOVE) == ["sending", "done"]
+    assert api.states(CREATE_STEP) == ["sending", "done"]
+    assert api.states(REMOVE_STEP) == ["sending", "done"]
 
 
 def test_a_broken_log_prevents_creation_but_not_removal():
-    api = Api()
-    sandbox = begin(api)
+    api = FakeApi()
+    sandbox = start_sandbox(api)
     api.log_breaks = True
     with pytest.raises(
         InconclusiveError, match="not created because the apply log is not writable"
@@ -114,13 +114,13 @@ def test_a_broken_log_prevents_creation_but_not_removal():
 
 
 def test_an_unused_sandbox_sends_no_requests():
-    api = Api()
+    api = FakeApi()
     api.trial().clean_up()
     assert api.sent == []
 
 
 def test_an_image_that_is_missing_from_the_inventory_is_reported():
-    api = Api()
+    api = FakeApi()
     with pytest.raises(InconclusiveError, match="`images:` has no key `nginx`"):
         api.trial().build_idle_pod_spec("web", "nginx")
 
@@ -138,7 +138,7 @@ def test_an_image_that_is_missing_from_the_inventory_is_reported():
     ],
 )
 def test_a_failed_start_is_inconclusive_and_is_cleaned_up(failure, expected):
-    api = Api(**failure)
+    api = FakeApi(**failure)
     sandbox = api.trial()
     with pytest.raises(InconclusiveError, match=expected):
         sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
@@ -147,7 +147,7 @@ def test_a_failed_start_is_inconclusive_and_is_cleaned_up(failure, expected):
 
 
 def test_pods_are_waited_for_until_they_are_ready():
-    api = Api(becomes=lambda pod: running(pod) if api.now > 200 else pod)
+    api = FakeApi(becomes=lambda pod: as_running(pod) if api.now > 200 else pod)
     wait_until_ready(api)
     assert 200 < api.now < 203
 
@@ -157,7 +157,7 @@ def stuck(reason, message=""):
 
     def becomes(pod):
         state = {"waiting": {"reason": reason, "message": message}}
-        item = running(pod)
+        item = as_running(pod)
         item["status"] = {
             "phase": "Pending",
             "startTime": "x",
@@ -183,11 +183,11 @@ def test_ready_containers_do_not_make_a_pod_ready(conditions, expected):
     """When a node dies, its containers stay ready in the API but the pod's condition does not."""
 
     def becomes(pod):
-        item = running(pod)
+        item = as_running(pod)
         item["status"]["conditions"] = conditions
         return item
 
-    api = Api(becomes=becomes)
+    api = FakeApi(becomes=becomes)
     with pytest.raises(InconclusiveError) as raised:
         wait_until_ready(api)
     assert "is not Ready (on `rke-platform01`, " in str(raised.value)
@@ -196,7 +196,7 @@ def test_ready_containers_do_not_make_a_pod_ready(conditions, expected):
 
 @pytest.mark.parametrize("reason", ["ErrImagePull", "ImagePullBackOff", "InvalidImageName"])
 def test_an_image_pull_error_names_the_image_and_the_node(reason):
-    api = Api(becomes=stuck(reason, "dial tcp: i/o timeout"), warns=("first", "pull failed"))
+    api = FakeApi(becomes=stuck(reason, "dial tcp: i/o timeout"), warns=("first", "pull failed"))
     with pytest.raises(InconclusiveError) as raised:
         wait_until_ready(api)
     for part in (
@@ -212,11 +212,11 @@ def test_an_image_pull_error_names_the_image_and_the_node(reason):
 
 def test_a_pod_that_has_ended_is_not_waited_for():
     def becomes(pod):
-        return running(pod) | {
+        return as_running(pod) | {
             "status": {"phase": "Failed", "reason": "Evicted", "message": "full"}
         }
 
-    api = Api(becomes=becomes)
+    api = FakeApi(becomes=becomes)
     with pytest.raises(InconclusiveError, match="it has terminated: Failed, `Evicted`, `full`"):
         wait_until_ready(api)
     assert api.now < 5

@@ -13,7 +13,7 @@ SILENT = "silent"
 
 
 @dataclass
-class Drilled(World):
+class DrillWorld(World):
     """A fake cluster that answers TCP probes.
 
     Attributes:
@@ -34,15 +34,15 @@ class Drilled(World):
         return ConnectionRejected(request, port_state, AT, 0.01)
 
 
-def drilled():
-    return Drilled(wetopi())
+def build_drill_world():
+    return DrillWorld(wetopi())
 
 
 def node(name="rke-cp02"):
     return wetopi().node(name)
 
 
-def context_in(world, gate, log):
+def build_drill_context(world, gate, log):
     """Return an authorized drill context that queries this fake cluster and discards messages."""
     authorization = Authorization("Ana", frozenset({gate}), datetime.now(UTC), 60.0, "id", "op")
     callbacks = dict.fromkeys(("pending", "say", "deviate", "note"), lambda *_: None)

@@ -7,13 +7,13 @@ from rke2_acceptance.queries.requests import CommandResult, HostCommand
 AT = datetime(2026, 12, 1, 4, 0, tzinfo=UTC)
 
 
-def output(request, capture):
+def build_command_result(request, capture):
     """Return the capture as the result of the request."""
     stdout, stderr = capture.stdout.encode(), capture.stderr.encode()
     return CommandResult(request, capture.rc, stdout, stderr, AT, 0.1)
 
 
-class Answering:
+class CaptureClient:
     """A client that replies to a command with the capture of its longest matching prefix."""
 
     def __init__(self, captures):
@@ -30,4 +30,4 @@ class Answering:
     def _answer(self, request):
         assert isinstance(request, HostCommand)
         prefixes = [prefix for prefix in self._captures if request.command.startswith(prefix)]
-        return output(request, self._captures[max(prefixes, key=len)])
+        return build_command_result(request, self._captures[max(prefixes, key=len)])

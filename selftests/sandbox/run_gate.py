@@ -11,7 +11,7 @@ from selftests.project.tree import ROOT
 
 
 @cache
-def module():
+def load_pod_gates():
     """Import and return the module with the D2 pod gates."""
     spec = importlib.util.spec_from_file_location("d2_pods", ROOT / "tests" / "d2" / "test_pods.py")
     assert spec is not None
@@ -21,11 +21,11 @@ def module():
     return loaded
 
 
-def decide(api, gate):
+def run_gate(api, gate):
     """Run a gate against the fake API, clean up, and return its verdict, message and facts."""
     (body,) = (
         function
-        for name, function in vars(module()).items()
+        for name, function in vars(load_pod_gates()).items()
         if name.startswith("test_") and any(mark.args == (gate,) for mark in function.pytestmark)
     )
     sandbox, facts = api.trial(gate), dict[str, Any]()

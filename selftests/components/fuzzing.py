@@ -33,37 +33,40 @@ PIECES = st.sampled_from(
 quick = settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 
 
-def damaged(data, text):
+def corrupt_text(data, text):
     """Return the text with a random piece replaced by other characters."""
     start = data.draw(st.integers(0, len(text)))
     end = data.draw(st.integers(start, min(len(text), start + 20)))
     return text[:start] + data.draw(PIECES | st.text(max_size=4)) + text[end:]
 
 
-def retyped(data, text):
+def replace_random_json_value(data, text):
     """Return the JSON text with one random value replaced by an arbitrary value."""
     document = json.loads(text)
-    path = data.draw(st.sampled_from(places(document)))
-    return json.dumps(replaced(document, path, data.draw(VALUES)))
+    path = data.draw(st.sampled_from(list_json_paths(document)))
+    return json.dumps(replace_at_path(document, path, data.draw(VALUES)))
 
 
-def places(value, path=()):
+def list_json_paths(value, path=()):
     """Return the path to every value in a JSON document."""
     listed = enumerate(value) if isinstance(value, list) else ()
     inner = value.items() if isinstance(value, dict) else listed
-    return [path, *(deeper for key, child in inner for deeper in places(child, (*path, key)))]
+    return [
+        path,
+        *(deeper for key, child in inner for deeper in list_json_paths(child, (*path, key))),
+    ]
 
 
-def replaced(value, path, new):
+def replace_at_path(value, path, new):
     """Return a copy of the document with the value at the path replaced."""
     if not path:
         return new
     copy = value.copy()
-    copy[path[0]] = replaced(value[path[0]], path[1:], new)
+    copy[path[0]] = replace_at_path(value[path[0]], path[1:], new)
     return copy
 
 
-class AnyAnswer:
+class ParserFuzzTests:
     """Tests that a parser either returns a value or raises `ParseError`, whatever its input.
 
     A test module subclasses this and sets `samples`.
@@ -94,9 +97,9 @@ class AnyAnswer:
     @quick
     @given(data=st.data())
     def test_a_damaged_answer(self, name, data):
-        self._parse_or_reject(name, damaged(data, self.samples[name][1]))
+        self._parse_or_reject(name, corrupt_text(data, self.samples[name][1]))
 
     @quick
     @given(data=st.data())
     def test_json_with_one_value_of_another_type(self, name, data):
-        self._parse_or_reject(name, retyped(data, self.samples[name][1]))
+        self._parse_or_reject(name, replace_random_json_value(data, self.samples[name][1]))

@@ -28,7 +28,7 @@ RUN = "20261130T120000Z-3fa2bc"
 ExecReply = tuple[int, str, str]
 
 
-def running(pod):
+def as_running(pod):
     """Return the pod with the status that it has when it is running and Ready."""
     spec = pod["spec"] | {"nodeName": pod["spec"].get("nodeName", "rke-platform01")}
     state = {"name": "trial", "ready": True, "state": {"running": {}}}
@@ -44,7 +44,7 @@ def running(pod):
 
 
 @dataclass
-class Api:
+class FakeApi:
     """A fake Kubernetes API client that stores objects by path and has a fake clock.
 
     Attributes:
@@ -60,7 +60,7 @@ class Api:
     """
 
     objects: dict[str, dict[str, Any]] = field(default_factory=dict)
-    becomes: Callable[[dict[str, Any]], dict[str, Any]] = running
+    becomes: Callable[[dict[str, Any]], dict[str, Any]] = as_running
     refuses: dict[str, int] = field(default_factory=dict)
     loses: tuple[str, ...] = ()
     silent: tuple[str, ...] = ()

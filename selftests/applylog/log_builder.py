@@ -10,14 +10,14 @@ from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
-IDENTITY, OTHER = "ab" * 32, "cd" * 32
+IDENTITY, OTHER_IDENTITY = "ab" * 32, "cd" * 32
 NODES = {
     "control-plane": ["rke-cp01", "rke-cp02", "rke-cp03"],
     "worker": ["rke-platform01", "rke-platform02", "rke-platform03"],
 }
 
 
-def record_of(key, verdict=Verdict.PASS, summary="as the runbook asks", **more):
+def build_record(key, verdict=Verdict.PASS, summary="as the runbook asks", **more):
     gate, _, node = key.partition("[")
     fields = {name: value for name, value in more.items() if value is not None}
     return GateRecord(
@@ -26,7 +26,7 @@ def record_of(key, verdict=Verdict.PASS, summary="as the runbook asks", **more):
 
 
 @dataclass
-class Story:
+class LogBuilder:
     lines: list[LogLine] = field(default_factory=list)
 
     @property
@@ -42,7 +42,7 @@ class Story:
         return self.add(LineKind.IDENTITY, identity=identity, **more)
 
     def decide(self, key, verdict=Verdict.PASS, identity=IDENTITY, **facts):
-        fields = record_of(key, verdict, facts=facts).to_fields()
+        fields = build_record(key, verdict, facts=facts).to_fields()
         return self.add(LineKind.GATE, identity=identity, **fields)
 
     def restore(self):
@@ -54,16 +54,16 @@ class Story:
         for gate in gates.GATES:
             if gate.id == "F6-3":
                 self.restore()
-            for key in keys(gate):
-                self.decide(key, usual(gate))
+            for key in list_record_keys(gate):
+                self.decide(key, get_passing_verdict(gate))
         return self
 
 
-def usual(gate):
+def get_passing_verdict(gate):
     if gate.id == "G.9":
         return Verdict.DEFERRED
     return Verdict.ATTESTED if gate.attested else Verdict.PASS
 
 
-def keys(gate):
+def list_record_keys(gate):
     return list(history.list_gate_keys(gate, NODES))

@@ -288,9 +288,7 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
         {"F1.c": FAIL, "F1.ping": FAIL, "F1.3300": FAIL}, "timed out"
     ),
     "nat-everywhere": _expect_phase_f1({"F1.nat": FAIL, "F1.ping": PASS}),
-    "ceph-mtu-lowered": _expect_phase_f1(
-        {"F1.e": FAIL, "F1.ping": PASS}, "MTU is 1400 bytes"
-    ),
+    "ceph-mtu-lowered": _expect_phase_f1({"F1.e": FAIL, "F1.ping": PASS}, "MTU is 1400 bytes"),
     "ceph-leg-bare": _expect_phase_f1({"F1.gw": FAIL, "F1.3300": FAIL}, "no connected route"),
     "ceph-address-claimed": _expect_phase_f1({"F1.a": FAIL}, "replies to ARP"),
     "monitor-ports-shut": _expect_phase_f1(

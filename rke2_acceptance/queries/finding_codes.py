@@ -21,4 +21,4 @@ class FindingCode(StrEnum):
     LOCKED = "locked"
     """Another run's lock or a latch forbids the drill."""
     CHANGE_NOTHING = "change-nothing"
-    """The finding's hint warns against any repair, which the advice for an undo would contradict."""
+    """The hint warns against any repair, which would contradict the advice for an undo."""

@@ -163,7 +163,10 @@ def test_a_drill_may_change_what_a_named_human_authorized(folder, authorized, fa
 
 def test_the_examples_of_the_manual_pass(folder):
     folder.write(
-        (ROOT / "docs" / "custom-checks.md").read_text("utf-8").split("```")[1].removeprefix("python")
+        (ROOT / "docs" / "custom-checks.md")
+        .read_text("utf-8")
+        .split("```")[1]
+        .removeprefix("python")
     )
     ended = folder.run("--lab")
     assert "5 of 5 checks PASS" in ended.text, ended.text

@@ -33,7 +33,7 @@ class Contestant(Protocol):
         """Open the connections that can be opened before the first query."""
 
     def command(self) -> None:
-        """Run one command on the first control-plane node."""
+        """Run the benchmark's fixed sample command on the first control-plane node."""
 
     def quorum(self) -> None:
         """Send the read-only queries that check the servers and etcd's quorum (phase C)."""
@@ -147,7 +147,7 @@ class TestinfraContestant:
             self._run(name, _SAMPLE_COMMAND)
 
     def command(self) -> None:
-        """Run one command on the first control-plane node."""
+        """Run the benchmark's fixed sample command on the first control-plane node."""
         self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:
@@ -199,7 +199,7 @@ class AnsibleContestant:
         self._run("all", _SAMPLE_COMMAND)
 
     def command(self) -> None:
-        """Run one command on the first control-plane node."""
+        """Run the benchmark's fixed sample command on the first control-plane node."""
         self._run(self._testbed.cluster.first_control_plane.name, _SAMPLE_COMMAND)
 
     def quorum(self) -> None:

@@ -89,7 +89,7 @@ def list_snapshots(node: str) -> list[Json]:
 
 
 def run_etcd_snapshot(arguments: Sequence[str]) -> int:
-    """Run `rke2 etcd-snapshot` and return its exit status."""
+    """Emulate `rke2 etcd-snapshot save` and `ls`, and return the exit status."""
     verb, rest = (arguments[0], arguments[1:]) if arguments else ("", [])
     if verb not in {"save", "ls", "list", "l"}:
         sys.stderr.write(f"No help topic for '{verb}'\n")

@@ -158,7 +158,7 @@ def test_addresses_are_changed_towards_the_wan_only(
     recorded_facts: History,
     record: Record,
 ) -> None:
-    """Runbook F1 (c): `nft list table ip wetopi_nat` still scopes NAT to oifname WAN only.
+    """Runbook F1 (c): the gateway's NAT rules, in every table, apply to the WAN interface only.
 
     STOP: not verified and recorded before the vars are flipped.
     """

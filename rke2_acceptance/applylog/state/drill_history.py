@@ -104,8 +104,8 @@ def _parse_step(line: LogLine) -> LoggedStep:
 def _completes_step(outcome_step: LoggedStep, started_step: LoggedStep) -> bool:
     """Return whether `outcome_step` gives the outcome of `started_step`.
 
-    A line with a command completes only that command. One without completes every step that has its
-    title.
+    Their titles must be equal. If `outcome_step` names a command, its command and host must match
+    too.
     """
     if started_step.outcome != SENDING or started_step.title != outcome_step.title:
         return False

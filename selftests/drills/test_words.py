@@ -49,7 +49,7 @@ def test_a_failover_in_six_lines():
         ("ok undo timer: <vip-owner> starts keepalived by itself at TIME", undoes),
         ("STOP keepalived on <vip-owner>", undoes),
         ("ok keepalived is stopped and 10.72.0.20 is gone from <vip-owner>", undoes),
-        ("ok VIP moved to <heir>", undoing),
+        ("ok VIP moved to <successor>", undoing),
         ("START keepalived on <vip-owner>", undoing),
     ]
 

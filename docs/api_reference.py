@@ -56,7 +56,7 @@ def _describe(name: str) -> str:
     """Return the signature and the docstring of a name, and for a class its public members."""
     module = next(
         node.module
-        for node in _parse(api.__name__)
+        for node in ast.walk(ast.Module(_parse(api.__name__), []))
         if isinstance(node, ast.ImportFrom) and name in {alias.name for alias in node.names}
     )
     value = getattr(api, name)

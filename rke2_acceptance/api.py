@@ -3,15 +3,16 @@
 These names stay compatible from release to release. Every other module is internal.
 """
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from rke2_acceptance.drills.availability.allowance import AllowedGap
-from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages, run_drill
 from rke2_acceptance.drills.step import Step, StepMode
 from rke2_acceptance.drills.undo import NoUndo, Undo
 from rke2_acceptance.gates import Gate, GateScope, Phase
-from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.cluster import Cluster, Node
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import (
@@ -36,8 +37,25 @@ from rke2_acceptance.queries.results import (
     require_success,
 )
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
-from rke2_acceptance.sandbox.sandbox import Sandbox
 from rke2_acceptance.session.marks import check, gate
+
+if TYPE_CHECKING:
+    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.sandbox.sandbox import Sandbox
+else:
+    # Most tests need these only as annotations, and importing them would slow down collection.
+    _LAZY_MODULES = {
+        "AvailabilityMonitor": "rke2_acceptance.drills.availability.monitor",
+        "HealthContext": "rke2_acceptance.health.context",
+        "Sandbox": "rke2_acceptance.sandbox.sandbox",
+    }
+
+    def __getattr__(name: str) -> object:
+        if name not in _LAZY_MODULES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(import_module(_LAZY_MODULES[name]), name)
+
 
 __all__ = [
     "AllowedGap",

@@ -47,10 +47,9 @@ def add_all(module: ModuleType, renames: Renames) -> None:
 
 
 def _entries(table: Mapping[str, Any], module: str) -> Iterator[tuple[str, Any]]:
-    """Yield the name and value of each `module:name` key of the table for this module."""
-    for owner, entries in table.items():
-        if owner.startswith(f"{module}:"):
-            yield owner.partition(":")[2], entries
+    """Return the name and value of each `module:name` key of the table for this module."""
+    prefix = f"{module}:"
+    return ((key.removeprefix(prefix), table[key]) for key in table if key.startswith(prefix))
 
 
 def forward_names(

@@ -130,7 +130,7 @@ def test_a_lab_process_that_cannot_start_reports_why(tmp_path):
 
 
 def read_banner(process):
-    return "".join(takewhile(lambda line: not line.startswith("Ctrl-C"), process.stdout))
+    return "".join(takewhile(lambda line: not line.startswith("Press Ctrl-C"), process.stdout))
 
 
 @pytest.mark.external

@@ -19,4 +19,4 @@ def test_an_attribute_error_names_the_line_in_the_test():
 def test_an_error_inside_the_package_is_a_defect():
     with pytest.raises(KeyError) as caught:
         get_gate("nonesuch")
-    assert format_error(caught.value).startswith("a defect of this suite")
+    assert format_error(caught.value).startswith("a bug in this suite")

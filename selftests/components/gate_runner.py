@@ -100,7 +100,7 @@ def run_gate(world, gate, node="", before=frozenset(), standing=None):
 
 def raise_not_attested():
     """Stand in for the `statement` fixture when no attestation was given."""
-    raise InconclusiveError("nobody has stated it")
+    raise InconclusiveError("the gate was not attested")
 
 
 def record_queries_used(world, gate, node, monkeypatch):

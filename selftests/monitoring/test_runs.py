@@ -106,7 +106,7 @@ def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path,
         ("--inventory=missing.yaml", "missing.yaml"),
         ("--check=etcd-qouta", "Did you mean etcd-quota?"),
         ("--fail-on=never", "expected failure or warning"),
-        ("--reports=pyproject.toml", "cannot be made"),
+        ("--reports=pyproject.toml", "cannot be created"),
         (f"--webhook=http://127.0.0.1/{SECRET}", "unrecognized arguments: --webhook;"),
     ],
 )

@@ -88,8 +88,8 @@ def test_recent_result_is_not_verified_again(harness, seconds):
 @pytest.mark.parametrize(
     ("seconds", "reason"),
     [
-        (LIMIT + 1, "proved 301 s ago, at most 300 s are allowed"),
-        (None, "this run has not proved it"),
+        (LIMIT + 1, "verified 301 s ago, but the limit is 300 s"),
+        (None, "this run has not verified it"),
     ],
 )
 def test_stale_result_is_verified_again(harness, seconds, reason):
@@ -131,6 +131,6 @@ def test_plan_lists_reverification_as_conditional_and_caches_nothing():
     context = DryRunContext(wetopi(), client, "F6-2")
     quorum.reverify_quorum_if_stale(context, RestoreState(quorum_verified_at=time.monotonic()))
     entries = [entry for entry in client.pop_entries() if isinstance(entry, PlannedRequests)]
-    reason = "the proof of quorum and API (P1) is older than 300 s"
+    reason = "the verification of quorum and API (P1) is older than 300 s"
     assert {request.only_if for request in entries} == {reason}
     assert client.cached_requests == frozenset()

@@ -180,7 +180,7 @@ def test_unknown_member_list_is_inconclusive():
         check_single_new_member(
             Membership((view,), AppliedServers(frozenset())), node("rke-cp01"), OLD
         )
-    with pytest.raises(InconclusiveError, match="not asked"):
+    with pytest.raises(InconclusiveError, match="was not queried"):
         check_single_new_member(Membership((), AppliedServers(frozenset())), node("rke-cp01"), OLD)
 
 

@@ -9,6 +9,7 @@ import signal
 import stat
 import subprocess
 import sys
+import threading
 from itertools import takewhile
 from pathlib import Path
 
@@ -130,7 +131,13 @@ def test_a_lab_process_that_cannot_start_reports_why(tmp_path):
 
 
 def read_banner(process):
-    return "".join(takewhile(lambda line: not line.startswith("Press Ctrl-C"), process.stdout))
+    """Return what the lab prints before its last line, and end the lab if that never comes."""
+    timer = threading.Timer(120, process.terminate)
+    timer.start()
+    try:
+        return "".join(takewhile(lambda line: not line.startswith("Press Ctrl-C"), process.stdout))
+    finally:
+        timer.cancel()
 
 
 @pytest.mark.external

@@ -159,8 +159,13 @@ class _Server(asyncssh.SSHServer):
         command = process.command or ""
         if command.startswith(COMMAND_PREAMBLE):
             command = command.removeprefix(COMMAND_PREAMBLE)
-            process.stdout.write(OUTPUT_START_MARKER)
-            process.stderr.write(OUTPUT_START_MARKER)
+            try:
+                process.stdout.write(OUTPUT_START_MARKER)
+                process.stderr.write(OUTPUT_START_MARKER)
+            except BrokenPipeError:
+                # The client has already closed the session. An uncaught error would make asyncssh
+                # drop the whole connection, which sshd does not do.
+                return
         host.commands.append(command)
         task = asyncio.current_task()
         host.tasks.add(task)

@@ -37,7 +37,7 @@ def shift_clock(world):
 
 def fail_unit(world):
     units = world.hosts[SERVER].units
-    units["backup.service"] = replace(units["keepalived.service"], name="backup.service").failed(
+    units["backup.service"] = replace(units["keepalived.service"], name="backup.service").as_failed(
         "exit-code"
     )
 

@@ -94,7 +94,9 @@ def test_after_sigkill_the_next_run_removes_what_is_left_and_only_that(tmp_path)
             # Any run of phase E or later starts with the cleanup, whichever gates it selects.
             following = runners.run("--gate=E.3")
             assert following.status == 0, following.text
-            assert ("Namespace" in remaining) == (f"(run {dead}); it was removed" in following.text)
+            assert ("Namespace" in remaining) == (
+                f"(run {dead}); it has been removed" in following.text
+            )
             reported += "Namespace" in remaining
             assert_cleaned_up(lab, before)
             assert "could not determine whether" not in following.text, title

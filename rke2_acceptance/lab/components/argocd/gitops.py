@@ -140,8 +140,11 @@ def _build_resource_statuses(world: World, status: str) -> list[KubeObject]:
 def start_drift_detection(world: World) -> None:
     """Start watching the tracked ConfigMap for differences from Git."""
     world.objects.watch(partial(_on_object_changed, world))
-    # A scenario may have changed the ConfigMap before the controller began to watch it.
-    if world.gitops.tracked_configmap and world.gitops.reconciles and world.gitops.detects_drift:
+    # A scenario may have changed the ConfigMap's data before the controller began to watch it.
+    # Fields that Git does not set, such as `immutable`, are no drift to Argo CD.
+    state, live = world.gitops, world.objects.peek(*_CONFIGMAP_KEY)
+    tracked = state.tracked_configmap if state.reconciles and state.detects_drift else None
+    if tracked and live and live.get("data") != tracked["data"]:
         _reconcile(world)
 
 

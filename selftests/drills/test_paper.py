@@ -1,6 +1,5 @@
 """Tests of the planning client, the dry-run context and placeholders."""
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -178,9 +177,11 @@ def test_other_text_is_shown_as_it_is(text):
         assert render_placeholders(text) == text
 
 
-def test_an_unknown_role_has_no_placeholder_node():
-    with pytest.raises(KeyError):
-        make_placeholder_node("anybody")
+def test_a_placeholder_node_may_have_any_name():
+    first, second = make_placeholder_node("heir"), make_placeholder_node("witness")
+    assert make_placeholder_node("heir") == first
+    text = f"{first.name} {first.address} {second.address} 203.0.113.250"
+    assert render_placeholders(text) == "<heir> <heir> <witness> 203.0.113.250"
 
 
 def test_an_expected_outage_becomes_a_note():

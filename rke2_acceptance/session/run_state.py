@@ -78,7 +78,7 @@ class RunState:
 
     def send_log_anchor(self) -> None:
         """Store the last hash of a real cluster's log on the bastion, to make tampering evident."""
-        bastion = self.cluster.bastion.name
+        bastion = self.cluster.admin_host
 
         def send(command: str) -> None:
             request = HostCommand(bastion, command, self.cluster.limits.command)

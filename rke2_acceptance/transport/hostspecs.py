@@ -63,7 +63,7 @@ class HostResolver:
         ]
         self.names = [machine.name for machine in machines]
         self._by_address = {str(machine.address): machine.name for machine in machines}
-        self._by_address[str(cluster.bastion.lan_address)] = cluster.bastion.name
+        self._by_address[str(cluster.bastion.lan_address)] = cluster.admin_host
         self._groups = {"all": [node.name for node in cluster.nodes]} | {
             group: [node.name for node in cluster.nodes if node.role is role]
             for role, groups in _ROLE_GROUPS.items()

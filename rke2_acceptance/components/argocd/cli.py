@@ -122,7 +122,7 @@ class ArgoCdCli(Observer):
         """Run `argocd`. If it logs a fatal error, that message replaces its noisy stderr."""
         cluster, limits = self.cluster, self.cluster.limits
         command = f"{build_argocd_command(cluster, arguments)} </dev/null"
-        request = HostCommand(cluster.bastion.name, command, limits.connect + limits.kubectl)
+        request = HostCommand(cluster.admin_host, command, limits.connect + limits.kubectl)
         output = require_executed((yield request))
         fatal = find_fatal_message(output.stderr_text)
         return replace(output, stderr=fatal.encode(errors="replace")) if fatal else output
@@ -131,7 +131,7 @@ class ArgoCdCli(Observer):
         """Return the finding that the argocd CLI on the bastion is not logged in."""
         return Finding(
             "nobody is logged in to argocd",
-            where=self.cluster.bastion.name,
+            where=self.cluster.admin_host,
             details=[
                 stderr_reason(output),
                 "type the password at the prompt, never into the command",
@@ -143,7 +143,7 @@ class ArgoCdCli(Observer):
         """Return the finding that the argocd CLI cannot reach the Argo CD server."""
         return Finding(
             "argocd cannot reach its server",
-            where=self.cluster.bastion.name,
+            where=self.cluster.admin_host,
             details=[format_exit_status(output)],
             hint=Diagnose(
                 f"kubectl -n {get_argocd_namespace(self.cluster)} logs deploy/argocd-server "

@@ -65,7 +65,7 @@ class ArgoCdManifest(Observer):
     def pinned(self) -> Query[Manifest | None]:
         """Return the digest and document counts of the manifest, or None if the file is missing."""
         on_bastion, path = (
-            partial(self.command_on, self.cluster.bastion.name),
+            partial(self.command_on, self.cluster.admin_host),
             get_manifest_path(self.cluster),
         )
         digest, grep_result = yield (
@@ -131,7 +131,7 @@ def check_argocd_manifest(pinned: Manifest | None, cluster: Cluster) -> Findings
         get_manifest_path(cluster),
     )
     hint = "apply nothing from it; is the checkout the reviewed one (E.0)?"
-    build_finding = partial(Finding, where=cluster.bastion.name, details=[path], hint=hint)
+    build_finding = partial(Finding, where=cluster.admin_host, details=[path], hint=hint)
     if pinned is None:
         return (build_finding(f"{manifest} does not exist"),)
     recorded = cluster.names.get("argocd_manifest_sha256", "").lower()

@@ -37,7 +37,7 @@ def build_argocd_command(cluster: Cluster, arguments: str) -> str:
 
 def format_argocd_hint(cluster: Cluster, *arguments: str) -> str:
     """Return advice to run `argocd` with these arguments on the bastion."""
-    return f"on {cluster.bastion.name}: {build_argocd_command(cluster, shlex.join(arguments))}"
+    return f"on {cluster.admin_host}: {build_argocd_command(cluster, shlex.join(arguments))}"
 
 
 def quote_error(message: str) -> str:

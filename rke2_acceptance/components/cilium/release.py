@@ -55,7 +55,7 @@ class CiliumRelease(Observer):
             f"{bastion_tools.get_tool_path(cluster, 'helm')} list -A -a"
         )
         helm_result, config = yield (
-            HostCommand(cluster.bastion.name, f"{helm} -o json", cluster.limits.command + timeout),
+            HostCommand(cluster.admin_host, f"{helm} -o json", cluster.limits.command + timeout),
             KubeGet(f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/configmaps/{CONFIG_MAP_NAME}", timeout),
         )
         releases = parse_or_unknown(helm_result, parse_helm_releases)
@@ -150,7 +150,7 @@ def _check_helm_release(installation: CiliumInstallation, cluster: Cluster) -> I
         _filter_cilium_releases(installation.releases),
         cluster.versions.get(RELEASE_NAME),
     )
-    helm = f"on {cluster.bastion.name}: helm"
+    helm = f"on {cluster.admin_host}: helm"
     build_finding = partial(Finding, hint=Diagnose(f"{helm} list -A -a"))
     if len(releases) != 1:
         details = [

@@ -79,7 +79,7 @@ class CiliumStatus(Observer):
             f"{bastion_tools.get_tool_path(cluster, 'cilium')} status -o json --interactive=false"
         )
         timeout = limits.cilium_status_call + limits.connect
-        request = HostCommand(cluster.bastion.name, command, timeout)
+        request = HostCommand(cluster.admin_host, command, timeout)
         result = yield request
         for _ in range(_MAX_ATTEMPTS - 1):
             if not self.or_placeholder(partial(self._should_retry, result), False):
@@ -106,7 +106,7 @@ class CiliumStatus(Observer):
 
     def _parse_report(self, result: Result) -> CiliumStatusReport:
         """Parse the result, or raise `InconclusiveError` if it contains no usable report."""
-        cluster, host = self.cluster, self.cluster.bastion.name
+        cluster, host = self.cluster, self.cluster.admin_host
         if self._has_timed_out(result):
             message = (
                 f"`cilium status` timed out after "
@@ -206,7 +206,7 @@ def summarize_cilium_status(status: CiliumStatusReport) -> dict[str, Any]:
 def format_cilium_status_hint(cluster: Cluster) -> str:
     """Return a hint to run `cilium status` on the bastion."""
     return Diagnose(
-        f"on {cluster.bastion.name}: {bastion_tools.build_cilium_command(cluster)} status"
+        f"on {cluster.admin_host}: {bastion_tools.build_cilium_command(cluster)} status"
     )
 
 
@@ -287,7 +287,7 @@ def describe_uninstalled(cluster: Cluster) -> Finding:
         f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
         f"{bastion_tools.get_tool_path(cluster, 'helm')}"
     )
-    hint = f"on {cluster.bastion.name}: {helm} list -A"
+    hint = f"on {cluster.admin_host}: {helm} list -A"
     return Finding(f"`cilium status` finds no DaemonSet {AGENT_DAEMONSET}", hint=Diagnose(hint))
 
 

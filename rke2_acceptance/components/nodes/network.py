@@ -54,7 +54,7 @@ class Network(Observer):
     def ping_vip(self) -> Query[PingResult]:
         """Send three ICMP echo requests from the bastion to the VIP, and return the outcome."""
         cluster, vip = self.cluster, str(self.cluster.network.vip)
-        request = HostCommand(cluster.bastion.name, f"ping -c 3 -W 2 {vip}", cluster.limits.ping)
+        request = HostCommand(cluster.admin_host, f"ping -c 3 -W 2 {vip}", cluster.limits.ping)
         return read_ping_result({request: (yield request)}, request, vip)
 
 

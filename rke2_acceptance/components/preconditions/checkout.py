@@ -119,7 +119,7 @@ class Checkout:
 def get_bastion_checkout_location(cluster: Cluster) -> CheckoutLocation:
     """Return the location of the bastion's infrastructure checkout (runbook 0 item 9)."""
     return CheckoutLocation(
-        cluster.bastion.name,
+        cluster.admin_host,
         cluster.operations.get("infrastructure", "~/wetopi-infrastructure"),
         cluster.commits.get("infrastructure", "HEAD"),
     )

@@ -55,7 +55,7 @@ class FreezeOnError:
         Raises:
             InconclusiveError: The latch could not be set or logged. The reset must not run then.
         """
-        context, host = self._context, self._context.cluster.bastion.name
+        context, host = self._context, self._context.cluster.admin_host
         reason = f"{context.gate} of run {context.run} has not ended"
         context.announce("latch", host, why=reason)
         self.latched = True
@@ -66,7 +66,7 @@ class FreezeOnError:
         """Clear the latch if it was set. Call this once the cluster has recovered."""
         if self.latched:
             self._context.locks.clear_latch()
-            self._context.log("latch", host=self._context.cluster.bastion.name, state="cleared")
+            self._context.log("latch", host=self._context.cluster.admin_host, state="cleared")
 
     def __enter__(self) -> Self:
         """Enter the part of the restore in which nothing is undone."""
@@ -89,7 +89,7 @@ class FreezeOnError:
             details=[
                 "nothing was started or killed since",
                 f"servers not yet restarted refuse to start (marks in {SEAL_DIR})",
-                f"latched on {cluster.bastion.name}",
+                f"latched on {cluster.admin_host}",
             ],
             hint=_RECOVERY_HINT,
         )

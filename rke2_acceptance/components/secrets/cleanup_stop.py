@@ -233,7 +233,7 @@ class SharedStopFile:
     def _run_on_bastion(self, command: str, stdin: bytes | None = None) -> Result:
         """Run a command on the bastion, bypassing the cache, and return its result."""
         timeout = self.cluster.limits.command
-        request = HostCommand(self.cluster.bastion.name, command, timeout, stdin=stdin)
+        request = HostCommand(self.cluster.admin_host, command, timeout, stdin=stdin)
         return self.client.refresh([request])[request]
 
 

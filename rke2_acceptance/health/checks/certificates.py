@@ -163,7 +163,7 @@ def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if the bastion's kubeconfig expires soon. RKE2 does not renew a copy."""
-    host, limit = ctx.cluster.bastion.name, ctx.limits.certificate_fail_days
+    host, limit = ctx.cluster.admin_host, ctx.limits.certificate_fail_days
     expiry = _find_first_to_expire(ctx.query(Certificates).kubeconfig_chain()).not_valid_after_utc
     _record_days_remaining(ctx, host, days := _count_days(ctx, expiry), limit)
     if days < limit:

@@ -163,7 +163,7 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless S3 or the bastion has a complete copy of a recent snapshot."""
-    snapshots, host = ctx.query(Snapshots).api_snapshots(), ctx.cluster.bastion.name
+    snapshots, host = ctx.query(Snapshots).api_snapshots(), ctx.cluster.admin_host
     yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
     uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
     if uploads and uploads[-1].defect:

@@ -93,7 +93,7 @@ class CiliumCluster(Observer):
             f"-n {SYSTEM_NAMESPACE} exec daemonset/cilium -c cilium-agent -- cilium-health "
             f"status -o json"
         )
-        output = require_executed((yield HostCommand(cluster.bastion.name, command, limit)))
+        output = require_executed((yield HostCommand(cluster.admin_host, command, limit)))
         if output.rc and _NO_HEALTH_DAEMON in output.stderr_text:
             return None
         return parse_stdout(require_success(output), parse_agent_health)

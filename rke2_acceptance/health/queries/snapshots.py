@@ -130,7 +130,7 @@ class Snapshots(Observer):
         directory = self.cluster.operations.get("snapshots", "~/rke2-snapshots")
         command = f"stat -c '%F %s %Y %n' {directory}/*"
         return _parse_files(
-            require_executed((yield self.command_on(self.cluster.bastion.name, command)))
+            require_executed((yield self.command_on(self.cluster.admin_host, command)))
         )
 
     @query

@@ -274,7 +274,7 @@ class DrillManager:
         """Release the lock if this run took it. Return a note if that fails, or else None."""
         if self._locks is None or not self._locks.locked:
             return None
-        log = partial(self.run.log_step, "release the lock", host=self.run.cluster.bastion.name)
+        log = partial(self.run.log_step, "release the lock", host=self.run.cluster.admin_host)
         log(state="sending")
         limits = self.run.cluster.limits
         try:

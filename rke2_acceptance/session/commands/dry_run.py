@@ -120,7 +120,7 @@ class _PlanBuilder:
         """Yield the section that stores the log's last hash on the bastion of a real cluster."""
         if self._cluster.rehearsal:
             return
-        bastion, limit = self._cluster.bastion.name, self._cluster.limits.command
+        bastion, limit = self._cluster.admin_host, self._cluster.limits.command
         command = anchors.build_append_command(make_placeholder("anchor"), self._cluster.name)
         self._client.announce_change("store the log's last hash", command)
         self._client.send([HostCommand(bastion, command, limit)])

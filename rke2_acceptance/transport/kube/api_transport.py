@@ -249,7 +249,7 @@ class KubeTransport:
             if isinstance(request, ApiGet)
             else to_printable_line(format_kube_request(request))
         )
-        request_detail = f"{line}, sent from {self._cluster.bastion.name}"
+        request_detail = f"{line}, sent from {self._cluster.admin_host}"
         finding = add_error_details(error, request_detail, prefix=f"{address}:{self._port}: ")
         if not (finding.hint or isinstance(request, ApiGet)):
             finding = Finding(
@@ -302,7 +302,7 @@ class KubeTransport:
 
     def _fetch_kubeconfig(self) -> CommandResult:
         """Read the kubeconfig on the bastion, and register its key for redaction."""
-        host = self._cluster.bastion.name
+        host = self._cluster.admin_host
         if self.kubeconfig_request is None:
             observed = f"the inventory does not say where the kubeconfig is on {host}"
             raise TransportError(

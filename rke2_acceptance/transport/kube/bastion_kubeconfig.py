@@ -93,4 +93,4 @@ def build_kubeconfig_request(cluster: Cluster) -> HostCommand | None:
     if path is None:
         return None
     command = f"stat -L -c '%a %U %F' {path} && cat {path}"
-    return HostCommand(cluster.bastion.name, command, cluster.limits.command, secret=True)
+    return HostCommand(cluster.admin_host, command, cluster.limits.command, secret=True)

@@ -63,7 +63,7 @@ class Rbd(Observer):
 
 def _get_sudo_prefixes(cluster: Cluster) -> Mapping[str, str]:
     """Map each host that could run `rbd` to the prefix that runs a command there as root."""
-    cluster_hosts = [cluster.bastion.name, *(node.name for node in cluster.nodes)]
+    cluster_hosts = [cluster.admin_host, *(node.name for node in cluster.nodes)]
     # root needs no sudo, and a Proxmox node has no sudo by default.
     proxmox_prefixes = {
         proxmox_node.name: "" if proxmox_node.user == "root" else "sudo -n "

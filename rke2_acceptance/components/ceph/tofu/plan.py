@@ -107,7 +107,7 @@ class TofuPlans(Observer):
     def saved_plan(self) -> Query[TofuPlan]:
         """Return the plan that the inventory names, provided that it is not replaced meanwhile."""
         tofu = require_inventory_key(self.cluster.tofu, "tofu:", self.cluster)
-        host = WORKSTATION if tofu.on_workstation else self.cluster.bastion.name
+        host = WORKSTATION if tofu.on_workstation else self.cluster.admin_host
         # The shell does not expand `~` after an `=`.
         chdir = re.sub(r"^~/", '"$HOME"/', files.quote_path(tofu.chdir))
         command = (

@@ -74,7 +74,7 @@ def build_connectivity_command(cluster: Cluster) -> HostCommand:
         f"connectivity test --verbose" + "".join(flags)
     )
     timeout = limits.connectivity_test + 2 * limits.connectivity_end
-    return HostCommand(cluster.bastion.name, command, timeout)
+    return HostCommand(cluster.admin_host, command, timeout)
 
 
 def run_connectivity_test(sandbox: Sandbox, follow: StreamCommand) -> ConnectivityReport:

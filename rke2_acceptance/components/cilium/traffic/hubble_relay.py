@@ -45,7 +45,7 @@ def build_hubble_command(cluster: Cluster, arguments: str) -> HostCommand:
         hubble=bastion_tools.get_tool_path(cluster, "hubble"),
         arguments=arguments,
     )
-    return HostCommand(cluster.bastion.name, command, cluster.limits.hubble)
+    return HostCommand(cluster.admin_host, command, cluster.limits.hubble)
 
 
 def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:

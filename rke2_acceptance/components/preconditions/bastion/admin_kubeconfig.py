@@ -51,7 +51,7 @@ class KubeconfigSummary:
 def query_bastion_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary | Finding]:
     """Return a summary of the bastion's kubeconfig, or a finding if it is missing or invalid."""
     host, path = (
-        cluster.bastion.name,
+        cluster.admin_host,
         cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY),
     )
     if (request := bastion_kubeconfig.build_kubeconfig_request(cluster)) is None:
@@ -120,7 +120,7 @@ def check_bastion_kubeconfig(
         else _check_kubeconfig_copy(bastion_copy, server_copy, cluster)
     )
     return combine_findings(
-        (Finding(problem, where=cluster.bastion.name) for problem in problems),
+        (Finding(problem, where=cluster.admin_host) for problem in problems),
         list_unknown_reasons(bastion_copy, server_copy),
     )
 
@@ -134,7 +134,7 @@ def _check_kubeconfig_copy(
         bastion_kubeconfig.get_api_server_url(cluster),
     )
     if bastion_copy.mode != "600":
-        hint = Fix(f"renew it if others could read it; on {cluster.bastion.name}: chmod 600 {path}")
+        hint = Fix(f"renew it if others could read it; on {cluster.admin_host}: chmod 600 {path}")
         yield Finding(
             f"{path} has mode {excerpt(bastion_copy.mode)}", expected="must be 600", hint=hint
         )

@@ -61,8 +61,8 @@ def query_bastion_hosts_json(observer: Observer) -> Query[HostsJsonCopy | None]:
         cluster.controller.get("hosts_json"),
     )
     stat, bastion_result, workstation_result = yield (
-        observer.command_on(cluster.bastion.name, f"stat -L -c '%a %U %Y %F' {path}"),
-        observer.command_on(cluster.bastion.name, f"sha256sum {path}"),
+        observer.command_on(cluster.admin_host, f"stat -L -c '%a %U %Y %F' {path}"),
+        observer.command_on(cluster.admin_host, f"sha256sum {path}"),
         observer.command_on(WORKSTATION, f"sha256sum {shlex.quote(str(workstation_path))}")
         if workstation_path
         else None,
@@ -122,7 +122,7 @@ def check_hosts_json_exists(hosts_copy: HostsJsonCopy | None, cluster: Cluster) 
     return (
         Finding(
             message,
-            where=cluster.bastion.name,
+            where=cluster.admin_host,
             details=[get_bastion_hosts_json_path(cluster)],
             hint=Fix(hint),
         ),

@@ -59,7 +59,7 @@ class Provisioning(Observer):
             copied_files.query_leftover_secret_files(self),
         )
         path = self.cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY, "")
-        location = f"{self.cluster.bastion.name}:{path}"
+        location = f"{self.cluster.admin_host}:{path}"
         return replace(
             BastionState(*parts),
             kubeconfig_location=location,
@@ -87,7 +87,7 @@ def check_bastion_provisioned(state: BastionState, cluster: Cluster) -> Findings
 
 def _check_servers_listed(registered_nodes: NodeList, cluster: Cluster) -> Findings:
     """Return a finding for each control-plane node that the API does not list."""
-    host, hint = cluster.bastion.name, Diagnose("check that it belongs to this cluster (C.4)")
+    host, hint = cluster.admin_host, Diagnose("check that it belongs to this cluster (C.4)")
     details = [f"the API has {excerpt(', '.join(sorted(registered_nodes.names)))}"]
     return tuple(
         Finding(

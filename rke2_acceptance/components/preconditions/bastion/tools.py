@@ -52,7 +52,7 @@ class ToolVersion:
 def query_bastion_tool_versions(cluster: Cluster) -> tuple[Query[ToolVersion], ...]:
     """Return a version query for each tool that phases E to G need (runbook 0 item 9)."""
     query_version, tool_path = (
-        partial(query_tool_version, cluster, cluster.bastion.name),
+        partial(query_tool_version, cluster, cluster.admin_host),
         partial(bastion_tools.get_tool_path, cluster),
     )
     default_playbook = "~/wetopi-infrastructure/.venv/bin/ansible-playbook"

@@ -107,14 +107,14 @@ def take_snapshot(context: DrillContext, copier: Copier) -> Snapshot:
         source=source.name,
         path=path,
         size=size,
-        target=cluster.bastion.name,
+        target=cluster.admin_host,
         folder=directory,
         name=saved,
     )
     snapshot_files = SnapshotFiles(cluster, context.client)
     context.require(
         lambda: files.check_copy_is_private(
-            snapshot_files.permissions.refresh(cluster.bastion.name, directory, saved)
+            snapshot_files.permissions.refresh(cluster.admin_host, directory, saved)
         ),
         lambda: files.check_no_snapshot_in_tmp(
             snapshot_files.leftovers_in_tmp(source, snapshots.get_snapshot_base_name(cluster)),
@@ -139,7 +139,7 @@ def verify_snapshot_copies(context: DrillContext, snapshot: Snapshot) -> None:
     """
     cluster = context.cluster
     snapshot_files = SnapshotFiles(cluster, context.client)
-    source, target = cluster.first_control_plane.name, cluster.bastion.name
+    source, target = cluster.first_control_plane.name, cluster.admin_host
     original = snapshot_files.file_details.refresh(source, snapshot.path)
     copy = snapshot_files.file_details.refresh(target, snapshot.copy_path)
     context.require(
@@ -204,7 +204,7 @@ def _verify_and_get_size(context: DrillContext, path: str) -> int:
 
 def _require_space_on_bastion(context: DrillContext, size_bytes: int) -> None:
     """Fail unless the bastion has enough free disk space for a copy of the snapshot."""
-    bastion = context.cluster.bastion.name
+    bastion = context.cluster.admin_host
     snapshot_files = SnapshotFiles(context.cluster, context.client)
     # The directory itself may not exist yet, so its parent is measured.
     parent = f"{get_bastion_snapshot_dir(context.cluster).rpartition('/')[0]}/"

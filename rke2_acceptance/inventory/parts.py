@@ -1,0 +1,82 @@
+"""The parts that a cluster may or may not have. Gates and checks declare which ones they need."""
+
+from enum import StrEnum
+from typing import Final
+
+
+class Part(StrEnum):
+    """Something that not every RKE2 cluster has.
+
+    The inventory's `parts` key lists those in `LISTED_PARTS`. The others follow from its nodes and
+    its network; see `Cluster.has`.
+    """
+
+    KEEPALIVED = "keepalived"
+    KUBE_VIP = "kube-vip"
+    CILIUM = "cilium"
+    CILIUM_CLI = "cilium-cli"
+    HUBBLE = "hubble"
+    CEPH = "ceph"
+    ARGOCD = "argocd"
+    PROXMOX = "proxmox"
+    RUNBOOK_SITE = "runbook-site"
+
+    BASTION = "bastion"
+    API_ENDPOINT = "api-endpoint"
+    AGENTS = "agents"
+    SEVERAL_SERVERS = "several-servers"
+    NETWORK_POLICY = "network-policy"
+    WORKER_LABEL = "worker-label"
+    SERVER_TAINT = "server-taint"
+
+    @property
+    def description(self) -> str:
+        """Return the words that complete the sentence "This cluster has no ..."."""
+        return _DESCRIPTIONS[self]
+
+
+_DESCRIPTIONS: Final = {
+    Part.KEEPALIVED: "keepalived",
+    Part.KUBE_VIP: "kube-vip",
+    Part.CILIUM: "Cilium",
+    Part.CILIUM_CLI: "cilium command on its admin host",
+    Part.HUBBLE: "Hubble",
+    Part.CEPH: "Ceph",
+    Part.ARGOCD: "Argo CD",
+    Part.PROXMOX: "Proxmox",
+    Part.RUNBOOK_SITE: "site that was set up for the built-in runbook",
+    Part.BASTION: "bastion",
+    Part.API_ENDPOINT: "shared API endpoint",
+    Part.AGENTS: "agents",
+    Part.SEVERAL_SERVERS: "second server",
+    Part.NETWORK_POLICY: "CNI that is known to enforce network policies",
+    Part.WORKER_LABEL: "required worker label",
+    Part.SERVER_TAINT: "required server taint",
+}
+
+DEFAULT_PARTS: Final = frozenset(
+    {
+        Part.KEEPALIVED,
+        Part.CILIUM,
+        Part.CILIUM_CLI,
+        Part.HUBBLE,
+        Part.CEPH,
+        Part.ARGOCD,
+        Part.PROXMOX,
+        Part.RUNBOOK_SITE,
+    }
+)
+"""The parts of an inventory that has no `parts` key, which are those of the built-in runbook."""
+
+LISTED_PARTS: Final = DEFAULT_PARTS | {Part.KUBE_VIP}
+"""The parts that an inventory's `parts` key may list."""
+
+
+class Cni(StrEnum):
+    """The network plugin. `OTHER` is one that RKE2 did not install and that was not recognized."""
+
+    CANAL = "canal"
+    CALICO = "calico"
+    CILIUM = "cilium"
+    FLANNEL = "flannel"
+    OTHER = "other"

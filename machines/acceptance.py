@@ -249,7 +249,7 @@ class AcceptanceRun:
             self._verify_fault(fault)
         if group:
             with self.counter.step(f"{len(group)} faults undone: every gate passes, exit 0"):
-                self._run_pytest(f"{group[-1].name}-mended", final_selection).require_verdicts(
+                self._run_pytest(f"{group[-1].name}-repaired", final_selection).require_verdicts(
                     "PASS", "ATTESTED"
                 )
 
@@ -266,7 +266,7 @@ class AcceptanceRun:
                         EXPECTATIONS_BY_FAULT[fault.name],
                     )
                 )
-        with self.counter.step(f"{fault.name}: mend"):
+        with self.counter.step(f"{fault.name}: undo"):
             fault.deactivate()
             lab.wait_until_healthy()
 

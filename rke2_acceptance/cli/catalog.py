@@ -11,7 +11,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cli.selectors import find_gate, find_phase
-from rke2_acceptance.cli.usage import UsageError, find_similar, quote, wants_help
+from rke2_acceptance.cli.usage import UsageError, quote, wants_help
 from rke2_acceptance.gates import (
     GATES,
     Gate,
@@ -22,6 +22,7 @@ from rke2_acceptance.gates import (
 )
 from rke2_acceptance.inventory.health.catalog import CHECKS, Check, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.inventory.text import find_similar
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

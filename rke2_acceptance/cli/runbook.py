@@ -7,20 +7,18 @@ from __future__ import annotations
 
 import argparse
 import os
-from functools import cache, partial
 from itertools import pairwise
-from types import SimpleNamespace
-from typing import Any, Final, cast
+from typing import Any, Final
 
+from rke2_acceptance.cli.arguments import may_take_value, print_help, select_options
 from rke2_acceptance.cli.selectors import find_gate, find_phase
-from rke2_acceptance.cli.usage import UsageError, find_similar, quote, wants_help
+from rke2_acceptance.cli.usage import UsageError, quote, wants_help
 from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
-from rke2_acceptance.session.arguments.options import register_options
+from rke2_acceptance.inventory.text import find_similar
 from rke2_acceptance.session.commands import launcher
 
 _TARGET_OPTIONS: Final = ("--inventory", "--lab")
-_OTHER_FLAGS: Final = ("-v", "-vv", "-q", "-x", "-s", "--verbose", "--quiet", "--allow-skips")
 _SELECTION_HELP: Final = f"""\
 PHASE is one of {", ".join(phase.value.lower() for phase in Phase)}, in the order in which they run.
 GATE is an id such as C.1; `{COMMAND_NAME} list gates` shows them. PATH holds custom checks."""
@@ -145,12 +143,10 @@ def _split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
 
     A word after an option that is not known to be a flag is taken for that option's value.
     """
-    flags = {name for name, settings in _get_options().items() if "metavar" not in settings}
-    flags.update(_OTHER_FLAGS)
     positional: list[str] = []
     options: list[str] = []
     for previous, argument in pairwise(["", *arguments]):
-        is_value = previous.startswith("-") and "=" not in previous and previous not in flags
+        is_value = may_take_value(previous)
         (options if is_value or argument.startswith("-") else positional).append(argument)
     return positional, options
 
@@ -168,26 +164,10 @@ def _require_path(word: str) -> str:
     )
 
 
-@cache
-def _get_options() -> dict[str, dict[str, Any]]:
-    """Return the settings of the suite's pytest options, by name."""
-    options: dict[str, dict[str, Any]] = {}
-    group = SimpleNamespace(addoption=lambda name, **settings: options.update({name: settings}))
-    register_options(cast("Any", SimpleNamespace(getgroup=lambda *_: group)))
-    return options
-
-
 def _print_help(usage: str, description: str, *option_names: str) -> int:
     """Print a subcommand's help with the named options, and return the exit status 0."""
-    parser = argparse.ArgumentParser(
-        usage=f"{COMMAND_NAME} {usage} [OPTIONS]",
-        description=description,
-        add_help=False,
-        formatter_class=partial(
-            argparse.RawDescriptionHelpFormatter, max_help_position=26, width=100
-        ),
-    )
-    for name in (*_TARGET_OPTIONS, *option_names):
-        parser.add_argument(name, **(_get_options() | _ADOPT_OPTIONS)[name])
-    print(parser.format_help().rstrip())
-    return 0
+    options = {
+        name: _ADOPT_OPTIONS.get(name) or select_options(name)[name]
+        for name in (*_TARGET_OPTIONS, *option_names)
+    }
+    return print_help(f"{usage} [OPTIONS]", description, options)

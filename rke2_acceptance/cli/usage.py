@@ -5,14 +5,13 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
-from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
-from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.text import find_similar, sanitize
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
 
 class UsageError(Exception):
@@ -91,13 +90,6 @@ def format_overview() -> str:
 def quote(word: str) -> str:
     """Return a word from the command line in backticks, shortened and safe to print."""
     return f"`{sanitize(word, _MAX_QUOTED_LENGTH)}`"
-
-
-def find_similar(word: str, choices: Iterable[str]) -> str | None:
-    """Return the choice that is most like the word, ignoring case, or None if none is close."""
-    by_lowercase = {choice.lower(): choice for choice in choices}
-    matches = get_close_matches(word[:_MAX_QUOTED_LENGTH].lower(), by_lowercase, n=1)
-    return by_lowercase[matches[0]] if matches else None
 
 
 def format_unknown_command(word: str) -> str:

@@ -64,7 +64,7 @@ def follow_after_drill(lab, runners):
     The lab is repaired only when the advice says so. Returns the commands that were run.
     """
     commands = []
-    lab.inside(lab.relay.mend)
+    lab.inside(lab.relay.reconnect)
     while get_drill_advice(LogState.from_lines(read_log_lines(runners.reports / "lab"))):
         step = NextStep.of(runners.reports)
         if step.command is None:

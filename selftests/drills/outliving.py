@@ -83,9 +83,9 @@ class Relay:
         for stream in self._streams:
             stream.transport.abort()
         if math.isfinite(seconds):
-            asyncio.get_running_loop().call_later(seconds, self.mend)
+            asyncio.get_running_loop().call_later(seconds, self.reconnect)
 
-    def mend(self):
+    def reconnect(self):
         """Accept connections again."""
         self.open = True
 
@@ -183,7 +183,7 @@ class Outliving:
         """Restore the connection and reset the cluster, as a manual repair would."""
 
         def repair():
-            self.relay.mend()
+            self.relay.reconnect()
             self.lab.reset_world()
             self.world.delays = DELAYS
 

@@ -108,7 +108,7 @@ def test_after_a_long_cut_the_timer_restores_the_node(tmp_path):
             assert "the lock was not released" in ended.text
             runners.verify()
             killed = runners.last_run
-            lab.inside(lab.relay.mend)
+            lab.inside(lab.relay.reconnect)
             assert runners.run("--gate=B.4").status == 0
             inspection = runners.told_of(killed)
             assert (inspection["state"], len(inspection["now"])) == ("failed", 1), inspection

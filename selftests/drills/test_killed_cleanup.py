@@ -163,7 +163,7 @@ def test_the_deletion_is_not_retried_when_the_connection_is_cut(tmp_path):
             assert count_deletions(runners) == 1
             # The announced request was never sent.
             assert secret_exists(lab)
-            lab.inside(lab.relay.mend)
+            lab.inside(lab.relay.reconnect)
 
 
 def test_a_stop_file_or_a_full_disk_prevents_the_deletion(tmp_path):

@@ -123,7 +123,7 @@ def test_an_undo_that_cannot_be_sent_forbids_further_drills_and_is_done_by_the_n
         assert undo["verdict"] == "UNKNOWN"
         assert "remove the trailing newline from data.region" in undo["summary"]
         assert edited(lab)
-        lab.inside(lab.relay.mend)
+        lab.inside(lab.relay.reconnect)
         next_run = runners.run(READ_ONLY)
         assert data(lab) == DATA, next_run.text
         assert not lab.inside(lambda: lab.world.bastion.files.exists(LATCH))

@@ -110,7 +110,7 @@ def test_without_the_bastion_the_servers_come_back_by_themselves(lab_runners, at
     # Wait until the drill has noticed the cut.
     lab.eventually(lambda: [] if "as it was" in str(runners.titles("F6-3")) else [at], 3)
     assert_timers_restart_servers(lab)
-    lab.inside(lab.relay.mend)
+    lab.inside(lab.relay.reconnect)
     assert runners.end().status == 1
     assert_recovered(lab)
 
@@ -203,7 +203,7 @@ def test_an_interruption_after_the_reset_freezes_the_drill(lab_runners, done, ac
         assert "FROZEN, touch nothing, do NOT retry: interrupted by" in gate["summary"], ended.text
         (observed,) = runners.last_lines("step", step="the observed state")
         assert observed["output"][1].startswith("db/etcd-old-*: present")
-    lab.inside(lab.relay.mend)
+    lab.inside(lab.relay.reconnect)
     lab.hurry()
     assert "FROZEN: its reset started on rke-cp01; touch nothing" in runners.run(READ_ONLY).text
     assert lab.inside(lab.stopped) == list(CONTROL_PLANES[done:])

@@ -125,7 +125,7 @@ def test_leftovers_of_a_long_disconnect_are_reported_and_removed_by_the_next_run
         dead = runners.last_run
         assert f"kubectl delete namespace rke2-acceptance-netpol-{dead.lower()}" in result.text
         assert list_runs_with_namespaces(lab) == [dead]
-        lab.inside(lab.relay.mend)
+        lab.inside(lab.relay.reconnect)
         following = runners.run(SELECTED)
         assert following.status == 0, following.text
         assert f"a dead run left rke2-acceptance-netpol-{dead.lower()} (run {dead})" in (

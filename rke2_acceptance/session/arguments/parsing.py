@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.inventory.text import find_similar
 
 if TYPE_CHECKING:
     import argparse
@@ -99,12 +99,10 @@ def parse_gate_ids(values: list[str], option_name: str) -> list[str]:
     ids = [part.strip() for value in values for part in value.split(",") if part.strip()]
     if values and not ids:
         raise pytest.UsageError(f"{option_name} names no gate")
-    ids_by_lowercase = {gate.id.casefold(): gate.id for gate in GATES}
+    known_ids = [gate.id for gate in GATES]
     for gate_id in ids:
-        if gate_id not in ids_by_lowercase.values():
-            similar = difflib.get_close_matches(
-                gate_id.partition("[")[0].casefold(), ids_by_lowercase, n=1
-            )
-            hint = f"; did you mean {ids_by_lowercase[similar[0]]}?" if similar else ""
+        if gate_id not in known_ids:
+            similar = find_similar(gate_id.partition("[")[0], known_ids)
+            hint = f"; did you mean {similar}?" if similar else ""
             raise pytest.UsageError(f"{option_name}: there is no gate {gate_id}{hint}")
     return ids

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
 import pytest
 
 from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.text import find_similar, sanitize
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.state import SELECTED_ITEMS
@@ -41,8 +40,8 @@ def _resolve_check(name: str) -> str:
     """Return the ID of the named health check, or raise a usage error with a suggestion."""
     if check := find_check(name):
         return check.id
-    similar = get_close_matches(name.lower()[:60], [check.name for check in CHECKS], n=1)
-    hint = f"Did you mean {similar[0]}? " if similar else ""
+    similar = find_similar(name, (check.name for check in CHECKS))
+    hint = f"Did you mean {similar}? " if similar else ""
     raise pytest.UsageError(
         f"there is no health check `{sanitize(name, 60)}`. {hint}`{COMMAND_NAME} health "
         f"--help` lists them"

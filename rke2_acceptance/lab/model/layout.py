@@ -1,10 +1,15 @@
-"""The names, addresses and roles of the lab's machines, from the runbook's table of VMs."""
+"""The machines, addresses and parts of the simulated cluster. The default is the runbook's."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, ip_network
+
+from rke2_acceptance.inventory.access import Endpoint, Rke2Paths
+from rke2_acceptance.inventory.parts import Cni, Part
+
+MAX_NODES = 300
 
 VIP = "10.72.0.20"
 VIP_PREFIX_LENGTH = 23
@@ -32,61 +37,202 @@ class MachineRole(StrEnum):
     CONTROL_PLANE = "control-plane"
     WORKER = "worker"
     HYPERVISOR = "hypervisor"
+    JUMP_HOST = "jump-host"
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A VM, or a Proxmox node, which is its own `proxmox_node` and has no VM ID."""
+    """A simulated machine.
+
+    Attributes:
+        name: The host name.
+        address: Its primary IP address. The lab makes one up if the inventory has only a name.
+        role: What it is for.
+        proxmox_node: The Proxmox node that hosts it, if any. A Proxmox node is its own.
+        vm_id: The ID of its VM, or 0 if it has none.
+        priority: Its keepalived priority, if it runs keepalived.
+        other_addresses: Its further internal addresses, such as an IPv6 address.
+        ssh_addresses: The DNS names and external addresses that also lead to it.
+        has_etcd: Whether it runs etcd, provided that it is a server. Use `runs_etcd`.
+        has_api_server: Whether it runs the API server, provided that it is a server.
+        paths: Where RKE2 is installed, provided that it is a node.
+        user: The user that can log in.
+        port: The port of its SSH server.
+        sudo: Whether the sudo program is installed.
+        machine_id: The contents of /etc/machine-id, or None to derive them from the seed.
+    """
 
     name: str
     address: str
     role: MachineRole
-    proxmox_node: str
-    vm_id: int
-    priority: int | None = None  # keepalived's, control planes only
+    proxmox_node: str = ""
+    vm_id: int = 0
+    priority: int | None = None
+    other_addresses: tuple[str, ...] = ()
+    ssh_addresses: tuple[str, ...] = ()
+    has_etcd: bool = True
+    has_api_server: bool = True
+    paths: Rke2Paths = field(default_factory=Rke2Paths)
+    user: str = "ubuntu"
+    port: int = 22
+    sudo: bool = True
+    machine_id: str | None = None
+
+    @property
+    def runs_etcd(self) -> bool:
+        """Return whether the machine is a server with an etcd member."""
+        return self.role is MachineRole.CONTROL_PLANE and self.has_etcd
+
+    @property
+    def runs_api_server(self) -> bool:
+        """Return whether the machine is a server with an API server."""
+        return self.role is MachineRole.CONTROL_PLANE and self.has_api_server
+
+    @property
+    def ip_addresses(self) -> tuple[str, ...]:
+        """Return the machine's internal IP addresses, starting with the primary one."""
+        return (self.address, *self.other_addresses)
+
+    @property
+    def home(self) -> str:
+        """Return the home directory of the user that can log in."""
+        return "/root" if self.user == "root" else f"/home/{self.user}"
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """All machines of the lab. `nodes` lists the control-plane nodes before the workers."""
+    """Everything about the simulated cluster that does not change while the lab runs.
 
-    bastion: Machine
-    gateway: Machine
+    The defaults are those of the runbook.
+
+    Attributes:
+        bastion: The dedicated bastion, if there is one. Use `admin_host` for its stand-in.
+        gateway: The NAT gateway, if there is one.
+        nodes: The nodes of the cluster.
+        jump_hosts: The SSH servers in front of the bastion or the nodes, outermost first.
+        entry_node: The node that stands in for a missing bastion; by default the first server.
+        name: The name of the cluster in the inventory that the lab writes.
+        parts: All parts that the cluster has, including the derived ones.
+        cni: The network plugin.
+        cis_profile: Whether RKE2 runs with `profile: cis`.
+        vip: The address that keepalived or kube-vip moves between the servers, if any.
+        vip_prefix_length: The prefix length of the VIP.
+        endpoint: The shared endpoint of the API, if any. Without a VIP it is a load balancer.
+        endpoint_address: The IP address to which the endpoint's host resolves.
+        node_lan: The network of all nodes, if they share one.
+        pod_cidr: The IPv4 range of the pods.
+        service_cidr: The IPv4 range of the Services.
+        pod_cidr_v6: The IPv6 range of the pods in a dual-stack cluster.
+        service_cidr_v6: The IPv6 range of the Services in a dual-stack cluster.
+        domain: The DNS domain of the cluster.
+        tls_san: The value of RKE2's `tls-san` setting.
+        rke2_version: The version of RKE2.
+        worker_label: The key and value of the label that every worker has, if any.
+        server_taint: The key, value and effect of the taint that every server has, if any.
+    """
+
+    bastion: Machine | None
+    gateway: Machine | None
     nodes: tuple[Machine, ...]
+    jump_hosts: tuple[Machine, ...] = ()
+    entry_node: str | None = None
+    name: str = "lab"
+    parts: frozenset[Part] = frozenset(Part) - {Part.KUBE_VIP}
+    cni: Cni = Cni.CILIUM
+    cis_profile: bool = False
+    vip: str | None = "10.72.0.20"
+    vip_prefix_length: int = 23
+    endpoint: Endpoint | None = field(default_factory=lambda: Endpoint("10.72.0.20"))
+    endpoint_address: str | None = "10.72.0.20"
+    node_lan: str | None = "10.72.0.0/23"
+    pod_cidr: str = "10.64.0.0/14"
+    service_cidr: str = "10.68.0.0/16"
+    pod_cidr_v6: str | None = None
+    service_cidr_v6: str | None = None
+    domain: str = "cluster.local"
+    tls_san: tuple[str, ...] = ("10.72.0.20", "10.72.0.21", "10.72.0.22", "10.72.0.23")
+    rke2_version: str = "v1.36.3+rke2r1"
+    worker_label: tuple[str, str] | None = ("wetopi.io/role", "platform")
+    server_taint: tuple[str, str, str] | None = (
+        "node-role.kubernetes.io/control-plane",
+        "true",
+        "NoSchedule",
+    )
+
+    def has(self, part: Part) -> bool:
+        """Return whether the cluster has the part."""
+        return part in self.parts
 
     @property
     def control_planes(self) -> tuple[Machine, ...]:
-        """Return the three control-plane nodes, starting with the bootstrap node."""
+        """Return all servers, starting with the bootstrap node."""
         return tuple(node for node in self.nodes if node.role is MachineRole.CONTROL_PLANE)
 
     @property
+    def etcd_nodes(self) -> tuple[Machine, ...]:
+        """Return the servers that run etcd."""
+        return tuple(node for node in self.nodes if node.runs_etcd)
+
+    @property
+    def api_servers(self) -> tuple[Machine, ...]:
+        """Return the servers that run an API server."""
+        return tuple(node for node in self.nodes if node.runs_api_server)
+
+    @property
     def workers(self) -> tuple[Machine, ...]:
-        """Return the platform workers."""
+        """Return the agents."""
         return tuple(node for node in self.nodes if node.role is MachineRole.WORKER)
 
     @property
+    def admin_host(self) -> Machine:
+        """Return the bastion, or the node that stands in for it."""
+        entry = (node for node in self.nodes if node.name == self.entry_node)
+        return self.bastion or next(entry, self.control_planes[0])
+
+    @property
     def machines(self) -> tuple[Machine, ...]:
-        """Return every machine with an address on the node LAN."""
-        return (self.bastion, self.gateway, *self.nodes)
+        """Return the bastion and the gateway, if they exist, and the nodes."""
+        return tuple(machine for machine in (self.bastion, self.gateway, *self.nodes) if machine)
 
     @property
     def hypervisors(self) -> tuple[Machine, ...]:
         """Return the Proxmox nodes that host the VMs. They are outside the node LAN."""
-        names = dict.fromkeys(machine.proxmox_node for machine in self.machines)
+        names = dict.fromkeys(machine.proxmox_node for machine in self.machines if machine.vm_id)
         first = IPv4Address("203.0.113.11")
         return tuple(
             Machine(name, str(first + number), MachineRole.HYPERVISOR, name, 0)
             for number, name in enumerate(names)
         )
 
+    @property
+    def api_endpoint(self) -> Endpoint:
+        """Return the shared endpoint of the API, or the first API server's if there is none."""
+        return self.endpoint or Endpoint(self.api_servers[0].address)
+
+    @property
+    def join_endpoint(self) -> Endpoint:
+        """Return the supervisor through which the nodes join, which is RKE2's `server` setting."""
+        host = self.endpoint.host if self.endpoint else self.control_planes[0].address
+        return Endpoint(host, 9345)
+
+    @property
+    def kubernetes_service_ip(self) -> str:
+        """Return the address of the `kubernetes` Service."""
+        return str(ip_network(self.service_cidr).network_address + 1)
+
+    @property
+    def cluster_dns_ip(self) -> str:
+        """Return the address of the cluster's DNS Service."""
+        return str(ip_network(self.service_cidr).network_address + 10)
+
     @classmethod
     def from_node_count(cls, node_count: int) -> Layout:
-        """Return a layout with three control-plane nodes and workers for the rest.
+        """Return the runbook's layout with three control-plane nodes and workers for the rest.
 
         Raise ValueError unless `node_count` is between 3 and 300.
         """
-        if not 3 <= node_count <= 300:
-            raise ValueError(f"the lab has 3 to 300 nodes, not {node_count}")
+        if not 3 <= node_count <= MAX_NODES:
+            raise ValueError(f"the lab has 3 to {MAX_NODES} nodes, not {node_count}")
         return cls(
             Machine("wetopi-ops01", "10.72.0.10", MachineRole.BASTION, "ns3249468", 8001),
             Machine("wetopi-natgw01", "10.72.0.2", MachineRole.GATEWAY, "ns3243421", 8031),

@@ -10,12 +10,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, OPTIONS
+from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, OPTIONS, TESTINFRA_OPTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_SUITE_OPTIONS: Final = OPTIONS | HEALTH_OPTIONS
+_SUITE_OPTIONS: Final = OPTIONS | TESTINFRA_OPTIONS | HEALTH_OPTIONS
 _FLAGS: Final = {"-v", "-vv", "-q", "-x", "-s", "--verbose", "--quiet", "--allow-skips"} | {
     name for name, settings in _SUITE_OPTIONS.items() if "metavar" not in settings
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -37,7 +38,10 @@ def load_cluster(config: pytest.Config) -> Cluster | None:
 
         path, source = chosen
         with convert_to_usage_error(InventoryError):
-            config.stash[CLUSTER] = load_inventory(path)
+            cluster = load_inventory(path)
+        if ssh_config := getattr(config.option, "ssh_config", None):
+            cluster = replace(cluster, ssh_config=Path(ssh_config).expanduser().absolute())
+        config.stash[CLUSTER] = cluster
         config.stash[INVENTORY_SOURCE] = f"{path} (from {source})"
     return config.stash.get(CLUSTER, None)
 

@@ -86,7 +86,7 @@ def test_a_usage_error_writes_neither_log_nor_report(command_line, tmp_path):
 def test_options_that_weaken_a_check_are_rejected_together():
     options = (
         *("-n=2", "--assert=plain", "--setup-only", "--setup-plan", "--runxfail", "--nagios"),
-        *("--hosts=ssh://x", "--connection=local", "--sudo", "--sudo-user=root", "--ssh-config=x"),
+        *("--hosts=ssh://x", "--connection=local", "--sudo", "--sudo-user=root"),
         *("--ssh-extra-args=x", "--ssh-identity-file=x", "--ansible-inventory=x"),
         "--ignore-unknown-dependency",
     )

@@ -44,7 +44,7 @@ def has_cluster_options(config: pytest.Config) -> bool:
     option = config.option
     texts = (option.inventory, option.clear_latch, option.release_lock, option.authorize)
     switches = (option.lab, option.scenario, option.ping, option.plan, option.gate, option.adopt)
-    return any(switches) or any(text is not None for text in texts)
+    return any(switches) or any(text is not None for text in (*texts, option.ssh))
 
 
 def is_suite_run(config: pytest.Config) -> bool:

@@ -21,11 +21,19 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _UNSUPPORTED_TESTINFRA_OPTIONS = (
-    "ssh_config",
     "ssh_extra_args",
     "ssh_identity_file",
     "force_ansible",
     "nagios",
+)
+_NEVER_EMPTY_OPTIONS = (
+    "inventory",
+    "ssh",
+    "ssh_config",
+    "lab_inventory",
+    "reports",
+    "clear_latch",
+    "release_lock",
 )
 _CUSTOM_CHECK_OPTIONS = ("hosts", "connection", "sudo", "sudo_user", "ansible_inventory")
 _DISABLED_PLUGIN_PREFIXES = ("no:rke2_acceptance.", "no:fixtures.session.", "no:lab.plugin")
@@ -81,8 +89,8 @@ def _check_options_safe(config: pytest.Config) -> Iterator[str]:
 def _check_options_consistent(config: pytest.Config) -> Iterator[str]:
     """Yield a message for each option that is empty or conflicts with another."""
     option = config.option
-    for name in ("inventory", "reports", "clear_latch", "release_lock"):
-        if (value := getattr(option, name)) is not None and not value.strip():
+    for name in _NEVER_EMPTY_OPTIONS:
+        if (value := getattr(option, name, None)) is not None and not value.strip():
             yield f"{format_option_name(name)}= is empty: is a variable unset?"
     commands = list(map(format_option_name, invocation.list_command_options(config)))
     listing_options = ["--plan"] * option.plan + ["--collect-only"] * option.collectonly
@@ -101,6 +109,8 @@ def _check_options_complete(config: pytest.Config) -> Iterator[str]:
         yield "--scenario needs --lab"
     if (option.lab_rtt or option.lab_nodes is not None) and not option.lab:
         yield "--lab-rtt and --lab-nodes need --lab"
+    if option.lab_inventory is not None and not option.lab:
+        yield "--lab-inventory needs --lab"
     if option.window and not re.fullmatch(r"[1-9][0-9]*[smh]", option.window):
         yield f"--window={option.window}: expected a duration such as 45m"
     if option.authorize is not None and not option.authorize.strip():

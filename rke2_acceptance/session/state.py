@@ -13,8 +13,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.session.interrupts import SignalHandler
     from rke2_acceptance.session.run import Run
+    from rke2_acceptance.transport.remote_client import RemoteClient
 
 CLUSTER: pytest.StashKey[Cluster] = pytest.StashKey()
+CLIENT: pytest.StashKey[RemoteClient] = pytest.StashKey()
+"""The client that discovered the cluster. The run reuses its connections."""
 INVENTORY_SOURCE: pytest.StashKey[str] = pytest.StashKey()
 SELECTED_ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 SIGNAL_HANDLER: pytest.StashKey[SignalHandler] = pytest.StashKey()

@@ -21,6 +21,13 @@ CONTAINER_NAME: Final = "trial"
 APP_LABEL_KEY: Final = "app"
 """The key of the label by which services and policies select a pod. Its value is the pod's name."""
 _VOLUME_NAME: Final = "data"
+_NOBODY_ID: Final = 65534
+# These are the usual taints of servers. A pod must tolerate them if the cluster has no agents.
+_SERVER_TAINT_KEYS: Final = (
+    "CriticalAddonsOnly",
+    "node-role.kubernetes.io/control-plane",
+    "node-role.kubernetes.io/etcd",
+)
 _CONTAINER_RESOURCES: Final = {
     "requests": {"cpu": "10m", "memory": "16Mi"},
     "limits": {"memory": "128Mi"},
@@ -46,13 +53,14 @@ class Manifest:
 
 @dataclass(frozen=True, slots=True)
 class PodSpec:
-    """The specification of a pod with one container and no tolerations.
+    """The specification of a pod with one container.
 
     Attributes:
         argv: The command to run, or empty to run the image's default command.
         node_selector: The label that the pod's node must have.
         claim: The name of a PersistentVolumeClaim in the pod's namespace, or empty for none.
         mount: The path at which the claim's volume is mounted.
+        writable_paths: The directories to which the image writes, and which belong to root.
     """
 
     name: str
@@ -61,15 +69,16 @@ class PodSpec:
     node_selector: Label | None = None
     claim: str = ""
     mount: str = ""
+    writable_paths: tuple[str, ...] = ()
 
 
-def build_namespace(name: str, run: str) -> Manifest:
-    """Return the manifest of a namespace with the `baseline` Pod Security level.
+def build_namespace(name: str, run: str, *, restricted: bool = False) -> Manifest:
+    """Return the manifest of a namespace with the `restricted` or `baseline` Pod Security level.
 
-    The cluster's default may be `restricted`, which would reject the official nginx image because
-    it starts as root.
+    The level is always set, because the cluster's default may reject images that start as root.
     """
-    labels = build_ownership_labels(run) | {"pod-security.kubernetes.io/enforce": "baseline"}
+    level = "restricted" if restricted else "baseline"
+    labels = build_ownership_labels(run) | {"pod-security.kubernetes.io/enforce": level}
     return _build_manifest("Namespace", "/api/v1/namespaces", name, labels, {})
 
 
@@ -100,10 +109,35 @@ def build_pod(namespace: str, pod_spec: PodSpec, run: str, cluster: Cluster) -> 
             {"name": _VOLUME_NAME, "persistentVolumeClaim": {"claimName": pod_spec.claim}}
         ]
         container["volumeMounts"] = [{"name": _VOLUME_NAME, "mountPath": pod_spec.mount}]
+    if cluster.cis_profile:
+        _restrict_pod(spec, container, pod_spec.writable_paths)
+    if not cluster.workers:
+        own = [cluster.control_plane_taint.key] if cluster.control_plane_taint else []
+        keys = dict.fromkeys([*own, *_SERVER_TAINT_KEYS])
+        spec["tolerations"] = [{"key": key, "operator": "Exists"} for key in keys]
     labels = build_ownership_labels(run) | {APP_LABEL_KEY: pod_spec.name}
     return _build_manifest(
         "Pod", f"/api/v1/namespaces/{namespace}/pods", pod_spec.name, labels, {"spec": spec}
     )
+
+
+def _restrict_pod(
+    spec: dict[str, Any], container: dict[str, Any], writable_paths: tuple[str, ...]
+) -> None:
+    """Change a pod so that it meets the `restricted` Pod Security level and still starts."""
+    container["securityContext"]["capabilities"] = {"drop": ["ALL"]}
+    spec["securityContext"] = {
+        "runAsNonRoot": True,
+        "runAsUser": _NOBODY_ID,
+        "runAsGroup": _NOBODY_ID,
+        "fsGroup": _NOBODY_ID,
+        # This sysctl is allowed at every level. It lets a web server bind port 80 without root.
+        "sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}],
+    }
+    for number, path in enumerate(writable_paths):
+        name = f"writable-{number}"
+        spec.setdefault("volumes", []).append({"name": name, "emptyDir": {}})
+        container.setdefault("volumeMounts", []).append({"name": name, "mountPath": path})
 
 
 def build_volume_claim(namespace: str, name: str, ceph: Ceph, run: str) -> Manifest:

@@ -120,7 +120,9 @@ class Sandbox:
         # Check first that the API is reachable. After a create request without a response, every
         # gate would have to look for its namespace until the removal times out.
         self._namespaces.by_name.refresh(self.namespace)
-        manifest = manifests.build_namespace(self.namespace, self.run)
+        manifest = manifests.build_namespace(
+            self.namespace, self.run, restricted=self.cluster.cis_profile
+        )
         # Record the namespace first, because a request without a response may still create it.
         self._created_namespace = NamespaceToRemove(manifest.name, self.run, None)
         self._created_namespace = NamespaceToRemove(

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.inventory.drills.targets import list_workload_nodes
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.results import excerpt
@@ -39,9 +41,16 @@ def is_scheduled_or_ended(pod: Pod | None) -> bool:
 
 
 def check_pods_on_platform_workers(pods: Mapping[str, Pod | None], cluster: Cluster) -> Findings:
-    """Return a finding for each pod that a platform worker has not accepted."""
-    findings, workers = [], {node.name for node in cluster.workers}
-    label = f"{cluster.worker_label.key}={cluster.worker_label.value}"
+    """Return a finding for each pod that no node for workloads has accepted.
+
+    These nodes are the agents if the servers are tainted, and otherwise all nodes.
+    """
+    findings, workers = [], {node.name for node in list_workload_nodes(cluster)}
+    hint = Diagnose("compare the nodes with the inventory: kubectl describe nodes")
+    if cluster.has(Part.RUNBOOK_SITE) and (label := cluster.worker_label):
+        hint = Diagnose(
+            f"check that node's taints (D.3) and the workers' label {label.key}={label.value} (D.2)"
+        )
     for name, state in pods.items():
         pod = f"pod {excerpt(name)}"
         if state is None or not state.node:
@@ -50,7 +59,6 @@ def check_pods_on_platform_workers(pods: Mapping[str, Pod | None], cluster: Clus
             observed = (
                 f"{pod} was scheduled on {excerpt(state.node)}, which is not a platform worker"
             )
-            hint = Diagnose(f"check that node's taints (D.3) and the workers' label {label} (D.2)")
             findings.append(Finding(observed, hint=hint))
         elif not state.accepted_by_kubelet or state.status_reason:
             rejection = f"{pod} is bound to {state.node}, whose kubelet did not accept it"

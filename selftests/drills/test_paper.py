@@ -173,15 +173,15 @@ def test_placeholders_are_shown_for_names_and_addresses():
 
 @given(st.text())
 def test_other_text_is_shown_as_it_is(text):
-    if "xx-" not in text and "203.0.113." not in text and "9" * 12 not in text:
+    if "xx-" not in text and "240.0.0." not in text and "9" * 12 not in text:
         assert render_placeholders(text) == text
 
 
 def test_a_placeholder_node_may_have_any_name():
     first, second = make_placeholder_node("heir"), make_placeholder_node("witness")
     assert make_placeholder_node("heir") == first
-    text = f"{first.name} {first.address} {second.address} 203.0.113.250"
-    assert render_placeholders(text) == "<heir> <heir> <witness> 203.0.113.250"
+    text = f"{first.name} {first.address} {second.address} 240.0.0.250"
+    assert render_placeholders(text) == "<heir> <heir> <witness> 240.0.0.250"
 
 
 def test_an_expected_outage_becomes_a_note():

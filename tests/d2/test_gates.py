@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
@@ -25,6 +26,7 @@ from rke2_acceptance.components.pods.system_components import (
     check_no_pods_on_unknown_nodes,
     check_one_ready_pod_per_node,
     map_pods_to_nodes,
+    omit_surplus_replicas,
 )
 from rke2_acceptance.components.workers.agents import check_exactly_workers_labelled
 from rke2_acceptance.queries.settling import after_restart_policy, node_ready_policy
@@ -173,8 +175,10 @@ def test_two_cilium_operators_run(
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
+    poll_pods = components.operators.polling()
+    operator = replace(CILIUM_OPERATOR, min_pods=min(CILIUM_OPERATOR.min_pods, len(cluster.nodes)))
     require_component_running(
-        components.operators.polling(), CILIUM_OPERATOR, cluster, wait, record
+        lambda: omit_surplus_replicas(poll_pods(), cluster), operator, cluster, wait, record
     )
 
 

@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.components.cilium.traffic.network_policy import NetworkPolicyScenario
 from rke2_acceptance.components.pods.dns import (
-    KUBERNETES_SERVICE,
     KUBERNETES_SERVICE_SHORT,
     check_resolves_to_service_cidr,
+    get_kubernetes_service_name,
     summarize_dns_lookup,
 )
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.results import value_or_unknown
 from rke2_acceptance.sandbox.scheduling import (
     check_pods_on_platform_workers,
@@ -37,7 +38,7 @@ def test_the_kubernetes_service_resolves_from_a_pod(
     """
     (pod,) = sandbox.start(sandbox.build_idle_pod_spec("rke2-dns-check", "dns_check"))
     sandbox.wait_until_ready(pod, within=cluster.limits.dns_pod_ready)
-    (lookup,) = dns.lookups(pod, KUBERNETES_SERVICE)
+    (lookup,) = dns.lookups(pod, get_kubernetes_service_name(cluster))
     record("lookup", summarize_dns_lookup(lookup))
     require_no_findings(check_resolves_to_service_cidr(lookup, cluster))
 
@@ -52,7 +53,7 @@ def test_the_kubernetes_service_resolves_from_busybox(
     """
     (pod,) = sandbox.start(sandbox.build_idle_pod_spec("dns-utils", "dns_utils"))
     sandbox.wait_until_ready(pod, within=cluster.limits.dns_utils_ready)
-    lookup = dns.lookups(pod, KUBERNETES_SERVICE)[0]
+    lookup = dns.lookups(pod, get_kubernetes_service_name(cluster))[0]
     # This is only recorded: without internet access, names outside the cluster can time out.
     short_lookup = value_or_unknown(lambda: dns.lookups(pod, KUBERNETES_SERVICE_SHORT)[0])
     record("lookups", [summarize_dns_lookup(lookup), summarize_dns_lookup(short_lookup)])
@@ -84,4 +85,8 @@ def test_a_default_deny_policy_drops_the_probe(sandbox: Sandbox, record: Record)
     isolation = NetworkPolicyScenario(sandbox)
     isolation.set_up()
     require_no_findings(isolation.apply_policy_and_check())
-    record("dropped", isolation.wait_for_dropped_flows())
+    if sandbox.cluster.has(Part.HUBBLE) and sandbox.cluster.has(Part.CILIUM_CLI):
+        record("dropped", isolation.wait_for_dropped_flows())
+    else:
+        isolation.require_server_still_ready()
+        record("dropped", "the probe timed out; there is no Hubble to show the dropped flow")

@@ -56,12 +56,12 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
 
 
 @gate("C.2")
-def test_the_api_is_ready_through_the_vip(api: Api) -> None:
+def test_the_api_is_ready_through_the_vip(api: Api, cluster: Cluster) -> None:
     """Runbook C: `curl -k https://10.72.0.20:6443/readyz` → ok.
 
     STOP: /readyz fails.
     """
-    require_no_findings(check_api_ready(api.readyz_through_vip()))
+    require_no_findings(check_api_ready(api.readyz_through_vip(), cluster))
 
 
 @gate("C.3")

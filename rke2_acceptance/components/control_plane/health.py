@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import check_all
 from rke2_acceptance.queries.host.units import Units
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.requests import Client
@@ -20,17 +24,21 @@ if TYPE_CHECKING:
 def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:
     """Return findings about etcd quorum, the VIP's holder, keepalived and API readiness.
 
-    Every server must have a voting etcd member and a running keepalived, the preferred server alone
-    must hold the VIP, and the API must be ready through the VIP.
+    Every etcd server must have a voting member, and the API must be ready at its endpoint. If the
+    cluster has keepalived, it must run on every API server, and the preferred one alone must hold
+    the VIP.
     """
     units = Units(cluster, client)
 
     def check_keepalived(node: Node) -> Findings:
         return check_unit_running(units.keepalived(node), node.name)
 
+    keepalived_checks: list[Callable[[], Findings]] = [
+        lambda: check_vip_on_preferred_server(Vip(cluster, client).status(), cluster),
+        *(partial(check_keepalived, node) for node in cluster.api_servers),
+    ]
     return check_all(
         lambda: check_etcd_voter_on_every_server(Etcd(cluster, client).membership(), cluster),
-        lambda: check_vip_on_preferred_server(Vip(cluster, client).status(), cluster),
-        *((lambda node=node: check_keepalived(node)) for node in cluster.control_planes),
-        lambda: check_api_ready(Api(cluster, client).readyz_through_vip()),
+        *(keepalived_checks if cluster.has(Part.KEEPALIVED) else ()),
+        lambda: check_api_ready(Api(cluster, client).readyz_through_vip(), cluster),
     )

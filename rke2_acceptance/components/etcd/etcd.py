@@ -104,14 +104,25 @@ class Etcd(Observer):
 
     @query
     def membership(self) -> Query[Membership]:
-        """Return the member list and endpoint health as each control-plane node reports them."""
-        queries = tuple(self._query_node_view(node.name) for node in self.cluster.control_planes)
+        """Return the member list and endpoint health as each etcd server reports them."""
+        return self._query_membership(None)
+
+    @query
+    def membership_during_outage(self, stopped: Node) -> Query[Membership]:
+        """Return the same as `membership`, without relying on the API of a stopped server."""
+        return self._query_membership(stopped)
+
+    def _query_membership(self, stopped: Node | None) -> Query[Membership]:
+        """Query every etcd server for its view of the cluster."""
+        queries = tuple(
+            self._query_node_view(node.name, stopped) for node in self.cluster.etcd_nodes
+        )
         applied, views = yield self.observer_for(Rke2).applied_servers.subquery(), queries
         return Membership(views, applied)
 
-    def _query_node_view(self, node: str) -> Query[NodeEtcdView]:
+    def _query_node_view(self, node: str, stopped: Node | None) -> Query[NodeEtcdView]:
         """Query the etcd member on one node for the member list and the endpoints' health."""
-        build_command = partial(build_etcdctl_command, self.cluster, node)
+        build_command = partial(build_etcdctl_command, self.cluster, node, stopped=stopped)
         list_result, health_result = yield (
             build_command("member list"),
             build_command("endpoint health --cluster"),
@@ -174,8 +185,8 @@ def get_member_list(membership: Membership, node: Node) -> MemberList:
 
 
 def check_etcd_voter_on_every_server(membership: Membership, cluster: Cluster) -> Findings:
-    """Return findings unless one etcd cluster has exactly one healthy voter per server."""
-    servers = frozenset(node.name for node in cluster.control_planes)
+    """Return findings unless one etcd cluster has exactly one healthy voter per etcd server."""
+    servers = frozenset(node.name for node in cluster.etcd_nodes)
     return combine_findings(
         _check_membership(membership, cluster, servers, servers),
         _list_inconclusive_reasons(membership, servers),
@@ -215,7 +226,7 @@ def check_etcd_tolerates_member_loss(membership: Membership, cluster: Cluster) -
     """Return findings unless every server has a healthy voter and quorum survives losing one."""
     findings, voters = (
         check_etcd_voter_on_every_server(membership, cluster),
-        len(cluster.control_planes),
+        len(cluster.etcd_nodes),
     )
     if findings or voters - 1 >= (needed := voters // 2 + 1):
         return findings
@@ -258,7 +269,8 @@ def _check_membership(
         for probe in () if isinstance(view.health, Unknown) else view.health:
             if not probe.healthy:
                 owner, url = (
-                    find_server_name_by_url(probe.endpoint, cluster),
+                    find_server_name_by_url(probe.endpoint, cluster)
+                    or map_client_urls(view.member_list, cluster).get(probe.endpoint, ""),
                     excerpt(probe.endpoint),
                 )
                 observed = f"{view.node} reports that etcd on {owner or url} is unhealthy"
@@ -276,7 +288,7 @@ def _check_member_list(
     """Yield findings unless each required node has one voter and only allowed nodes have any."""
     voters = Counter[str]()
     for member in member_list.members:
-        owners, details = _find_member_nodes(member, cluster), [_format_member(member)]
+        owners, details = find_member_nodes(member, cluster), [_format_member(member)]
         if not member.started:
             yield build_etcd_finding("an etcd member has not started", details=details)
         elif member.learner:
@@ -296,6 +308,10 @@ def _check_member_list(
             missing,
         )
     for name, count in sorted(voters.items()):
+        if not cluster.node(name).runs_etcd:
+            observed = f"{name} has an etcd member"
+            yield build_etcd_finding(observed, name, "but the inventory says that it runs no etcd")
+            continue
         if count > 1:
             yield build_etcd_finding(f"{name} has {count} members in etcd", name, "expected 1")
         if name not in allowed_nodes:
@@ -319,7 +335,7 @@ def _list_inconclusive_reasons(
                 )
 
 
-def _find_member_nodes(member: Member, cluster: Cluster) -> list[str]:
+def find_member_nodes(member: Member, cluster: Cluster) -> list[str]:
     """Return the control-plane nodes that match the member's name or peer addresses.
 
     A correctly configured member matches exactly one.
@@ -328,6 +344,17 @@ def _find_member_nodes(member: Member, cluster: Cluster) -> list[str]:
     if match := re.fullmatch(r"(.+)-[0-9a-f]{8}", member.name):
         names.add(match[1])
     return sorted(names & {node.name for node in cluster.control_planes})
+
+
+def map_client_urls(member_list: MemberList | Unknown, cluster: Cluster) -> dict[str, str]:
+    """Return the server behind each client URL, also if the inventory has only its DNS name."""
+    members = member_list.members if isinstance(member_list, MemberList) else ()
+    return {
+        url: owners[0]
+        for member in members
+        if len(owners := find_member_nodes(member, cluster)) == 1
+        for url in member.client_urls
+    }
 
 
 def _format_member(member: Member) -> str:

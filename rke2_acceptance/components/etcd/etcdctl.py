@@ -15,18 +15,26 @@ from rke2_acceptance.queries.results import ParseError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
 
 
-def build_etcdctl_command(cluster: Cluster, node: str, arguments: str) -> HostCommand:
-    """Build a command that runs etcdctl in the etcd pod of the given node (handbook 3.2)."""
+def build_etcdctl_command(
+    cluster: Cluster, node: str, arguments: str, *, stopped: Node | None = None
+) -> HostCommand:
+    """Build a command that runs etcdctl in the etcd pod of the given node (handbook 3.2).
+
+    If that node has no API server, kubectl runs on the first one that is not `stopped`.
+    """
+    host = node
+    if any(server.name == node and not server.runs_api_server for server in cluster.etcd_nodes):
+        host = min(cluster.api_servers, key=lambda server: server == stopped).name
     command = (
         f"{KUBECTL} -n kube-system exec etcd-{node} -- etcdctl"
         f" --endpoints=https://127.0.0.1:2379 --cacert={TLS}/etcd/server-ca.crt"
         f" --cert={TLS}/etcd/server-client.crt --key={TLS}/etcd/server-client.key "
         f"{arguments} -w json"
     )
-    return HostCommand(node, command, cluster.limits.etcd)
+    return HostCommand(host, command, cluster.limits.etcd)
 
 
 def require_valid_etcd_ids(*ids: object) -> None:
@@ -44,7 +52,10 @@ def find_server_name_by_url(url: str, cluster: Cluster) -> str:
         host = urlsplit(url).hostname
     except ValueError:
         return ""
-    return next((node.name for node in cluster.control_planes if str(node.address) == host), "")
+    for node in cluster.control_planes:
+        if host in map(str, (node.address, *node.other_addresses)):
+            return node.name
+    return ""
 
 
 def build_etcd_finding(

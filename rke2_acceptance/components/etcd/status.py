@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import field
 
+from rke2_acceptance.components.etcd.etcd import map_client_urls, parse_member_list
 from rke2_acceptance.components.etcd.etcdctl import (
     build_etcd_finding,
     build_etcdctl_command,
@@ -30,6 +31,7 @@ from rke2_acceptance.queries.results import (
     excerpt,
     parse_stdout,
     require_executed,
+    require_success,
     require_unique,
 )
 
@@ -85,6 +87,11 @@ class EtcdClusterStatus:
     node: str
     statuses: tuple[MemberStatus, ...]
     failed_endpoints: tuple[tuple[str, str], ...] = ()  # Pairs of endpoint and error.
+    named_endpoints: tuple[tuple[str, str], ...] = ()  # Pairs of endpoint and server.
+
+    def find_server_name(self, url: str, cluster: Cluster) -> str:
+        """Return the name of the server behind an endpoint, or an empty string."""
+        return find_server_name_by_url(url, cluster) or dict(self.named_endpoints).get(url, "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,9 +108,14 @@ class EtcdStatus(Observer):
     @query
     def via_node(self, node: Node) -> Query[EtcdClusterStatus]:
         """Return the status of all members, queried through the member on the given node."""
-        output = require_executed(
-            (yield build_etcdctl_command(self.cluster, node.name, "endpoint status --cluster"))
-        )
+        build_command = partial(build_etcdctl_command, self.cluster, node.name)
+        # etcd reports IP addresses. Only the members' names tie them to servers with DNS names.
+        has_dns_names = any(isinstance(server.address, str) for server in self.cluster.etcd_nodes)
+        result, *member_lists = yield [
+            build_command("endpoint status --cluster"),
+            *([build_command("member list")] if has_dns_names else []),
+        ]
+        output = require_executed(result)
         lines = (
             _FAILED_ENDPOINT_LINE.fullmatch(line.strip())
             for line in output.stderr_text.splitlines()
@@ -117,14 +129,17 @@ class EtcdStatus(Observer):
                 output,
                 f"etcdctl's exit status contradicts its output: {len(failed)} endpoints failed",
             )
-        return EtcdClusterStatus(node.name, statuses, failed)
+        names: dict[str, str] = {}
+        for listing in member_lists:
+            members = parse_stdout(require_success(listing), parse_member_list)
+            names |= map_client_urls(members, self.cluster)
+        return EtcdClusterStatus(node.name, statuses, failed, tuple(names.items()))
 
     @query
     def via_all_servers(self) -> Query[tuple[NodeStatusView, ...]]:
-        """Return the status of all members as queried through each control-plane node."""
+        """Return the status of all members as queried through each etcd server."""
         statuses = yield {
-            node.name: or_unknown(self.via_node.subquery(node))
-            for node in self.cluster.control_planes
+            node.name: or_unknown(self.via_node.subquery(node)) for node in self.cluster.etcd_nodes
         }
         return tuple(NodeStatusView(*item) for item in statuses.items())
 
@@ -187,7 +202,7 @@ def _check_member_statuses(
         set(),
     )
     for url, reason in cluster_status.failed_endpoints:
-        unreachable.add(owner := find_server_name_by_url(url, cluster))
+        unreachable.add(owner := cluster_status.find_server_name(url, cluster))
         if not owner or owner in node_names:
             observed = (
                 f"{cluster_status.node} cannot get the status of etcd on {owner or excerpt(url)}"
@@ -196,7 +211,7 @@ def _check_member_statuses(
                 observed, owner, details=[f"{excerpt(url)}: {excerpt(reason)}"]
             )
     statuses = {
-        find_server_name_by_url(member.endpoint, cluster): member
+        cluster_status.find_server_name(member.endpoint, cluster): member
         for member in cluster_status.statuses
     }
     leader = next((member for member in cluster_status.statuses if member.is_leader), None)

@@ -1,4 +1,4 @@
-"""Checks of the API's `/readyz`, through the VIP and on each server (gates B.1 and C.2)."""
+"""Checks of the API's `/readyz`, at its endpoint and on each server (gates B.1 and C.2)."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import TLS
@@ -75,19 +76,18 @@ class Api(Observer):
 
     @query
     def readyz_through_vip(self) -> Query[Readyz]:
-        """Request `/readyz` at the VIP through the bastion, using the admin certificate."""
-        vip = str(self.cluster.network.vip)
-        match (yield ApiGet(vip, "/readyz", self.cluster.limits.api_request)):
+        """Request `/readyz` at the API endpoint from the admin host, with the admin certificate."""
+        host = self.cluster.api_endpoint.host
+        match (yield ApiGet(host, "/readyz", self.cluster.limits.api_request)):
             case HttpResponse(status=status, body=body):
-                return Readyz(vip, status, body.decode("utf-8", errors="replace"))
+                return Readyz(host, status, body.decode("utf-8", errors="replace"))
             case ConnectionRejected(reason=reason):
-                return Readyz(vip, None, refusal=reason)
+                return Readyz(host, None, refusal=reason)
             case NoResponse(reason=reason):
                 raise InconclusiveError(reason)
-        observed = f"the VIP {vip} sent no HTTP response to GET /readyz"
-        raise InconclusiveError(
-            Finding(observed, hint=Diagnose("find out which node holds the VIP (B.3)"))
-        )
+        observed = f"the API endpoint {host} sent no HTTP response to GET /readyz"
+        hint = Diagnose(f"find out what answers at {self.cluster.api_endpoint}")
+        raise InconclusiveError(Finding(observed, hint=hint))
 
 
 def build_local_readyz_command(cluster: Cluster, host: str) -> HostCommand:
@@ -132,16 +132,21 @@ def read_local_readyz(result: Result) -> Readyz:
     return readyz
 
 
-def check_api_ready(readyz: Readyz) -> Findings:
-    """Return a finding unless `/readyz` returned status 200 with the body `ok`."""
+def check_api_ready(readyz: Readyz, cluster: Cluster | None = None) -> Findings:
+    """Return a finding unless `/readyz` returned status 200 with the body `ok`.
+
+    Without `cluster`, the advice assumes a bastion and keepalived, as the runbook does.
+    """
     api = f"the API at {readyz.address}"
     if readyz.unauthorized:
         observed = f"{api} rejects the admin certificate with HTTP {readyz.status}"
         details = ["a TLS server responds there, but its readiness is unknown"]
         hint = "compare rke2.yaml on the first control plane with the running API"
         raise InconclusiveError(Finding(observed, details=details, hint=Diagnose(hint)))
-    details = [f"/readyz through the bastion: {readyz}", "expected 200 and `ok`"]
-    hint = "on each control plane: journalctl -u rke2-server -u keepalived -n 50"
+    origin = "the bastion" if cluster is None or cluster.bastion else cluster.admin_host
+    keepalived = " -u keepalived" if cluster is None or cluster.has(Part.KEEPALIVED) else ""
+    details = [f"/readyz through {origin}: {readyz}", "expected 200 and `ok`"]
+    hint = f"on each control plane: journalctl -u rke2-server{keepalived} -n 50"
     return (
         ()
         if readyz.ready

@@ -42,9 +42,10 @@ class _Namespace(JsonModel, frozen=True):
 
 
 def build_kube_system_command(cluster: Cluster, node: Node) -> HostCommand:
-    """Build a command that gets the kube-system namespace on the given control-plane node."""
+    """Build a command that gets the kube-system namespace on the given server, if it has an API."""
     command = f"{KUBECTL} get namespace kube-system -o json"
-    return HostCommand(node.name, command, cluster.limits.kubectl)
+    host = node if node.runs_api_server else cluster.api_servers[0]
+    return HostCommand(host.name, command, cluster.limits.kubectl)
 
 
 def build_identity_requests(cluster: Cluster) -> list[Request]:
@@ -93,7 +94,7 @@ class Identity(Observer):
 
     def describe_cluster(self) -> tuple[str, bool]:
         """Return a description such as `6 nodes, Cilium`, and whether Cilium is installed."""
-        first, limit = self.cluster.first_control_plane.name, self.cluster.limits.kubectl
+        first, limit = self.cluster.api_servers[0].name, self.cluster.limits.kubectl
         request = HostCommand(
             first, f"{KUBECTL} get daemonset cilium -n kube-system -o name", limit
         )

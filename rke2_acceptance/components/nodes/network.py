@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -45,6 +45,7 @@ class PingResult:
     errors: int = 0
     no_route: str = ""  # The error if ping had no route and sent nothing.
     output: str = field(default="", repr=False, compare=False)  # Both stdout and stderr.
+    origin: str = "the bastion"
 
 
 class Network(Observer):
@@ -52,10 +53,11 @@ class Network(Observer):
 
     @query
     def ping_vip(self) -> Query[PingResult]:
-        """Send three ICMP echo requests from the bastion to the VIP, and return the outcome."""
+        """Send three ICMP echo requests from the admin host to the VIP, and return the outcome."""
         cluster, vip = self.cluster, str(self.cluster.network.vip)
         request = HostCommand(cluster.admin_host, f"ping -c 3 -W 2 {vip}", cluster.limits.ping)
-        return read_ping_result({request: (yield request)}, request, vip)
+        result = read_ping_result({request: (yield request)}, request, vip)
+        return result if cluster.bastion else replace(result, origin=cluster.admin_host)
 
 
 def parse_ping_statistics(text: str) -> re.Match[str]:
@@ -99,10 +101,10 @@ def check_no_packet_loss(ping: PingResult, packet_count: int = 3) -> Findings:
     Raise `InconclusiveError` if the exit status or the loss percentage contradicts the counts.
     """
     counts = f"{ping.sent} sent, {ping.received} received, {ping.loss}% loss, rc {ping.rc}"
-    hint = f"on the bastion: ip route get {ping.target}; ip neigh show {ping.target}"
+    hint = f"on {ping.origin}: ip route get {ping.target}; ip neigh show {ping.target}"
     build_finding = partial(Finding, details=[ping.no_route or counts], hint=Diagnose(hint))
     if ping.no_route:
-        return (build_finding(f"the bastion has no route to {ping.target}"),)
+        return (build_finding(f"{ping.origin} has no route to {ping.target}"),)
     if ping.received < ping.sent or ping.sent != packet_count:
         observed = f"{ping.target} answers {ping.received} of {ping.sent} pings"
         return (build_finding(observed, expected=f"expected {packet_count} of {packet_count}"),)

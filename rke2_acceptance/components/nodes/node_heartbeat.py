@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.host import clocks
 from rke2_acceptance.queries.json_models import as_json
@@ -51,6 +52,7 @@ class Heartbeat:
     lease_renewed_at: datetime | None  # None if its kubelet has no Lease, or never renewed it
     lease_read_interval: ReadInterval
     clock: Skew | Unknown
+    runs_cilium: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +84,7 @@ class NodeHeartbeat(Observer):
             renewed,
             get_read_interval(lease),
             clock,
+            self.cluster.has(Part.CILIUM),
         )
 
     @query
@@ -104,6 +107,7 @@ class NodeHeartbeat(Observer):
                 renewed.get(name),
                 get_read_interval(leases),
                 clock,
+                self.cluster.has(Part.CILIUM),
             )
             for name, clock in skews.items()
         )

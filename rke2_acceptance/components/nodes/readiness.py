@@ -164,16 +164,19 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         format_unit_hint(heartbeat.name, _RKE2_UNIT_GLOB),
     )
     build_finding = partial(Finding, where=name, hint=kubelet_hint)
+    network_hint = (
+        _CILIUM_AGENT_HINT if heartbeat.runs_cilium else Diagnose(f"kubectl describe node {name}")
+    )
     if node is None:
         yield build_finding(f"{name} is not registered")
     elif (state := node.get_condition("Ready")) is None:
         yield build_finding(
             f"{name} has no Ready condition: its kubelet has never reported",
-            hint=_CILIUM_AGENT_HINT,
+            hint=network_hint,
         )
     elif state.status != "True":
         detail = sanitize(f"{state.status}, {state.reason}: {state.message}", 2 * _MAX_TEXT_LENGTH)
-        hint = kubelet_hint if state.status == "Unknown" else _CILIUM_AGENT_HINT
+        hint = kubelet_hint if state.status == "Unknown" else network_hint
         yield build_finding(
             f"{name} is not Ready since {_format_time(state.since)}", details=[detail], hint=hint
         )
@@ -186,7 +189,7 @@ def _check_node_ready(heartbeat: Heartbeat, limits: Limits) -> Iterator[Finding]
         yield build_finding(
             observed,
             details=[f"it reports Ready since {_format_time(state.since)}"],
-            hint=_CILIUM_AGENT_HINT,
+            hint=network_hint,
         )
     elif heartbeat.lease_renewed_at is None:
         yield build_finding(f"{name} reports Ready, but its kubelet has never renewed a Lease")

@@ -45,11 +45,14 @@ def check_node_matches_inventory(
     if registered_node is None:
         return ()
     findings: list[str] = []
-    addresses = [ip for ip in registered_node.addresses if ip_address(ip).version == 4]
-    if addresses and addresses != [str(node.address)]:
-        observed = f"{node.name} is registered with InternalIP {', '.join(addresses)}"
+    # Only the address families that the inventory lists can be compared. A DNS name lists none.
+    families = {address.version for address in node.ip_addresses}
+    addresses = [ip for ip in map(ip_address, registered_node.addresses) if ip.version in families]
+    if not set(addresses) <= set(node.ip_addresses):
+        observed = f"{node.name} is registered with InternalIP {', '.join(map(str, addresses))}"
+        expected = f"expected {', '.join(map(str, node.ip_addresses))}"
         hint = f"on {node.name}: hostname; sudo grep -r node-ip {RKE2_CONFIG}"
-        findings.append(Finding(observed, expected=f"expected {node.address}", hint=Diagnose(hint)))
+        findings.append(Finding(observed, expected=expected, hint=Diagnose(hint)))
     for name, version in (
         ("rke2", registered_node.kubelet),
         ("kubernetes", registered_node.kubelet.partition("+")[0]),

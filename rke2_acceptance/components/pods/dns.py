@@ -112,12 +112,17 @@ def parse_nslookup(stdout: str, stderr: str = "") -> tuple[tuple[DnsRecord, ...]
     return tuple(answers), tuple(line for line in lines if _ERROR_LINE.fullmatch(line))
 
 
+def get_kubernetes_service_name(cluster: Cluster) -> str:
+    """Return the full DNS name of the `kubernetes` Service in the cluster's domain."""
+    return f"{KUBERNETES_SERVICE_SHORT}.svc.{cluster.network.domain}"
+
+
 def check_resolves_to_service_cidr(lookup: DnsLookup, cluster: Cluster) -> Findings:
     """Return findings unless the lookup has answers, all for that name and in the service CIDR."""
     name, details, services = (
         lookup.name,
         [f"in pod {excerpt(lookup.pod)}"],
-        cluster.network.services,
+        [cidr for cidr in (cluster.network.services, cluster.network.services_v6) if cidr],
     )
     if not lookup.answers:
         details.append(f"{excerpt(lookup.errors[0])}, rc {lookup.rc}")
@@ -129,10 +134,10 @@ def check_resolves_to_service_cidr(lookup: DnsLookup, cluster: Cluster) -> Findi
         if record.name.lower() != name.lower():
             observed = f"DNS answers for another name, {excerpt(record.name)} {record}"
             findings.append(Finding(observed, details=details, hint=Diagnose(hint)))
-        elif ip_address(record.address) not in services:
+        elif not any(ip_address(record.address) in cidr for cidr in services):
             observed, expected = (
                 f"{name} resolves to {record}",
-                f"expected an address in {services}",
+                f"expected an address in {' or '.join(map(str, services))}",
             )
             findings.append(
                 Finding(observed, expected=expected, details=details, hint=Diagnose(hint))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.queries.results import excerpt
 
@@ -16,11 +17,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.queries.kube.pods import PodList
 
+# Calico's Deployments tolerate the taints of servers, because the pod network depends on them.
+_CALICO_NAMESPACES = frozenset({"calico-system", "tigera-operator"})
+
 
 def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Findings:
     """Return a finding for each platform workload pod on a control-plane node.
 
-    Only mirror pods, DaemonSet pods and pods of kube-system may run there.
+    Only mirror pods, DaemonSet pods and pods of kube-system or Calico may run there.
     """
     findings, unknown = [], []
     for node in (server.name for server in cluster.control_planes):
@@ -33,6 +37,7 @@ def check_no_workload_on_servers(pod_list: PodList, cluster: Cluster) -> Finding
             )
             for pod in pod_list.on_node(node)
             if not pod.finished
+            and not (cluster.network.cni is Cni.CALICO and pod.namespace in _CALICO_NAMESPACES)
             and (reason := _get_platform_workload_reason(pod, cluster.worker_label))
         ]
         if not any(pod.mirror for pod in pod_list.on_node(node)):
@@ -73,11 +78,11 @@ def list_finished_pods_on_servers(pod_list: PodList, cluster: Cluster) -> dict[s
     }
 
 
-def _get_platform_workload_reason(pod: Pod, label: Label) -> str:
+def _get_platform_workload_reason(pod: Pod, label: Label | None) -> str:
     """Return why the pod counts as a platform workload, or an empty string if it does not."""
-    if label in pod.labels:
+    if label and label in pod.labels:
         return f"it has the label {label.key}={label.value}"
-    if label in pod.requested_node_labels:
+    if label and label in pod.requested_node_labels:
         return f"it selects nodes with {label.key}={label.value}"
     if pod.namespace != "kube-system" and not pod.mirror and "DaemonSet" not in pod.owners:
         return f"neither a mirror pod nor a DaemonSet pod, owner {', '.join(pod.owners) or 'none'}"

@@ -122,6 +122,16 @@ def check_component_running(
     return tuple(findings)
 
 
+def omit_surplus_replicas(pod_list: PodList, cluster: Cluster) -> PodList:
+    """Return the pods without unscheduled ones if every node already runs one of them.
+
+    Cilium's two operators must run on different nodes, so one stays Pending on a single node.
+    """
+    if all(pod_list.on_node(node.name) for node in cluster.nodes):
+        return PodList(tuple(pod for pod in pod_list.pods if pod.node))
+    return pod_list
+
+
 def check_one_ready_pod_per_node(
     pod_list: PodList, component: Component, nodes: Iterable[Node]
 ) -> Findings:

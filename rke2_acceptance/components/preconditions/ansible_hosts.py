@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.preconditions.ansible_inventory import (
     AnsibleHost,
     parse_ansible_hosts,
@@ -189,7 +190,7 @@ def _check_vm_host(
     host: AnsibleHost, addresses: tuple[str, ...], cluster: Cluster
 ) -> Iterator[str]:
     """Yield a finding if a VM has the wrong address, port, connection type or jump host."""
-    bastion = cluster.bastion
+    bastion = require_setting(cluster.bastion, "bastion")
     port = str(bastion.port) if host.name == bastion.name else "22"
     if host.address not in addresses:
         yield _build_host_finding(host, f"address {excerpt(host.address)}", " or ".join(addresses))
@@ -211,7 +212,7 @@ def _build_host_finding(host: AnsibleHost, observed: str, expected: str) -> Find
 
 def _get_expected_addresses(cluster: Cluster) -> dict[str, tuple[str, ...]]:
     """Map each VM's name to the addresses that Ansible may use for it."""
-    bastion = cluster.bastion
+    bastion = require_setting(cluster.bastion, "bastion")
     vms: dict[str, tuple[str, ...]] = {bastion.name: (bastion.address, str(bastion.lan_address))}
     vms |= {node.name: (str(node.address),) for node in cluster.nodes}
     if cluster.gateway:
@@ -225,7 +226,7 @@ def _describe_jump_problem(ssh_arguments: str, cluster: Cluster) -> str:
     The jump must use the operator's user. The arguments may contain a password, so only the user
     and host of the jump are quoted.
     """
-    bastion = cluster.bastion
+    bastion = require_setting(cluster.bastion, "bastion")
     try:
         hop = parse_jump_host(ssh_arguments)
     except JumpHostError as error:

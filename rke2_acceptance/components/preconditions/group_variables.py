@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import yaml
 
+from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
@@ -190,21 +191,25 @@ def check_network_settings_consistent(cluster: Cluster) -> Findings:
 def _list_network_inconsistencies(cluster: Cluster) -> Iterator[str]:
     """Yield a message for each conflict among the inventory's addresses and networks."""
     network = cluster.network
+    vip, node_lan = (
+        require_setting(network.vip, "vip"),
+        require_setting(network.node_lan, "node_lan"),
+    )
     for name, address in (
-        ("the VIP", network.vip),
+        ("the VIP", vip),
         *((node.name, node.address) for node in cluster.nodes),
     ):
-        if address not in network.node_lan:
+        if isinstance(address, str) or address not in node_lan:
             yield f"{name} {address} is not in the node LAN {network.node_lan}"
     for (first_name, first), (second_name, second) in combinations(
         _get_networks(cluster).items(), 2
     ):
         if first and second and first.overlaps(second):
             yield f"{first_name} {first} and {second_name} {second} overlap"
-    expected = {network.vip, *(node.address for node in cluster.control_planes)}
-    for address in sorted(expected - set(network.tls_san)):
+    expected = {vip, *(node.address for node in cluster.control_planes)}
+    for address in sorted(expected - set(network.tls_san), key=str):
         yield f"{address} is missing from the TLS names"
-    for address in sorted(set(network.tls_san) - expected):
+    for address in sorted(set(network.tls_san) - expected, key=str):
         yield f"{address} is a TLS name, but neither the VIP nor a control-plane node"
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.vip.check_script import find_check_script_defects
 from rke2_acceptance.components.vip.keepalived import (
     InstalledCheckScript,
     KeepalivedClusterConfig,
     KeepalivedNodeConfig,
+    get_check_script_path,
     is_safe_to_run_as_root,
 )
 from rke2_acceptance.components.vip.keepalived_config import KeepalivedConfig, VrrpInstance
@@ -73,8 +75,9 @@ def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> I
 
 def _check_vrrp_instance(instance: VrrpInstance, node: Node, cluster: Cluster) -> Iterator[str]:
     """Yield each VRRP setting that differs from the inventory or prevents preemption."""
-    design, vip = cluster.keepalived, f"{cluster.network.vip}/{cluster.network.vip_prefix}"
-    others = {str(peer.address) for peer in cluster.control_planes if peer != node}
+    design = require_setting(cluster.keepalived, "keepalived")
+    vip = f"{cluster.network.vip}/{cluster.network.vip_prefix}"
+    others = {str(peer.address) for peer in cluster.api_servers if peer != node}
     yield from _check_values_match(
         ("virtual_router_id", instance.vrid, design.vrid),
         ("interface", instance.interface, design.interface),
@@ -94,7 +97,7 @@ def _check_tracked_script(
     instance: VrrpInstance, config: KeepalivedConfig, cluster: Cluster
 ) -> Iterator[str]:
     """Yield findings unless the instance tracks the check script with the designed settings."""
-    design = cluster.keepalived
+    design = require_setting(cluster.keepalived, "keepalived")
     scripts = {script.name: script for script in config.scripts if script.path == design.script}
     tracked = [(scripts[name], weight) for name, weight in instance.tracked if name in scripts]
     if len(tracked) != 1:
@@ -116,7 +119,7 @@ def _check_installed_script(
     script: InstalledCheckScript, readyz: Readyz | Unknown, cluster: Cluster
 ) -> Iterator[str]:
     """Yield findings if the check script is missing, unsafe, or disagrees with `/readyz`."""
-    path, run = cluster.keepalived.script, script.run
+    path, run = get_check_script_path(cluster), script.run
     if script.file is None:
         yield f"{path} does not exist"
     elif not isinstance(script.file, Unknown) and not is_safe_to_run_as_root(script.file):
@@ -143,7 +146,7 @@ def _list_inconclusive_reasons(
     node_config: KeepalivedNodeConfig, cluster: Cluster
 ) -> Iterator[str]:
     """Yield each reason why a node's keepalived setup could not be fully checked."""
-    node, path = node_config.node, cluster.keepalived.script
+    node, path = node_config.node, get_check_script_path(cluster)
     yield from list_unknown_reasons(
         node_config.config, node_config.readyz, node_config.config_errors
     )

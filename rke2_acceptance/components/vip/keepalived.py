@@ -14,6 +14,7 @@ from rke2_acceptance.components.nodes.api import (
     read_local_readyz,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
+from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.vip.keepalived_config import (
     KeepalivedConfig,
     parse_keepalived_config,
@@ -87,9 +88,14 @@ class KeepalivedClusterConfig:
     applied: AppliedServers
 
 
+def get_check_script_path(cluster: Cluster) -> str:
+    """Return the path of keepalived's check script, which the inventory must name."""
+    return require_setting(cluster.keepalived, "keepalived").script
+
+
 def build_keepalived_commands(cluster: Cluster, host: str) -> list[HostCommand]:
     """Return the commands that read one server's keepalived setup in a single round trip."""
-    script, limit = cluster.keepalived.script, cluster.limits.command
+    script, limit = get_check_script_path(cluster), cluster.limits.command
     return [
         files.build_cat_request(cluster, host, KEEPALIVED_CONF),
         build_local_readyz_command(cluster, host),
@@ -119,7 +125,7 @@ class Keepalived(Observer):
             (
                 candidate
                 for candidate in scripts
-                if candidate.path == self.cluster.keepalived.script
+                if candidate.path == get_check_script_path(self.cluster)
             ),
             None,
         )
@@ -148,7 +154,7 @@ class Keepalived(Observer):
 
     def _run_check_script(self, node: str, user: str) -> Query[CommandResult]:
         """Run the check script as keepalived does. A missing command counts as its failure."""
-        script = shlex.quote(self.cluster.keepalived.script)
+        script = shlex.quote(get_check_script_path(self.cluster))
         as_user = "" if user == "root" else f"-u {shlex.quote(user)} "
         result = yield self.command_on(node, f"sudo -n {as_user}{script}")
         return (

@@ -89,7 +89,7 @@ class Vip(Observer):
     def status(self) -> Query[VipStatus]:
         """Return every server's VIP addresses and API readiness, or `Unknown` if unreachable."""
         node_queries = tuple(
-            self._query_node_status(node.name) for node in self.cluster.control_planes
+            self._query_node_status(node.name) for node in self.cluster.api_servers
         )
         applied, statuses = yield self.observer_for(Rke2).applied_servers.subquery(), node_queries
         return VipStatus(statuses, applied)
@@ -147,7 +147,10 @@ def format_vip_locations(status: VipStatus) -> list[str]:
 
 
 def check_vip_on_preferred_server(status: VipStatus, cluster: Cluster) -> Findings:
-    """Return findings unless only the highest-priority server with a ready API has the VIP."""
+    """Return findings unless only the highest-priority server with a ready API has the VIP.
+
+    If the inventory has no priorities, any one server with a ready API may have it.
+    """
     vip, unknown = (
         cluster.network.vip,
         list_unknown_reasons(*(node_status.vip for node_status in status.nodes)),
@@ -206,7 +209,9 @@ def _build_multiple_holders_finding(
     for node_status in status.nodes:
         priority = cluster.node(node_status.node).vip_priority
         note = "must not be here"
-        if node_status.node == preferred_node:
+        if priority is None:
+            note = "only one server may have it"
+        elif node_status.node == preferred_node:
             note = f"belongs here (priority {priority}, API ready)"
         elif isinstance(node_status.readyz, Unknown):
             note = f"priority {priority}, API not known"

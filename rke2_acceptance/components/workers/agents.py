@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.readiness import build_unregistered_finding
 from rke2_acceptance.components.nodes.registration import check_node_matches_inventory
+from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import FileStat, read_file_stat
@@ -112,7 +113,7 @@ def check_worker_label(
     registered_node: RegisteredNode | None, node: Node, cluster: Cluster
 ) -> Findings:
     """Return a finding unless the node has the worker label with exactly the expected value."""
-    label = cluster.worker_label
+    label = require_setting(cluster.worker_label, "worker_label")
     if registered_node is None:
         return (build_unregistered_finding(node),)
     if (value := registered_node.get_label(label.key)) == label.value:
@@ -133,7 +134,8 @@ def check_worker_label(
 
 def check_exactly_workers_labelled(registered_nodes: NodeList, cluster: Cluster) -> Findings:
     """Return a finding for each worker without the worker label and each other node with it."""
-    label, workers = cluster.worker_label, {node.name: node for node in cluster.workers}
+    label = require_setting(cluster.worker_label, "worker_label")
+    workers = {node.name: node for node in cluster.workers}
     findings = [
         finding
         for name, node in workers.items()
@@ -152,7 +154,8 @@ def check_exactly_workers_labelled(registered_nodes: NodeList, cluster: Cluster)
 
 def check_control_planes_tainted(registered_nodes: NodeList, cluster: Cluster) -> Findings:
     """Return a finding for each server that lacks the control-plane taint. Others are allowed."""
-    expected_taint, findings = cluster.control_plane_taint, list[str]()
+    expected_taint = require_setting(cluster.control_plane_taint, "control_plane_taint")
+    findings: list[str] = []
     hint = Fix("run play 2 of `rke2-workers.yml`; until then workloads may be scheduled there")
     for node in cluster.control_planes:
         if (registered := registered_nodes.find_node(node.name)) is None:

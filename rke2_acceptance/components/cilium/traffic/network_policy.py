@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.traffic.hubble import Hubble
 from rke2_acceptance.components.cilium.traffic.web_probe import Reachability, WebProbe, WgetAttempt
 from rke2_acceptance.inventory.ownership import format_run_scoped_name
+from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.results import excerpt
@@ -22,6 +24,8 @@ if TYPE_CHECKING:
 
 _HTTP_PORT: Final = 80
 """The port on which nginx listens."""
+_NGINX_PATHS: Final = ("/var/cache/nginx", "/run")
+"""The directories in which nginx keeps its temporary files and its process ID."""
 _POLICY_DROP_REASONS: Final = frozenset({"", "POLICY_DENIED", "POLICY_DENY"})
 
 
@@ -36,7 +40,9 @@ class NetworkPolicyScenario:
     def set_up(self) -> None:
         """Create the server, its Service and the probe, and require that the probe succeeds."""
         sandbox = self._sandbox
-        web = sandbox.build_server_pod_spec("web", "netpol_web")
+        web = replace(
+            sandbox.build_server_pod_spec("web", "netpol_web"), writable_paths=_NGINX_PATHS
+        )
         probe = sandbox.build_idle_pod_spec("probe", "netpol_probe")
         self._web, self._probe = sandbox.start(web, probe)
         sandbox.create(manifests.build_service(sandbox.namespace, web, _HTTP_PORT, sandbox.run))
@@ -56,7 +62,11 @@ class NetworkPolicyScenario:
         denied = self._probe_until(
             lambda attempt: attempt.reachability != Reachability.REACHED, "is dropped"
         )
-        return check_probe_times_out(denied, self._web.pod)
+        return check_probe_times_out(denied, self._web.pod, sandbox.cluster.network.cni)
+
+    def require_server_still_ready(self) -> None:
+        """Raise `InconclusiveError` unless the server is Ready, so that it caused no timeout."""
+        self._sandbox.wait_until_ready(self._web, within=self._sandbox.cluster.limits.trial_settles)
 
     def wait_for_dropped_flows(self) -> list[dict[str, Any]]:
         """Wait until Hubble shows flows that the policy dropped, and return them for the log."""
@@ -95,13 +105,13 @@ def require_reachable_without_policy(attempt: WgetAttempt, server: str) -> None:
     """
     if attempt.reachability != Reachability.REACHED:
         message = "the baseline failed: the probe cannot reach the server even without a policy"
-        hint = "check DNS (D2.dns), the service's endpoints, Cilium (D2.status)"
+        hint = "check DNS (D2.dns), the service's endpoints, and the pods of the CNI"
         raise InconclusiveError(
             Finding(message, details=[f"http://{server}: {attempt.message}"], hint=hint)
         )
 
 
-def check_probe_times_out(attempt: WgetAttempt, server: str) -> Findings:
+def check_probe_times_out(attempt: WgetAttempt, server: str, cni: Cni = Cni.CILIUM) -> Findings:
     """Return a finding if the probe still reaches the server with the policy in place.
 
     Raises:
@@ -116,10 +126,13 @@ def check_probe_times_out(attempt: WgetAttempt, server: str) -> Findings:
         )
     if attempt.reachability is Reachability.REACHED:
         details = [f"the probe still fetches http://{server}"]
-        hint = Diagnose(f"{SHOW_CILIUM_CONFIG} | grep enable-policy")
-        return (
-            Finding("Cilium does not enforce a default-deny policy", details=details, hint=hint),
+        hint = Diagnose(
+            f"{SHOW_CILIUM_CONFIG} | grep enable-policy"
+            if cni is Cni.CILIUM
+            else f"kubectl get pods -A -o wide | grep {cni}"
         )
+        observed = f"{cni.capitalize()} does not enforce a default-deny policy"
+        return (Finding(observed, details=details, hint=hint),)
     return ()
 
 

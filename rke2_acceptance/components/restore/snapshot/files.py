@@ -11,6 +11,7 @@ import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import (
@@ -260,7 +261,7 @@ def check_copy_is_private(permissions: CopyPermissions) -> Findings:
 
 def check_bastion_is_not_server(cluster: Cluster) -> Findings:
     """Return a finding if the bastion, which stores the copy, is also a control-plane node."""
-    target = cluster.bastion
+    target = require_setting(cluster.bastion, "bastion")
     return tuple(
         f"{target.name} is {node.name}, a control plane: a copy there would be lost with it"
         for node in cluster.control_planes
@@ -273,7 +274,7 @@ def get_colocation_warning(cluster: Cluster) -> str:
 
     The runbook prefers to keep the copy on a different Proxmox node.
     """
-    source, target = cluster.first_control_plane, cluster.bastion
+    source, target = cluster.first_control_plane, require_setting(cluster.bastion, "bastion")
     if not (source.vm and target.vm):
         return "the copy may be on the snapshot's own Proxmox node: `proxmox_node` is not set"
     if source.vm.proxmox_node != target.vm.proxmox_node:

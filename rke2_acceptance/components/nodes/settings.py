@@ -1,0 +1,19 @@
+"""Access to inventory settings that a check needs but that not every cluster has."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix
+
+T = TypeVar("T")
+
+
+def require_setting(value: T | None, key: str) -> T:
+    """Return the value of an inventory key, or raise `InconclusiveError` if it is not set."""
+    if value is None:
+        raise InconclusiveError(
+            Finding(f"this check needs `{key}`", hint=Fix(f"add `{key}` to the inventory"))
+        )
+    return value

@@ -28,6 +28,10 @@ class Part(StrEnum):
     NETWORK_POLICY = "network-policy"
     WORKER_LABEL = "worker-label"
     SERVER_TAINT = "server-taint"
+    ETCD = "etcd"
+    KUBECONFIG = "kubeconfig"
+    KUBE_PROXY = "kube-proxy"
+    METRICS_SERVER = "metrics-server"
 
     @property
     def description(self) -> str:
@@ -52,6 +56,10 @@ _DESCRIPTIONS: Final = {
     Part.NETWORK_POLICY: "CNI that is known to enforce network policies",
     Part.WORKER_LABEL: "required worker label",
     Part.SERVER_TAINT: "required server taint",
+    Part.ETCD: "embedded etcd",
+    Part.KUBECONFIG: "kubeconfig on its admin host",
+    Part.KUBE_PROXY: "kube-proxy",
+    Part.METRICS_SERVER: "metrics-server",
 }
 
 DEFAULT_PARTS: Final = frozenset(
@@ -70,6 +78,9 @@ DEFAULT_PARTS: Final = frozenset(
 
 LISTED_PARTS: Final = DEFAULT_PARTS | {Part.KUBE_VIP}
 """The parts that an inventory's `parts` key may list."""
+
+BUNDLED_PARTS: Final = frozenset({Part.KUBE_PROXY, Part.METRICS_SERVER})
+"""The parts that RKE2 installs, unless the inventory's `rke2.disabled` key lists them."""
 
 
 class Cni(StrEnum):

@@ -311,7 +311,6 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "inventory.cluster:Tofu": {"on_controller": "on_workstation"},
     "inventory.document:YamlTable": {"spot": "location"},
     "inventory.document:YamlValue": {"spot": "location"},
-    "inventory.loader:_InventoryReader": {"places": "locations", "top": "root_table"},
     "queries.findings:Finding": {
         "look": "hint",
         "right": "expected",

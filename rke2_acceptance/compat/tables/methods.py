@@ -349,14 +349,8 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "table": "as_table",
         "wrong": "invalid_value_error",
     },
-    "inventory.hosts_json:HostsJson": {
-        "address": "read_address",
-        "entry": "get_address_value",
-        "has_only": "reject_unknown_hosts",
-    },
     "inventory.installation:CommandPrefixes": {"use_program": "use_installed_command"},
     "inventory.limits:Limits": {"names": "list_keys", "whole": "list_integer_keys"},
-    "inventory.loader:_InventoryReader": {"cluster": "read_cluster"},
     "inventory.verdicts:Verdict": {
         "satisfies": "satisfies_dependents",
         "supersedes": "supersedes_earlier",

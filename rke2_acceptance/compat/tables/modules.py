@@ -17,7 +17,6 @@ MODULES: Final[dict[str, str]] = {
     "drills.availability.watch": "drills.availability.monitor",
     "drills.observing": "drills.read_only_context",
     "gates.done": "gates.done_criteria",
-    "inventory.checks": "inventory.validation",
     "inventory.file": "inventory.loader",
     "inventory.statements": "inventory.attestations",
     "reach": "transport",

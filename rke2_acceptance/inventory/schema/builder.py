@@ -1,0 +1,197 @@
+"""Construction of a `Cluster` from the tables of an inventory that has no errors."""
+
+from dataclasses import replace
+from ipaddress import IPv4Network, IPv6Network
+from pathlib import Path
+from typing import Any
+
+from rke2_acceptance.inventory.access import Endpoint, Login, Rke2Paths
+from rke2_acceptance.inventory.cluster import Bastion, Cluster, Network, Node, Waiver
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES
+from rke2_acceptance.inventory.schema.reader import Section
+from rke2_acceptance.inventory.schema.validation import get_parts
+from rke2_acceptance.inventory.site import (
+    Ceph,
+    Gateway,
+    GroupVars,
+    Keepalived,
+    ProxmoxNode,
+    Tofu,
+    Vm,
+)
+
+
+class ClusterBuilder:
+    """A builder that applies the inventory's defaults and resolves its relative paths."""
+
+    def __init__(self, root: Section, source: Path) -> None:
+        self._root, self._source, self._directory = root, source, source.absolute().parent
+        self._parts, self._ssh = get_parts(root), root.get_section("ssh")
+
+    def build(self, sha256: str) -> Cluster:
+        """Return the cluster. `sha256` is the digest of the files that were read."""
+        root, health = self._root, self._root.get_section("health")
+        bastion = self._build_bastion(root["bastion"]) if "bastion" in root else None
+        default_images = {} if Part.RUNBOOK_SITE in self._parts else DEFAULT_IMAGES
+        default_user = (bastion and bastion.user) or self._ssh["user"] or "root"
+        return Cluster(
+            name=root["name"],
+            source=self._source,
+            sha256=sha256,
+            rehearsal=root["rehearsal"],
+            parts=self._parts,
+            versions=root["versions"] or {},
+            bastion=bastion,
+            nodes=tuple(map(self._build_node, root["nodes"])),
+            jump_hosts=tuple(map(self._build_login, self._ssh.list_sections("jump"))),
+            entry_node=None if bastion else root["admin_node"] or self._ssh["via"],
+            ssh_config=self._resolve(self._ssh["config"]),
+            cis_profile="profile" in root.get_section("rke2"),
+            disabled=frozenset(root.get_section("rke2")["disabled"] or ()),
+            network=self._build_network(root.get_section("network")),
+            keepalived=root["keepalived"] and Keepalived(**root["keepalived"].values),
+            worker_label=root["worker_label"],
+            control_plane_taint=root["control_plane_taint"],
+            stop_method=root["stop_method"],
+            limits=Limits(**root.get_section("limits").values),
+            gateway=root["gateway"] and _build_gateway(root["gateway"]),
+            controller={
+                name: self._directory / path for name, path in (root["controller"] or {}).items()
+            },
+            images=default_images | (root["images"] or {}),
+            operations=root["operations"] or {},
+            commits=root["commits"] or {},
+            names=root["names"] or {},
+            ceph=root["ceph"] and Ceph(**root["ceph"].values),
+            tofu=root["tofu"] and self._build_tofu(root["tofu"]),
+            proxmox=tuple(
+                ProxmoxNode(name, str(node["address"]), node["port"], node["user"] or default_user)
+                for name, node in (root["proxmox"] or {}).items()
+            ),
+            group_vars=root["group_vars"] and _build_group_vars(root["group_vars"]),
+            waivers=tuple(Waiver(**row.values) for row in health.list_sections("accept")),
+            platform_namespaces=health["platform_namespaces"],
+        )
+
+    def _resolve(self, path: Path | None) -> Path | None:
+        """Resolve a path against the inventory's directory."""
+        return path and self._directory / path
+
+    def _build_login(self, own: Section, inherited: dict[str, Any] | None = None) -> Login:
+        """Combine a host's own SSH settings with the `ssh` table and with `inherited` values.
+
+        A host with an alias takes only `sudo` from the `ssh` table, so that the suite logs in
+        exactly as `ssh ALIAS` would.
+        """
+        defaults = {} if own["alias"] else {"port": 22} | (inherited or {}) | self._ssh.values
+        settings = defaults | own.values
+        # The runbook's commands stay as they are written, even for root.
+        needs_sudo = settings.get("user") != "root" or Part.RUNBOOK_SITE in self._parts
+        return Login(
+            alias=own["alias"],
+            address=str(settings["address"]) if "address" in settings else None,
+            port=settings.get("port"),
+            user=settings.get("user"),
+            key=self._resolve(settings.get("key")),
+            known_hosts=self._resolve(settings.get("known_hosts")),
+            sudo=own.values.get("sudo", self._ssh.values.get("sudo", needs_sudo)),
+        )
+
+    def _build_bastion(self, bastion: Section) -> Bastion:
+        """Build the bastion and its login."""
+        login = self._build_login(bastion)
+        return Bastion(
+            name=bastion["name"],
+            address=login.address or bastion["alias"],
+            port=login.port or 22,
+            user=login.user or "",
+            lan_address=bastion["lan_address"],
+            known_hosts=login.known_hosts or Path("~/.ssh/known_hosts").expanduser(),
+            key=login.key,
+            vm=_build_vm(bastion),
+            login=login,
+        )
+
+    def _build_node(self, node: Section) -> Node:
+        """Build a node. What neither it nor the `ssh` table states comes from the bastion."""
+        bastion, own = self._root.get_section("bastion"), node.get_section("ssh")
+        inherited = {key: bastion[key] for key in ("user", "key", "known_hosts") if key in bastion}
+        login = self._build_login(own, inherited | {"address": node["address"]})
+        shared_via = self._ssh["via"] if self._ssh["via"] != node["name"] else None
+        own_paths = node.get_section("rke2")
+        stated = self._root.get_section("rke2").values | own_paths.values
+        paths = {key: stated[key] for key in own_paths.definition.keys if key in stated}
+        return Node(
+            name=node["name"],
+            address=node["address"],
+            role=node["role"],
+            vm=_build_vm(node),
+            vip_priority=node["vip_priority"],
+            login=replace(login, via=own["via"] or shared_via or bastion["name"]),
+            paths=Rke2Paths(**paths) if paths else None,
+            has_etcd=node["etcd"],
+            has_api_server=node["api_server"],
+            other_addresses=node["other_addresses"] or (),
+            machine_id=node["machine_id"],
+        )
+
+    def _build_network(self, network: Section) -> Network:
+        """Build the network. The API endpoint is the VIP unless the inventory names another."""
+        vip = network["vip"]
+        host, port = network["endpoint"] or (vip and str(vip.ip), None)
+        pods, pods_v6 = _split_ranges(network["pods"])
+        services, services_v6 = _split_ranges(network["services"])
+        return Network(
+            endpoint=Endpoint(host, port or network["api_port"]) if host else None,
+            vip=vip and vip.ip,
+            vip_prefix=vip.network.prefixlen if vip else 32,
+            node_lan=network["node_lan"],
+            pods=pods,
+            pods_v6=pods_v6,
+            services=services,
+            services_v6=services_v6,
+            tls_san=network["tls_san"] or (),
+            ceph=network["ceph"],
+            api_port=network["api_port"],
+            supervisor_port=network["supervisor_port"],
+            cni=network["cni"] or (Cni.CILIUM if Part.CILIUM in self._parts else Cni.CANAL),
+            domain=network["domain"],
+        )
+
+    def _build_tofu(self, tofu: Section) -> Tofu:
+        """Build the description of the saved plan, whose directory may be on the workstation."""
+        on_workstation, chdir = tofu["host"] == "controller", tofu["chdir"]
+        return Tofu(
+            on_workstation=on_workstation,
+            program=tofu["program"] or "tofu",
+            chdir=str(self._directory / Path(chdir).expanduser()) if on_workstation else chdir,
+            plan=tofu["plan"],
+            resource=tofu["resource"],
+            nics=tofu["nics"],
+            bridge=tofu["bridge"],
+            ip_config=tofu["ip_config"] or (),
+        )
+
+
+def _split_ranges(elements: Any) -> tuple[IPv4Network, IPv6Network | None]:
+    """Return the IPv4 range of `pods` or `services`, and the IPv6 range if there is one."""
+    by_version = {cidr.version: cidr for element in elements for cidr in element}
+    return by_version[4], by_version.get(6)
+
+
+def _build_vm(machine: Section) -> Vm | None:
+    """Return a machine's Proxmox VM, or None if its table names none."""
+    return Vm(machine["proxmox_node"], machine["vm_id"]) if "vm_id" in machine else None
+
+
+def _build_gateway(gateway: Section) -> Gateway:
+    """Build the gateway."""
+    return Gateway(gateway["name"], gateway["address"], _build_vm(gateway))
+
+
+def _build_group_vars(group_vars: Section) -> GroupVars:
+    """Build the names of the Ansible variables."""
+    names = {fact: group_vars[fact] for fact in GroupVars.FACTS if fact in group_vars}
+    return GroupVars(group_vars["file"], names)

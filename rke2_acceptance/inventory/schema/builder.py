@@ -45,7 +45,11 @@ class ClusterBuilder:
             versions=root["versions"] or {},
             bastion=bastion,
             nodes=tuple(map(self._build_node, root["nodes"])),
-            jump_hosts=tuple(map(self._build_login, self._ssh.list_sections("jump"))),
+            jump_hosts=tuple(
+                # No command runs on a jump host, so `ssh.sudo` does not apply to it.
+                replace(self._build_login(host), sudo=True)
+                for host in self._ssh.list_sections("jump")
+            ),
             entry_node=None if bastion else root["admin_node"] or self._ssh["via"],
             ssh_config=self._resolve(self._ssh["config"]),
             cis_profile="profile" in root.get_section("rke2"),

@@ -170,7 +170,7 @@ _NODE: Final = Table(
 )
 
 _RANGES: Final = ListOf(values.read_ranges, allow_single=True)
-_NETWORK: Final = Table(
+NETWORK: Final = Table(
     {
         "endpoint": Key(values.read_endpoint, "The shared endpoint of the API, as host[:port]."),
         "vip": Key(values.read_vip, "The address that moves between the servers.", _FOR_RUNBOOK),
@@ -237,7 +237,7 @@ INVENTORY: Final = Table(
         "bastion": Key(_BASTION, "The host through which the nodes are reached.", _FOR_RUNBOOK),
         "admin_node": Key(_VIA.type, "The node on which probes start and the lock is kept."),
         "rke2": Key(_RKE2, "How RKE2 is installed."),
-        "network": Key(_NETWORK, "The API endpoint and the cluster's networks.", _FOR_RUNBOOK),
+        "network": Key(NETWORK, "The API endpoint and the cluster's networks.", _FOR_RUNBOOK),
         "nodes": Key(ListOf(_NODE), "All servers and agents of the cluster.", _ALWAYS),
         "worker_label": Key(values.read_label, "A label that every agent has.", _FOR_RUNBOOK),
         "control_plane_taint": Key(

@@ -1,15 +1,13 @@
 """Builds the simulated cluster as it is after a given phase of the runbook."""
 
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 
-from rke2_acceptance.lab.api import builders
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.cluster.manager import ClusterManager
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import storage
 from rke2_acceptance.lab.components.ceph.network import CephLan
-from rke2_acceptance.lab.components.cilium import cilium, custom_resources
 from rke2_acceptance.lab.components.etcd import databases
 from rke2_acceptance.lab.components.etcd.etcd import build_etcd_cluster
 from rke2_acceptance.lab.components.health import proc, steady_state
@@ -19,15 +17,12 @@ from rke2_acceptance.lab.components.nodes.servers import (
     STATIC_POD_PROCESSES,
     UNIT_PROCESSES,
 )
-from rke2_acceptance.lab.components.pods import services
-from rke2_acceptance.lab.components.pods.objects import build_pod
-from rke2_acceptance.lab.components.pods.owners import build_pod_owners
-from rke2_acceptance.lab.components.pods.workloads import Workloads, iterate_namespaces
 from rke2_acceptance.lab.components.preconditions import proxmox
+from rke2_acceptance.lab.contents.populate import populate_cluster
 from rke2_acceptance.lab.model import journal, provision
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host, SystemdUnit, VrrpSettings
-from rke2_acceptance.lab.model.layout import Layout, Machine, MachineRole
+from rke2_acceptance.lab.model.layout import Layout, Machine
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
@@ -79,7 +74,7 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
         host.units[SERVER_UNIT] = replace(_SERVER_TEMPLATE.as_stopped(), file_state="disabled")
         provision.provision_worker(world, host)
     if joined:
-        _register_nodes(world, joined, agents)
+        populate_cluster(world, joined, agents)
     provision.provision_bastion(world)
     provision.provision_hypervisors(world)
     provision.provision_netstat_counters(world)
@@ -118,62 +113,3 @@ def _join_server(world: World, host: Host, join_index: int) -> None:
         if member.node == host.name:
             databases.create_database(host, world.etcd[0], member)
     journal.write_startup_journal(world, host, since)
-
-
-def _register_nodes(world: World, servers: list[Host], agents: list[Host]) -> None:
-    """Create the namespaces, Node objects, Leases and workloads of the joined nodes."""
-    seed, phase = world.seed, world.phase
-    ready = phase.has_reached(Phase.E)
-    first = seed.created_at - timedelta(minutes=39)
-    for name in iterate_namespaces(phase):
-        world.objects.put(builders.build_namespace(seed, name, first))
-    members = {member.node: member.name for member in world.etcd[0].members}
-    for index, host in enumerate([*servers, *agents]):
-        server = host.machine.role is MachineRole.CONTROL_PLANE
-        created = first + timedelta(minutes=6 * index) if server else first + timedelta(minutes=28)
-        pod_cidr = f"10.{64 + index // 256}.{index % 256}.0/24"
-        tainted, member = server and phase.has_reached(Phase.D), members.get(host.name)
-        node = builders.build_node(
-            seed,
-            host,
-            created,
-            ready=ready,
-            tainted=tainted,
-            etcd_member_name=member,
-            pod_cidr=pod_cidr,
-        )
-        world.objects.put(node)
-        world.objects.put(builders.build_node_lease(seed, host.name, created))
-        if phase.has_reached(Phase.E):
-            world.objects.put(custom_resources.build_cilium_node(seed, host, pod_cidr, created))
-    _create_workloads(world, servers, agents, first + timedelta(minutes=1))
-
-
-def _create_workloads(
-    world: World, servers: list[Host], agents: list[Host], created: datetime
-) -> None:
-    """Create the built-in pods with their controllers, Services and endpoints."""
-    seed, phase, store = world.seed, world.phase, world.objects
-    if phase.has_reached(Phase.E):
-        store.put(cilium.build_cilium_configmap(seed, created))
-    templates = list(Workloads(seed, phase, servers, agents).build_pod_templates())
-    for template in templates:
-        item = build_pod(seed, template, created)
-        store.put(item)
-        if (
-            phase.has_reached(Phase.E)
-            and custom_resources.is_on_pod_network(item)
-            and template.host_address
-        ):
-            store.put(
-                custom_resources.build_cilium_endpoint(seed, item, template.host_address, created)
-            )
-    for item in build_pod_owners(seed, templates, created):
-        store.put(item)
-    for item in list(services.build_built_in_services(seed, phase, servers, created)):
-        store.put(item)
-        has_selector = item["kind"] == "Service" and "selector" in item["spec"]
-        if has_selector and (
-            endpoint_slice := services.build_endpoint_slice(seed, store, item, created)
-        ):
-            store.put(endpoint_slice)

@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
+from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 
 KubeObject: TypeAlias = dict[str, Any]
@@ -32,6 +34,11 @@ class ResourceType:
     def group(self) -> str:
         """Return the API group, which is empty for the core group."""
         return self.group_version.rpartition("/")[0]
+
+    def is_served(self, layout: Layout, phase: Phase) -> bool:
+        """Return whether the API has this type. A CRD exists only together with its owner."""
+        has_owner = {"cilium.io": layout.cni is Cni.CILIUM, "argoproj.io": layout.has(Part.ARGOCD)}
+        return phase.has_reached(self.installed_in_phase) and has_owner.get(self.group, True)
 
     def qualify_name(self, name: str = "") -> str:
         """Return `name`, or else the plural, followed by the API group as in error messages."""

@@ -25,7 +25,6 @@ from rke2_acceptance.lab.api.responses import (
 from rke2_acceptance.lab.cluster import disruption
 from rke2_acceptance.lab.cluster.kubelet import logs
 from rke2_acceptance.lab.components.health import metrics
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import World
@@ -69,10 +68,7 @@ _HEALTH_CHECKS = (
     "shutdown",
 )
 _READYZ_ONLY_CHECKS = frozenset({"etcd-readiness", "informer-sync", "shutdown"})
-_VERSION_INFO = {
-    "major": "1",
-    "minor": "36",
-    "gitVersion": layout.RKE2_VERSION,
+_BUILD_INFO = {
     "gitCommit": "0" * 40,
     "gitTreeState": "clean",
     "buildDate": "1970-01-01T00:00:00Z",
@@ -111,7 +107,9 @@ def handle_api_request(
             name, etcd_available=world.is_etcd_available(host), verbose="verbose" in url.query
         )
     if name == "version":
-        return build_json_response(200, _VERSION_INFO)
+        version = world.layout.rke2_version
+        numbers = dict(zip(("major", "minor"), version.removeprefix("v").split("."), strict=False))
+        return build_json_response(200, numbers | {"gitVersion": version} | _BUILD_INFO)
     metrics_response = metrics.serve_metrics(world, name)
     try:
         if not (metrics_response or world.is_etcd_available(host)):
@@ -144,11 +142,11 @@ def _handle_resource_request(
 ) -> ApiResponse:
     """Return the response to an API request for a Kubernetes resource, such as a pod."""
     target = paths.parse_request_target(path)
-    if target is None or not world.phase.has_reached(target.resource.installed_in_phase):
+    if target is None or not target.resource.is_served(world.layout, world.phase):
         groups = [
             f"/apis/{resource.group}/"
             for resource in RESOURCE_TYPES
-            if world.phase.has_reached(resource.installed_in_phase)
+            if resource.is_served(world.layout, world.phase)
         ]
         if f"{path}/".startswith(("/api/", *groups)):
             return replace(

@@ -17,7 +17,6 @@ from rke2_acceptance.lab.api.paths import RequestTarget
 from rke2_acceptance.lab.api.responses import ApiResponse, StatusError
 from rke2_acceptance.lab.api.rules import ApiFaultRule, build_forbidden_response
 from rke2_acceptance.lab.command_log import CommandLog
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity, parse_client_identity
 from rke2_acceptance.lab.model.world import WorldProvider
@@ -119,7 +118,7 @@ class ApiTlsServer:
         """Run a command in a pod over a WebSocket, and write it to the command log."""
         from aiohttp import web  # noqa: PLC0415
 
-        shell = Shell.login(self._world_provider.world, host, layout.SSH_USER)
+        shell = Shell.login(self._world_provider.world, host, host.machine.user)
         pod = websocket.require_exec_pod(
             shell.world, host, target, request.headers.get("Upgrade", "")
         )

@@ -7,10 +7,11 @@ from datetime import datetime
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
 from rke2_acceptance.lab.api.selectors import matches_label_selector
 from rke2_acceptance.lab.cluster.kubelet.images import find_image
-from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
+from rke2_acceptance.lab.cluster.pod_index import is_pod_ready, list_pod_addresses
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
@@ -38,7 +39,7 @@ def find_service_by_address(store: ObjectStore, address: str) -> KubeObject | No
         (
             service
             for service in store.iterate("Service")
-            if service["spec"].get("clusterIP") == address
+            if address in (service["spec"].get("clusterIP"), *service["spec"].get("clusterIPs", ()))
         ),
         None,
     )
@@ -69,7 +70,7 @@ def connect_from_pod(
         index = world.seed.derive_integer("backend", source["metadata"]["name"]) % len(pods)
         return _connect_to_pod(world, store, source, pods[index], ports[0].get("targetPort", port))
     for pod in store.iterate("Pod"):
-        if pod["status"].get("podIP") == address and not pod["spec"].get("hostNetwork"):
+        if address in list_pod_addresses(pod) and not pod["spec"].get("hostNetwork"):
             return _connect_to_pod(world, store, source, pod, port)
     return PodConnection(PodConnectionOutcome.DROPPED)
 
@@ -83,7 +84,7 @@ def _connect_to_pod(
         return PodConnection(PodConnectionOutcome.DROPPED)
     world.flows.record(source, pod, "FORWARDED", port=port)
     image = find_image(pod["spec"]["containers"][0]["image"])
-    content = image.content_by_port.get(port) if image else None
+    content = image.content_by_port.get(port) if image and is_pod_ready(pod) else None
     return (
         PodConnection(PodConnectionOutcome.REFUSED)
         if content is None
@@ -111,7 +112,12 @@ def _is_denied_by_policy(
 
 
 def _is_policy_enforced(world: World, policy: KubeObject) -> bool:
-    """Return whether the NetworkPolicy is older than any injected enforcement delay."""
+    """Return whether the NetworkPolicy is older than any injected enforcement delay.
+
+    Flannel accepts policies but never enforces them.
+    """
+    if world.layout.cni is Cni.FLANNEL:
+        return False
     delay = world.faults.policy_delay
     created = datetime.fromisoformat(policy["metadata"]["creationTimestamp"])
     return not delay or (world.now() - created).total_seconds() >= delay

@@ -70,14 +70,17 @@ def _admit_service(world: World, store: ObjectStore, item: KubeObject) -> None:
     """Fill in a new Service's defaults and allocate its cluster IP."""
     spec: KubeObject = {
         "internalTrafficPolicy": "Cluster",
-        "ipFamilies": ["IPv4"],
-        "ipFamilyPolicy": "SingleStack",
         "sessionAffinity": "None",
         "type": "ClusterIP",
     } | (item.get("spec") or {})
-    if "clusterIP" not in spec:
-        spec["clusterIP"] = services.allocate_cluster_ip(store, world.seed, item["metadata"]["uid"])
-    spec["clusterIPs"] = [spec["clusterIP"]]
+    uid, policy = item["metadata"]["uid"], spec.get("ipFamilyPolicy", "")
+    if policy == "RequireDualStack" and not world.layout.service_cidr_v6:
+        reason = "this cluster is not configured for dual-stack services"
+        raise invalid_field_error(
+            item, "spec.ipFamilyPolicy", f'Invalid value: "{policy}": {reason}'
+        )
+    address = spec.get("clusterIP") or services.allocate_cluster_ip(world, store, uid)
+    spec |= services.build_address_fields(world.layout, address, policy)
     ports = spec.get("ports") or []
     spec["ports"] = [{"protocol": "TCP", "targetPort": port.get("port")} | port for port in ports]
     item |= {"spec": spec, "status": {"loadBalancer": {}}}

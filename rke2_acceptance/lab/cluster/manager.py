@@ -6,12 +6,19 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, has_labels, is_terminating
 from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster import disruption, namespaces, nodes, replicas, scheduler
+from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
 from rke2_acceptance.lab.cluster.defaults import WORKLOAD_KINDS
 from rke2_acceptance.lab.cluster.kubelet import pod_lifecycle, reboot_recovery
-from rke2_acceptance.lab.cluster.pod_index import PodIndex, get_owning_controller, is_pod_finished
+from rke2_acceptance.lab.cluster.pod_index import (
+    PodIndex,
+    get_owning_controller,
+    is_pod_finished,
+    is_pod_ready,
+)
 from rke2_acceptance.lab.cluster.work_queue import WorkQueue, schedule_action
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import volumes
@@ -90,7 +97,7 @@ def _handle_object_change(
     elif kind == "Namespace" and after and is_terminating(after):
         schedule_action(world, 0.0, namespaces.purge_namespace, name)
     elif kind == "Service" and after:
-        schedule_action(world, 0.0, _update_endpoint_slice, namespace, name)
+        schedule_action(world, 0.0, _update_endpoint_slices, namespace, name)
     elif kind == "PodDisruptionBudget" and after:
         schedule_action(world, 0.0, disruption.update_budget_status, world.objects, namespace, name)
     elif kind == "CiliumNode" and after:
@@ -104,6 +111,9 @@ def _handle_pod_change(world: World, pod: KubeObject, *, deleted: bool) -> None:
         pod_lifecycle.handle_pod_removal(world, pod)
     elif pod["spec"].get("nodeName"):
         pod_lifecycle.handle_bound_pod_change(world, pod)
+        cni = world.layout.cni
+        if cni is not Cni.CILIUM and CNI_AGENTS[cni].owns(pod) and is_pod_ready(pod):
+            pod_lifecycle.resume_pods_awaiting_network(world, pod["spec"]["nodeName"])
     elif not is_terminating(pod) and not is_pod_finished(pod):
         schedule_action(world, world.delays.pod_scheduling, scheduler.schedule_pod, namespace, name)
     if deleted or is_pod_finished(pod):
@@ -152,13 +162,12 @@ def _schedule_reconcile(world: World, item: KubeObject) -> None:
         )
 
 
-def _update_endpoint_slice(world: World, namespace: str, name: str) -> None:
-    """Bring a Service's EndpointSlice up to date."""
+def _update_endpoint_slices(world: World, namespace: str, name: str) -> None:
+    """Bring a Service's EndpointSlices up to date."""
     store = world.objects
-    service = store.peek("Service", namespace, name)
-    if desired := service and services.build_endpoint_slice(
-        world.seed, store, service, world.now()
-    ):
+    if not (service := store.peek("Service", namespace, name)):
+        return
+    for desired in services.build_endpoint_slices(world.seed, store, service, world.now()):
         existing = store.peek(*get_object_key(desired))
         if not existing or any(
             existing[field] != desired[field] for field in ("endpoints", "ports")

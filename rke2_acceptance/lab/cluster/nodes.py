@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.builders import (
     CNI_NOT_INITIALIZED_MESSAGE,
     NO_PRESSURE_CONDITIONS,
     READY_CONDITION,
 )
 from rke2_acceptance.lab.cluster import conditions
+from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
 from rke2_acceptance.lab.cluster.kubelet import pod_status
 from rke2_acceptance.lab.cluster.pod_index import is_pod_finished
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
@@ -44,14 +46,14 @@ def schedule_node_readiness(world: World) -> None:
         node = store.peek("Node", "", name) or {}
         states = [
             conditions.get_condition_status(item, "Ready")
-            for item in (node, *list_cilium_agent_pods(store, name))
+            for item in (node, *list_cni_agent_pods(world, name))
         ]
         # Leave a node alone if a scenario has made it unhealthy.
         if states == ["True", "True"] and not any(
             taints.has_taint(node, key) for key in taint_keys
         ):
-            mark_node_awaiting_cilium(world, name)
-            schedule_action(world, wait, start_cilium_and_mark_ready, name)
+            mark_node_awaiting_cni(world, name)
+            schedule_action(world, wait, start_cni_and_mark_ready, name)
     for name, (up, down) in world.faults.flapping_nodes.items():
         schedule_action(world, up, flap_node_readiness, name, up, down)
 
@@ -114,21 +116,23 @@ def restore_pod_readiness(world: World, store: ObjectStore, node_name: str) -> N
             store.put(pod)
 
 
-def mark_node_awaiting_cilium(world: World, name: str) -> None:
-    """Mark the node NotReady and taint it because its Cilium agent is not running."""
+def mark_node_awaiting_cni(world: World, name: str) -> None:
+    """Mark the node NotReady and taint it because its CNI agent is not running."""
     mark_node_not_ready(world, world.objects, name)
-    for pod in list_cilium_agent_pods(world.objects, name):
+    for pod in list_cni_agent_pods(world, name):
         pod_status.mark_containers_waiting(pod, pod_status.CONTAINER_CREATING, "", world.now())
         world.objects.put(pod)
-    taints.add_taint(world.objects, name, taints.AGENT_NOT_READY, "NoSchedule")
+    if world.layout.cni is Cni.CILIUM:
+        taints.add_taint(world.objects, name, taints.AGENT_NOT_READY, "NoSchedule")
 
 
-def start_cilium_and_mark_ready(world: World, node_name: str) -> None:
-    """Start the node's Cilium agent, unless a fault crashes it, and mark the node Ready."""
-    pods, faults = list_cilium_agent_pods(world.objects, node_name), world.faults
+def start_cni_and_mark_ready(world: World, node_name: str) -> None:
+    """Start the node's CNI agent, unless a fault crashes it, and mark the node Ready."""
+    pods, faults = list_cni_agent_pods(world, node_name), world.faults
     for pod in pods:
         if faults.should_crash(pod):
-            text = "back-off 5m0s restarting failed container=cilium-agent"
+            container = pod["spec"]["containers"][0]["name"]
+            text = f"back-off 5m0s restarting failed container={container}"
             pod_status.mark_containers_waiting(pod, "CrashLoopBackOff", text, world.now())
         else:
             pod_status.mark_pod_running(pod, world.now())
@@ -138,9 +142,10 @@ def start_cilium_and_mark_ready(world: World, node_name: str) -> None:
     mark_node_ready(world, world.objects, node_name)
 
 
-def list_cilium_agent_pods(store: ObjectStore, node_name: str) -> list[KubeObject]:
-    """Return copies of the node's Cilium agent pods that have not finished."""
-    pods = store.select("Pod", "kube-system", {"k8s-app": "cilium"}, node_name)
+def list_cni_agent_pods(world: World, node_name: str) -> list[KubeObject]:
+    """Return copies of the node's CNI agent pods that have not finished."""
+    agent = CNI_AGENTS[world.layout.cni]
+    pods = world.objects.select("Pod", agent.namespace, agent.labels, node_name)
     return [
         pod for pod in pods if pod_status.get_container_statuses(pod) and not is_pod_finished(pod)
     ]

@@ -45,6 +45,13 @@ def is_pod_ready(pod: KubeObject) -> bool:
     return not is_terminating(pod) and conditions.get_condition_status(pod, "Ready") == "True"
 
 
+def list_pod_addresses(pod: KubeObject) -> list[str]:
+    """Return the pod's IP addresses, starting with the primary one."""
+    status = pod.get("status", {})
+    others = [entry["ip"] for entry in status.get("podIPs", [])[1:]]
+    return [status["podIP"], *others] if status.get("podIP") else []
+
+
 def is_pod_finished(pod: KubeObject) -> bool:
     """Return whether the pod's phase is Succeeded or Failed."""
     return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")

@@ -1,7 +1,6 @@
 """The controllers of ReplicaSets, StatefulSets, DaemonSets and Deployments."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import Any
 
 from rke2_acceptance.lab.api import writes
@@ -17,6 +16,7 @@ from rke2_acceptance.lab.api.objects import (
 )
 from rke2_acceptance.lab.api.responses import StatusError
 from rke2_acceptance.lab.api.selectors import get_nested_field
+from rke2_acceptance.lab.cluster import events
 from rke2_acceptance.lab.cluster.pod_index import is_pod_finished, is_pod_ready
 from rke2_acceptance.lab.cluster.scheduler import get_unschedulable_reason
 from rke2_acceptance.lab.components.nodes import taints
@@ -132,9 +132,13 @@ def _create_pod(world: World, owner: KubeObject, name: str = "", **spec: str) ->
     pod = _build_owned_object(world, owner, "Pod", name, **metadata) | {
         "spec": _build_pod_spec(owner) | spec
     }
-    with suppress(StatusError):
+    try:
         for admit in ADMISSION_HOOKS["Pod"]:
             admit(world, world.objects, pod)
+    except StatusError as error:
+        source, message = f"{owner['kind'].lower()}-controller", f"Error creating: {error}"
+        events.record_event(world, world.objects, owner, "FailedCreate", message, source=source)
+    else:
         world.objects.put(pod)
 
 

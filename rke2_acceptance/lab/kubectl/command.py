@@ -18,7 +18,6 @@ from rke2_acceptance.lab.kubectl.kubeconfig import (
     KubectlSession,
     open_kubectl_session,
 )
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_arguments
 
 # The global flags and the flags of each verb. A flag that takes a value ends with `=`.
@@ -45,7 +44,7 @@ _FLAGS_BY_VERB = {
     "version": "--client",
     "wait": "--for= --timeout= -l|--selector= --all -A|--all-namespaces",
 }
-_CLIENT_VERSION_TEXT = f"Client Version: {layout.RKE2_VERSION}\nKustomize Version: v5.7.1"
+_CLIENT_VERSION_TEMPLATE = "Client Version: {}\nKustomize Version: v5.7.1"
 
 
 async def kubectl(call: Invocation) -> int:
@@ -65,7 +64,7 @@ async def kubectl(call: Invocation) -> int:
     if verb not in _FLAGS_BY_VERB:
         raise UsageError(f'error: unknown command "{verb}" for "kubectl"')
     if "--client" in options:
-        call.print_lines(_CLIENT_VERSION_TEXT)
+        call.print_lines(_CLIENT_VERSION_TEMPLATE.format(call.world.layout.rke2_version))
         return 0
     try:
         session = await open_kubectl_session(call, options)
@@ -82,7 +81,8 @@ async def _dispatch_verb(session: KubectlSession, verb: str, arguments: list[str
     call, container = session.call, session.options.get("-c") or ""
     match verb, *arguments:
         case ["version"]:
-            call.print_lines(f"{_CLIENT_VERSION_TEXT}\nServer Version: {layout.RKE2_VERSION}")
+            version = call.world.layout.rke2_version
+            call.print_lines(_CLIENT_VERSION_TEMPLATE.format(version), f"Server Version: {version}")
         case ["get"] if path := session.options.get("--raw"):
             _kubectl_get_raw(session, path)
         case _ if not call.world.is_etcd_available(session.host):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key
+from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster.dns import get_dns_search_domains
 from rke2_acceptance.lab.cluster.kubelet.images import Image, find_image
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Machine, MachineRole
@@ -82,7 +83,45 @@ def get_container_command(pod: KubeObject, name: str) -> tuple[str, ...]:
     """Return the container's command, which is empty for a server that runs forever."""
     spec = get_container_spec(pod, name)
     image = find_image(spec["image"]) or Image()
-    return (*(spec.get("command") or ()), *(spec.get("args") or ())) or image.default_command
+    if command := (*(spec.get("command") or ()), *(spec.get("args") or ())):
+        return command
+    # /var/run is a symbolic link to /run.
+    mounts = {
+        mount["mountPath"].replace("/var/run", "/run") for mount in spec.get("volumeMounts", ())
+    }
+    for directory, error in image.errors_by_directory.items():
+        if directory not in mounts and get_container_user_id(pod, name):
+            return ("sh", "-c", f"echo {shlex.quote(error)} >&2; exit 1")
+    return image.default_command
+
+
+def get_security_setting(pod_spec: KubeObject, container: KubeObject, key: str) -> Any:
+    """Return a field of the container's security context, or of the pod's, or an empty string."""
+    own = get_nested_field(container, f"securityContext.{key}")
+    return get_nested_field(pod_spec, f"securityContext.{key}") if own in ("", None) else own
+
+
+def get_container_user_id(pod: KubeObject, name: str) -> int:
+    """Return the ID of the user that the container runs as."""
+    spec = get_container_spec(pod, name)
+    user_id = get_security_setting(pod["spec"], spec, "runAsUser")
+    return user_id if isinstance(user_id, int) else (find_image(spec["image"]) or Image()).user_id
+
+
+def find_non_root_violation(pod: KubeObject) -> str:
+    """Return the kubelet's error if a container with runAsNonRoot would run as root."""
+    _, namespace, name = get_object_key(pod)
+    for spec in pod["spec"]["containers"]:
+        must_not_be_root = get_security_setting(pod["spec"], spec, "runAsNonRoot") is True
+        if must_not_be_root and not get_container_user_id(pod, spec["name"]):
+            reason = (
+                "container's runAsUser breaks non-root policy"
+                if get_security_setting(pod["spec"], spec, "runAsUser") == 0
+                else "container has runAsNonRoot and image will run as root"
+            )
+            identity = f"{name}_{namespace}({pod['metadata']['uid']})"
+            return f'{reason} (pod: "{identity}", container: {spec["name"]})'
+    return ""
 
 
 def get_container_spec(pod: KubeObject, name: str) -> KubeObject:
@@ -93,13 +132,13 @@ def get_container_spec(pod: KubeObject, name: str) -> KubeObject:
     return specs[name]
 
 
-def build_pod_environment(pod: KubeObject) -> dict[str, str]:
+def build_pod_environment(world: World, pod: KubeObject) -> dict[str, str]:
     """Return the environment variables of processes in the pod."""
     return {
         "PATH": _DEFAULT_PATH,
         "HOSTNAME": pod["metadata"]["name"],
         "HOME": "/root",
-        "KUBERNETES_SERVICE_HOST": layout.KUBERNETES_SERVICE_IP,
+        "KUBERNETES_SERVICE_HOST": world.layout.kubernetes_service_ip,
         "KUBERNETES_SERVICE_PORT": "443",
     }
 
@@ -121,8 +160,8 @@ def _build_container_host(world: World, pod: KubeObject, name: str) -> Host:
     files.add_file("/etc/hostname", f"{host_name}\n".encode())
     files.add_file("/etc/hosts", f"127.0.0.1\tlocalhost\n{address}\t{host_name}\n".encode())
     resolver = (
-        f"search {' '.join(get_dns_search_domains(pod))}\nnameserver "
-        f"{layout.CLUSTER_DNS_IP}\noptions ndots:5\n"
+        f"search {' '.join(get_dns_search_domains(world, pod))}\nnameserver "
+        f"{world.layout.cluster_dns_ip}\noptions ndots:5\n"
     )
     files.add_file("/etc/resolv.conf", resolver.encode())
     machine = Machine(

@@ -24,8 +24,14 @@ class Image:
     default_command: tuple[str, ...] = ()
     # The TCP ports that the server listens on, each with its response body for a GET.
     content_by_port: dict[int, bytes] = field(default_factory=dict)
+    # The user that the image runs as unless the pod chooses one.
+    user_id: int = 0
+    # The directories of root in which the default command writes, each with the error with which
+    # it exits if it runs as another user and no volume is mounted there.
+    errors_by_directory: dict[str, str] = field(default_factory=dict)
 
 
+_NGINX_ERROR = "nginx: [emerg] {} failed (13: Permission denied)"
 _NGINX_WELCOME_PAGE = (
     b"<!DOCTYPE html>\n<html>\n<head>\n<title>Welcome to nginx!</title>\n</head>\n</html>\n"
 )
@@ -47,14 +53,24 @@ IMAGES = {
         container_programs={"nslookup": "pods.nslookup.run_bind_nslookup"},
         default_command=("sh",),
     ),
-    "nginx": Image(_SHELL_PROGRAMS, content_by_port={80: _NGINX_WELCOME_PAGE}),
+    "nginx": Image(
+        _SHELL_PROGRAMS,
+        content_by_port={80: _NGINX_WELCOME_PAGE},
+        errors_by_directory={
+            "/var/cache/nginx": _NGINX_ERROR.format('mkdir() "/var/cache/nginx/client_temp"'),
+            "/run": _NGINX_ERROR.format('open() "/run/nginx.pid"'),
+        },
+    ),
+    "nginx-unprivileged": Image(
+        _SHELL_PROGRAMS, content_by_port={8080: _NGINX_WELCOME_PAGE}, user_id=101
+    ),
     # The etcd image has etcd and etcdctl and no shell, env or ls (handbook 3.2).
     "hardened-etcd": Image(container_programs={"etcdctl": "etcd.etcdctl.run_etcdctl_in_pod"}),
-    "pause": Image(),
+    "pause": Image(user_id=65535),
 }
 
 
 def find_image(reference: str) -> Image | None:
     """Return the image for this reference, or None if the lab does not model it."""
     name = reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
-    return IMAGES.get(name)
+    return IMAGES.get(name.removeprefix("mirrored-cilium-"))

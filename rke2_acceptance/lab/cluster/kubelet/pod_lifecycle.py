@@ -3,8 +3,9 @@
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from ipaddress import IPv4Network
+from ipaddress import ip_network
 
+from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.admission import DELETION_BLOCKERS
 from rke2_acceptance.lab.api.builders import format_timestamp
@@ -16,11 +17,12 @@ from rke2_acceptance.lab.api.objects import (
     is_terminating,
 )
 from rke2_acceptance.lab.api.selectors import get_nested_field
-from rke2_acceptance.lab.cluster import events
+from rke2_acceptance.lab.cluster import cni, events
 from rke2_acceptance.lab.cluster.kubelet import containers, pod_status
 from rke2_acceptance.lab.cluster.kubelet.images import find_image
+from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
 from rke2_acceptance.lab.components.ceph import volumes
-from rke2_acceptance.lab.components.cilium import custom_resources
+from rke2_acceptance.lab.components.cilium import cilium, custom_resources
 from rke2_acceptance.lab.components.pods.in_container import ExecStartError, run_in_pod
 from rke2_acceptance.lab.components.pods.objects import MIRROR_ANNOTATION
 from rke2_acceptance.lab.model.phase import Phase
@@ -29,9 +31,9 @@ from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import ShellSession, Stdin, Streams
 
 _DEFAULT_GRACE_SECONDS = 30
-_CNI_UNAVAILABLE_MESSAGE = (
+_SANDBOX_FAILURE_PREFIX = (
     "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to setup network for "
-    'sandbox: plugin type="cilium-cni" failed (add): unable to connect to Cilium agent'
+    "sandbox: "
 )
 
 
@@ -92,12 +94,12 @@ def launch_pod(world: World, pod: KubeObject) -> None:
     """Assign the pod an address and start its containers, if the node has a pod network."""
     node = pod["spec"]["nodeName"]
     if not pod["spec"].get("hostNetwork"):
-        if not (cidr := _get_pod_cidr(world, node)):
+        if not (cidrs := _get_pod_cidrs(world, node)):
             return
-        pod_status.set_pod_address(pod, _find_free_pod_address(world, node, IPv4Network(cidr)))
+        pod_status.set_pod_address(pod, *_find_free_pod_addresses(world, node, cidrs))
     pod_status.mark_pod_running(pod, world.now())
     world.objects.put(pod)
-    if custom_resources.is_on_pod_network(pod) and world.phase.has_reached(Phase.E):
+    if custom_resources.is_on_pod_network(pod) and cilium.is_installed(world):
         address = world.hosts[node].machine.address
         world.objects.put(
             custom_resources.build_cilium_endpoint(world.seed, pod, address, world.now())
@@ -107,21 +109,31 @@ def launch_pod(world: World, pod: KubeObject) -> None:
             _start_container(world, pod, status["name"])
 
 
-def _get_pod_cidr(world: World, node: str) -> str:
-    """Return the node's pod CIDR, or an empty string if Cilium has not assigned one."""
-    cidrs = get_nested_field(world.objects.peek("CiliumNode", "", node), "spec.ipam.podCIDRs")
-    return str(cidrs[0]) if cidrs and world.phase.has_reached(Phase.E) else ""
+def _get_pod_cidrs(world: World, node: str) -> list[str]:
+    """Return the node's pod ranges, or none if its network plugin cannot connect pods."""
+    if not world.phase.has_reached(Phase.E):
+        return []
+    if world.layout.cni is Cni.CILIUM:
+        cilium_node = world.objects.peek("CiliumNode", "", node)
+        return list(get_nested_field(cilium_node, "spec.ipam.podCIDRs") or ())
+    agent_pods = filter(
+        cni.CNI_AGENTS[world.layout.cni].owns, world.cluster.pod_index.list_pods(node)
+    )
+    if not any(map(is_pod_ready, agent_pods)):
+        return []
+    return list(get_nested_field(world.objects.peek("Node", "", node), "spec.podCIDRs"))
 
 
-def _find_free_pod_address(world: World, node: str, network: IPv4Network) -> str:
-    """Return an IP address in the network that no pod on the node is using."""
+def _find_free_pod_addresses(world: World, node: str, cidrs: list[str]) -> list[str]:
+    """Return an IP address in each range that no pod on the node is using."""
     taken = {pod["status"].get("podIP") for pod in world.cluster.pod_index.list_pods(node)}
-    # The lower addresses belong to the Cilium agent. Addresses are not reused immediately.
-    size = network.num_addresses - 130
-    for step in range(size):
-        if (address := str(network[128 + (world.objects.version + step) % size])) not in taken:
-            return address
-    raise ValueError(f"no address left in {network}")
+    # The lower half belongs to the built-in pods. Addresses are not reused immediately.
+    half = ip_network(cidrs[0]).num_addresses // 2
+    for step in range(half - 2):
+        addresses = cni.get_pod_addresses(cidrs, half + (world.objects.version + step) % (half - 2))
+        if addresses[0] not in taken:
+            return addresses
+    raise ValueError(f"no address left in {cidrs[0]}")
 
 
 def _schedule_pod_step(
@@ -156,7 +168,7 @@ def _record_kubelet_event(world: World, pod: KubeObject, reason: str, message: s
 def _accept_pod(world: World, pod: KubeObject) -> None:
     """Write the pod's first status and schedule the image pull."""
     pod_status.mark_pod_accepted(
-        pod, world.hosts[pod["spec"]["nodeName"]].machine.address, world.now()
+        pod, world.hosts[pod["spec"]["nodeName"]].machine.ip_addresses, world.now()
     )
     world.objects.put(pod)
     _schedule_pod_step(world, pod, world.delays.image_pull, _pull_images)
@@ -169,10 +181,11 @@ def _pull_images(world: World, pod: KubeObject) -> None:
         if not is_pullable or any(part in image for part in world.faults.unpullable_images):
             _report_pull_failure(world, pod, image)
             return
-    if pod["spec"].get("hostNetwork") or _get_pod_cidr(world, pod["spec"]["nodeName"]):
+    if pod["spec"].get("hostNetwork") or _get_pod_cidrs(world, pod["spec"]["nodeName"]):
         _schedule_pod_step(world, pod, world.delays.container_start, _launch_when_mounted)
     else:
-        _record_kubelet_event(world, pod, "FailedCreatePodSandBox", _CNI_UNAVAILABLE_MESSAGE)
+        message = _SANDBOX_FAILURE_PREFIX + cni.CNI_AGENTS[world.layout.cni].failure
+        _record_kubelet_event(world, pod, "FailedCreatePodSandBox", message)
 
 
 def _report_pull_failure(world: World, pod: KubeObject, image: str) -> None:
@@ -199,6 +212,11 @@ def _launch_when_mounted(world: World, pod: KubeObject) -> None:
     """Launch a pending pod, retrying until its volumes can be mounted."""
     if pod["status"].get("phase") != "Pending":
         # The node has rebooted in the meantime, which restarted all its pods.
+        return
+    if error := containers.find_non_root_violation(pod):
+        pod_status.mark_containers_waiting(pod, "CreateContainerConfigError", error, world.now())
+        _record_kubelet_event(world, pod, "Failed", f"Error: {error}")
+        world.objects.put(pod)
         return
     if world.faults.should_crash(pod):
         pod_status.mark_pod_crash_looping(pod, world.now())

@@ -22,10 +22,11 @@ def get_container_status(pod: KubeObject, name: str) -> KubeObject:
     )
 
 
-def mark_pod_accepted(pod: KubeObject, host_address: str, now: datetime) -> None:
+def mark_pod_accepted(pod: KubeObject, host_addresses: tuple[str, ...], now: datetime) -> None:
     """Set the status of a pod that the kubelet has accepted but not started."""
     status = pod["status"]
-    status |= {"hostIP": host_address, "hostIPs": [{"ip": host_address}], "phase": "Pending"}
+    entries = [{"ip": address} for address in host_addresses]
+    status |= {"hostIP": host_addresses[0], "hostIPs": entries, "phase": "Pending"}
     status.setdefault("startTime", format_timestamp(now))
     status.setdefault("qosClass", "BestEffort")
     status["containerStatuses"] = [
@@ -38,12 +39,12 @@ def mark_pod_accepted(pod: KubeObject, host_address: str, now: datetime) -> None
         conditions.set_condition(pod, "PodScheduled", now, value=True)
     _mark_pod_not_ready(pod, now)
     if pod["spec"].get("hostNetwork"):
-        set_pod_address(pod, host_address)
+        set_pod_address(pod, *host_addresses)
 
 
-def set_pod_address(pod: KubeObject, address: str) -> None:
-    """Set the pod's IP address in its status."""
-    pod["status"] |= {"podIP": address, "podIPs": [{"ip": address}]}
+def set_pod_address(pod: KubeObject, *addresses: str) -> None:
+    """Set the pod's IP addresses in its status, starting with the primary one."""
+    pod["status"] |= {"podIP": addresses[0], "podIPs": [{"ip": ip} for ip in addresses]}
 
 
 def mark_containers_waiting(pod: KubeObject, reason: str, message: str, now: datetime) -> None:

@@ -21,14 +21,14 @@ def start_reboot_recovery(world: World, host: Host) -> None:
     if node is None or node["status"]["nodeInfo"]["bootID"] == host.boot_id:
         return
     node["status"]["nodeInfo"]["bootID"] = host.boot_id
-    if outcome is RebootOutcome.LABEL_LOST:
-        node["metadata"]["labels"].pop("wetopi.io/role", None)
+    if outcome is RebootOutcome.LABEL_LOST and world.layout.worker_label:
+        node["metadata"]["labels"].pop(world.layout.worker_label[0], None)
     store.put(node)
     if not world.phase.has_reached(Phase.E):
         return
     if outcome is not RebootOutcome.UNNOTICED:
         world.controllers.rebooted_hosts.add(name)
-        nodes.mark_node_awaiting_cilium(world, name)
+        nodes.mark_node_awaiting_cni(world, name)
     for pod in _list_active_pods(world, name):
         pod_status.mark_pod_lost_in_reboot(pod, world.now())
         store.put(pod)
@@ -58,8 +58,8 @@ def _finish_reboot_recovery(world: World, node_name: str) -> None:
     if outcome is RebootOutcome.AGENT_DOWN:
         nodes.mark_node_ready(world, world.objects, node_name)
     else:
-        nodes.start_cilium_and_mark_ready(world, node_name)
-    agents = set(map(get_object_key, nodes.list_cilium_agent_pods(world.objects, node_name)))
+        nodes.start_cni_and_mark_ready(world, node_name)
+    agents = set(map(get_object_key, nodes.list_cni_agent_pods(world, node_name)))
     for pod in _list_active_pods(world, node_name):
         if get_object_key(pod) not in agents and not world.faults.should_crash(pod):
             pod_lifecycle.launch_pod(world, pod)

@@ -6,6 +6,7 @@ from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.api.builders import build_object, format_timestamp
 from rke2_acceptance.lab.api.objects import KubeObject, apply_merge_patch, copy_json, get_object_key
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
@@ -17,7 +18,6 @@ from rke2_acceptance.lab.components.argocd.manifest import (
 from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR
 from rke2_acceptance.lab.components.preconditions.checkouts import build_infrastructure_history
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 
 if TYPE_CHECKING:
@@ -80,12 +80,14 @@ _NAMESPACE_SYNC_RESULT: Final = _SYNC_RESULT_DEFAULTS | {
 
 def set_up_argocd(world: World) -> None:
     """Create the Argo CD files and objects that exist at the lab's current runbook phase."""
-    if world.phase.has_reached(Phase.E):
+    if not world.layout.has(Part.ARGOCD):
+        return
+    if world.layout.has(Part.RUNBOOK_SITE) and world.phase.has_reached(Phase.E):
         # The checkout is cloned in phase E and already contains the manifest.
         world.bastion.files.add_file(
             f"{CHECKOUT_DIR}/{ARGOCD_MANIFEST_PATH}",
             build_argocd_manifest().encode(),
-            owner=layout.SSH_USER,
+            owner=world.bastion.machine.user,
         )
     if not world.phase.has_reached(Phase.G):
         return

@@ -11,7 +11,6 @@ from rke2_acceptance.lab.components.ceph import tofu_plan
 from rke2_acceptance.lab.components.ceph.storage import CSI_SECRET, STORAGE_CLASS
 from rke2_acceptance.lab.components.fault_helpers import register_simple_fault, require_choice
 from rke2_acceptance.lab.faults.registry import FaultError, fault
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
@@ -174,7 +173,10 @@ def inject_tofu_plan_variant(world: World, how: str) -> None:
     """Replace the saved plan with one made from other variables or another state."""
     require_choice("how", how, tofu_plan.PLAN_VARIANTS)
     world.bastion.files.add_file(
-        tofu_plan.PLAN_PATH, tofu_plan.build_plan_file(world, how), 0o600, layout.SSH_USER
+        tofu_plan.PLAN_PATH,
+        tofu_plan.build_plan_file(world, how),
+        0o600,
+        world.bastion.machine.user,
     )
 
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, ip_network
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host, LinkState
 from rke2_acceptance.lab.model.layout import MachineRole
 from rke2_acceptance.lab.model.phase import Phase
@@ -82,7 +81,7 @@ class CephLan:
         # Replies are accepted as established traffic, even without the rule for traffic from Ceph.
         if not (self.has_link and self.has_return_route and self.forward_out):
             return False
-        gateway = world.hosts[world.layout.gateway.name]
+        gateway = world.hosts[world.layout.gateway.name] if world.layout.gateway else source
         if self.rp_filter_blocks_monitors:
             self.rp_filter_drops += 1
             return False
@@ -90,8 +89,11 @@ class CephLan:
 
 
 def is_ceph_address(address: str) -> bool:
-    """Return whether the address is in the Ceph network."""
-    return IPv4Address(address) in CEPH_NETWORK
+    """Return whether the text is an address in the Ceph network."""
+    try:
+        return IPv4Address(address) in CEPH_NETWORK
+    except ValueError:
+        return False
 
 
 def is_gateway(host: Host) -> bool:
@@ -102,15 +104,13 @@ def is_gateway(host: Host) -> bool:
 def list_routes(world: World, host: Host) -> list[dict[str, object]]:
     """Return the host's main routing table as `ip -j -4 route` lists it."""
     lan, link = world.ceph_lan, {"protocol": "kernel", "scope": "link"}
-    via, device = (
-        ("203.0.113.1", WAN_INTERFACE)
-        if is_gateway(host)
-        else (world.layout.gateway.address, "eth0")
-    )
-    host_address = host.machine.address
+    host_address, gateway = host.machine.address, world.layout.gateway
+    subnet = ip_network(world.layout.node_lan or f"{host_address}/24", strict=False)
+    router = gateway.address if gateway else str(subnet.network_address + 1)
+    via, device = ("203.0.113.1", WAN_INTERFACE) if is_gateway(host) else (router, "eth0")
     rows: list[dict[str, object]] = [
         {"dst": "default", "gateway": via, "dev": device, "protocol": "static", "flags": []},
-        {"dst": layout.NODE_LAN_CIDR, "dev": "eth0", **link, "prefsrc": host_address, "flags": []},
+        {"dst": str(subnet), "dev": "eth0", **link, "prefsrc": host_address, "flags": []},
     ]
     if is_gateway(host) and lan.has_interface:
         down = [] if lan.has_link else ["linkdown"]

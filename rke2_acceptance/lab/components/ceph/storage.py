@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.api.builders import build_metadata, format_timestamp
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret
 from rke2_acceptance.lab.model.phase import Phase
@@ -59,7 +60,7 @@ class StorageState:
 
 def set_up_storage(world: World) -> None:
     """Create the storage objects and programs that exist at the current runbook phase."""
-    if not world.phase.has_reached(Phase.F):
+    if not (world.layout.has(Part.CEPH) and world.phase.has_reached(Phase.F)):
         return
     # This image belongs to another claim. Checks must look only for their own image.
     world.storage.images = ["csi-vol-0b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9"]

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import has_labels
-from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.phase import Phase
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
     from rke2_acceptance.lab.model.host import Host
+    from rke2_acceptance.lab.model.layout import Layout
     from rke2_acceptance.lab.model.seed import Seed
     from rke2_acceptance.lab.model.world import World
 
@@ -40,10 +42,16 @@ class CiliumState:
     agent_problems: dict[str, tuple[str, str, str]] = field(default_factory=dict)
 
 
-def build_cilium_configmap(seed: Seed, created: datetime) -> KubeObject:
+def is_installed(world: World) -> bool:
+    """Return whether Cilium is the cluster's network plugin and has been installed."""
+    return world.layout.cni is Cni.CILIUM and world.phase.has_reached(Phase.E)
+
+
+def build_cilium_configmap(seed: Seed, layout: Layout, created: datetime) -> KubeObject:
     """Return a subset of the cilium-config ConfigMap that the chart renders."""
+    is_bundled = not layout.has(Part.RUNBOOK_SITE)
     release = {
-        "meta.helm.sh/release-name": "cilium",
+        "meta.helm.sh/release-name": "rke2-cilium" if is_bundled else "cilium",
         "meta.helm.sh/release-namespace": SYSTEM_NAMESPACE,
     }
     helm = {"annotations": release, "labels": {"app.kubernetes.io/managed-by": "Helm"}}
@@ -54,21 +62,23 @@ def build_cilium_configmap(seed: Seed, created: datetime) -> KubeObject:
         namespace=SYSTEM_NAMESPACE,
         **helm,
     )
-    enabled = ("endpoint-health-checking", "health-checking", "hubble", "ipv4")
+    enabled = ("endpoint-health-checking", "health-checking", "ipv4")
     data = {
         "cluster-id": "0",
         "cluster-name": "default",
-        "cluster-pool-ipv4-cidr": layout.POD_CIDR,
-        "cluster-pool-ipv4-mask-size": "24",
         "cni-exclusive": "true",
         **{f"enable-{feature}": "true" for feature in enabled},
-        "enable-ipv6": "false",
-        "hubble-listen-address": f":{HUBBLE_PORT}",
-        "ipam": "cluster-pool",
+        "enable-hubble": str(layout.has(Part.HUBBLE)).lower(),
+        "enable-ipv6": str(bool(layout.pod_cidr_v6)).lower(),
+        "ipam": "kubernetes" if is_bundled else "cluster-pool",
         "kube-proxy-replacement": "false",
         "routing-mode": "tunnel",
         "tunnel-protocol": "vxlan",
     }
+    if layout.has(Part.HUBBLE):
+        data["hubble-listen-address"] = f":{HUBBLE_PORT}"
+    if not is_bundled:
+        data |= {"cluster-pool-ipv4-cidr": layout.pod_cidr, "cluster-pool-ipv4-mask-size": "24"}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
 
 

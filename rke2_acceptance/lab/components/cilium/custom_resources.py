@@ -1,10 +1,11 @@
 """Builders for the CiliumNode and CiliumEndpoint objects."""
 
 from datetime import datetime
-from ipaddress import IPv4Network
 
 from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.cluster.cni import get_pod_addresses
+from rke2_acceptance.lab.cluster.pod_index import list_pod_addresses
 from rke2_acceptance.lab.components.cilium.cilium import is_pod_running
 from rke2_acceptance.lab.components.pods.objects import build_owner_references
 from rke2_acceptance.lab.components.pods.owners import CONTROLLER_ADDED_LABELS
@@ -12,16 +13,21 @@ from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.seed import Seed
 
 
-def build_cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) -> KubeObject:
+def build_cilium_node(
+    seed: Seed, host: Host, pod_cidrs: list[str], created: datetime
+) -> KubeObject:
     """Return the CiliumNode that the agent registers for its node."""
-    network, name = IPv4Network(pod_cidr), host.name
+    name = host.name
     owner = build_owner_references("Node", name, seed.derive_uuid("node", name))
     extra_fields = {
         "generation": 2,
         "labels": {"kubernetes.io/hostname": name},
         "ownerReferences": owner,
     }
-    addresses = {"InternalIP": host.machine.address, "CiliumInternalIP": str(network[117])}
+    addresses = {
+        "InternalIP": host.machine.ip_addresses,
+        "CiliumInternalIP": get_pod_addresses(pod_cidrs, 117),
+    }
     return {
         "apiVersion": "cilium.io/v2",
         "kind": "CiliumNode",
@@ -29,10 +35,12 @@ def build_cilium_node(seed: Seed, host: Host, pod_cidr: str, created: datetime) 
             name, seed.derive_uuid("ciliumnode", name), created, **extra_fields
         ),
         "spec": {
-            "addresses": [{"ip": address, "type": kind} for kind, address in addresses.items()],
+            "addresses": [
+                {"ip": ip, "type": kind} for kind, ips in addresses.items() for ip in ips
+            ],
             "encryption": {},
-            "health": {"ipv4": str(network[118])},
-            "ipam": {"podCIDRs": [pod_cidr], "pools": {}},
+            "health": _key_by_family(get_pod_addresses(pod_cidrs, 118)),
+            "ipam": {"podCIDRs": list(pod_cidrs), "pools": {}},
         },
         "status": {"ipam": {"operator-status": {}}},
     }
@@ -70,11 +78,19 @@ def build_cilium_endpoint(
             "id": get_security_identity(seed, namespace, identity_labels),
             "labels": format_cilium_labels(namespace, identity_labels),
         },
-        "networking": {"addressing": [{"ipv4": address}], "node": node_address},
+        "networking": {
+            "addressing": [_key_by_family(list_pod_addresses(pod))],
+            "node": node_address,
+        },
         "state": "ready",
     }
     kind = {"apiVersion": "cilium.io/v2", "kind": "CiliumEndpoint"}
     return {**kind, "metadata": metadata, "status": status}
+
+
+def _key_by_family(addresses: list[str]) -> dict[str, str]:
+    """Return the addresses under Cilium's keys `ipv4` and `ipv6`."""
+    return {"ipv6" if ":" in address else "ipv4": address for address in addresses}
 
 
 def get_endpoint_id(seed: Seed, pod: KubeObject) -> int:

@@ -3,11 +3,11 @@
 import math
 from functools import partial
 
-from rke2_acceptance.lab.api.new_cluster import populate_new_cluster
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.components.etcd import databases
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
+from rke2_acceptance.lab.contents.populate import populate_new_cluster
 from rke2_acceptance.lab.model import journal, layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome

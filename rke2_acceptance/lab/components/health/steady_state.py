@@ -1,24 +1,24 @@
 """The objects and files that a cluster has after running for a while."""
 
 import hashlib
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
+from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api import builders
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
-from rke2_acceptance.lab.components.etcd.databases import SNAPSHOTS_DIR
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
 _SNAPSHOT_PAGES: Final = bytes(651_264)
 _SNAPSHOT_CONTENT: Final = _SNAPSHOT_PAGES + hashlib.sha256(_SNAPSHOT_PAGES).digest()
 _LEADER_LEASES: Final = ("kube-scheduler", "kube-controller-manager")
+_KUBE_VIP_LEASE: Final = "plndr-cp-lock"
 
 
 def set_up_steady_state(world: World) -> None:
-    """Add scheduled snapshots, their copies, leader Leases, a HelmChart and kernel counters."""
+    """Add scheduled snapshots, their copies, leader Leases and kernel counters."""
     for host in world.hosts.values():
         host.files.add_file(
             "/proc/meminfo", b"MemTotal:  16374584 kB\nMemAvailable:  12120448 kB\n"
@@ -27,65 +27,78 @@ def set_up_steady_state(world: World) -> None:
         for directory in ("/var/lib/kubelet", "/var/log"):
             host.files.add_directory(directory)
     _add_scheduled_snapshots(world)
-    for name in _LEADER_LEASES:
-        holder = f"{world.first_control_plane.name}_{world.seed.derive_uuid(name)}"
-        _put_object(world, "Lease", f"kube-system/{name}", spec={"holderIdentity": holder})
-    renew_node_lease = world.objects.read_hooks["Lease"]
-
-    def renew(item: dict[str, Any]) -> None:
-        if item["metadata"]["name"] not in _LEADER_LEASES:
-            renew_node_lease(item)
-        else:
-            now = world.now(world.first_control_plane)
-            item["spec"].setdefault("renewTime", f"{now:%Y-%m-%dT%H:%M:%S.%fZ}")
-
-    world.objects.read_hooks["Lease"] = renew
-    _put_object(
-        world,
-        "HelmChart",
-        "kube-system/rke2-coredns",
-        status=_build_condition_status("Failed", "False"),
-    )
+    _add_leader_leases(world)
     _put_object(
         world,
         "APIService",
         "v1beta1.metrics.k8s.io",
         status=_build_condition_status("Available", "True"),
     )
-    _put_object(world, "CiliumIdentity", "4711")
+    if world.layout.cni is Cni.CILIUM:
+        _put_object(world, "CiliumIdentity", "4711")
     if world.phase.has_reached(Phase.G):
         data = {"tls.key": encode_base64("lab-only-no-key-at-all")}
         world.objects.put(build_secret(world, "kube-system", "rke2-serving", data))
 
 
-def populate_unlisted_node(world: World, name: str) -> None:
-    """Give a copy of the first server the Lease and the pods that it has on a finished cluster."""
+def populate_unlisted_node(world: World, name: str, model: str, *, is_server: bool) -> None:
+    """Give a Node without a host a Lease, and copies of the pods that belong to `model`."""
     if not world.phase.has_reached(Phase.G):
         return
     world.objects.put(builders.build_node_lease(world.seed, name, world.now()))
-    model = world.first_control_plane.name
     for pod in world.objects.select("Pod", node_name=model):
         metadata = pod["metadata"]
         owner: dict[str, Any] = next(iter(metadata.get("ownerReferences", ())), {})
-        if owner.get("kind") in {"Node", "DaemonSet"}:
+        # An agent has none of the pods that only servers run.
+        is_for_servers = "nodeSelector" in pod["spec"] or (
+            owner.get("kind") == "Node" and not metadata["name"].startswith("kube-proxy-")
+        )
+        if owner.get("kind") in {"Node", "DaemonSet"} and (is_server or not is_for_servers):
             metadata["name"] = f"{metadata['name'].removesuffix(f'-{model}')}-{name}"
             metadata["uid"] = world.seed.derive_uuid("pod", metadata["name"])
             pod["spec"]["nodeName"] = name
             world.objects.put(pod)
 
 
+def _add_leader_leases(world: World) -> None:
+    """Add the Leases of the scheduler, the controller manager and kube-vip, and renew them."""
+    leader = world.hosts[world.layout.api_servers[0].name]
+    for name in _LEADER_LEASES:
+        holder = f"{leader.name}_{world.seed.derive_uuid(name)}"
+        _put_object(world, "Lease", f"kube-system/{name}", spec={"holderIdentity": holder})
+    if world.layout.has(Part.KUBE_VIP):
+        _put_object(
+            world, "Lease", f"kube-system/{_KUBE_VIP_LEASE}", spec={"leaseDurationSeconds": 5}
+        )
+    renew_node_lease = world.objects.read_hooks["Lease"]
+
+    def renew(item: dict[str, Any]) -> None:
+        name, spec = item["metadata"]["name"], item.get("spec", {})
+        if name in _LEADER_LEASES:
+            spec.setdefault("renewTime", builders.format_micro_timestamp(world.now(leader)))
+        elif name == _KUBE_VIP_LEASE:
+            holders = world.list_vip_holders()
+            renewed = world.now(holders[0]) if holders else world.now() - timedelta(minutes=20)
+            spec.setdefault("holderIdentity", (holders or [leader])[0].name)
+            spec.setdefault("renewTime", builders.format_micro_timestamp(renewed))
+        else:
+            renew_node_lease(item)
+
+    world.objects.read_hooks["Lease"] = renew
+
+
 def _add_scheduled_snapshots(world: World) -> None:
-    """Add a recent scheduled etcd snapshot to each server, with a copy on the bastion."""
+    """Add a recent scheduled snapshot to each etcd node. The runbook copies it to the bastion."""
     created_at = world.now().replace(minute=0, second=0, microsecond=0)
     created_at -= timedelta(hours=created_at.hour % 12)
-    copies = f"{layout.SSH_USER_HOME}/rke2-snapshots"
-    world.bastion.files.add_directory(copies, 0o700, layout.SSH_USER)
-    for host in world.control_planes:
+    for machine in world.layout.etcd_nodes:
+        host = world.hosts[machine.name]
         name = f"etcd-snapshot-{host.name}-{created_at.timestamp():.0f}"
-        host.files.add_file(f"{SNAPSHOTS_DIR}/{name}", _SNAPSHOT_CONTENT, 0o600)
-        world.bastion.files.add_file(f"{copies}/{name}", _SNAPSHOT_CONTENT, 0o600, layout.SSH_USER)
-        world.bastion.files.update_entry(f"{copies}/{name}", modified=created_at.timestamp())
-        location, size = f"file://{SNAPSHOTS_DIR}/{name}", str(len(_SNAPSHOT_CONTENT))
+        path = f"{machine.paths.data_dir}/server/db/snapshots/{name}"
+        host.files.add_file(path, _SNAPSHOT_CONTENT, 0o600)
+        if world.layout.has(Part.RUNBOOK_SITE):
+            _copy_snapshot_to_bastion(world, name, created_at)
+        location, size = f"file://{path}", str(len(_SNAPSHOT_CONTENT))
         spec = {"snapshotName": name, "nodeName": host.name, "location": location}
         status = {
             "size": size,
@@ -94,6 +107,15 @@ def _add_scheduled_snapshots(world: World) -> None:
         }
         labels = {"etcd.rke2.cattle.io/snapshot-storage-node": host.name}
         _put_object(world, "ETCDSnapshotFile", f"local-{name}", labels, spec=spec, status=status)
+
+
+def _copy_snapshot_to_bastion(world: World, name: str, created_at: datetime) -> None:
+    """Put a copy of a scheduled snapshot into the login user's directory of copies."""
+    files, machine = world.bastion.files, world.bastion.machine
+    directory = f"{machine.home}/rke2-snapshots"
+    files.add_directory(directory, 0o700, machine.user)
+    files.add_file(f"{directory}/{name}", _SNAPSHOT_CONTENT, 0o600, machine.user)
+    files.update_entry(f"{directory}/{name}", modified=created_at.timestamp())
 
 
 def _build_condition_status(kind: str, status: str) -> dict[str, Any]:

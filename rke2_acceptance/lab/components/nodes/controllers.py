@@ -37,7 +37,7 @@ class NodeControllers:
             leader = world.refresh_live_members(cluster).leader
             if cluster.leader_node not in cluster.alive_nodes:
                 cluster.leader_node = leader.node if leader else ""
-            for host in world.control_planes:
+            for host in _list_etcd_hosts(world):
                 self._member_statuses[cluster.key, host.name] = _get_member_status(cluster, host)
             self._reported_kubelet_up |= {
                 (cluster.key, name): host.is_kubelet_reporting for name, host in world.hosts.items()
@@ -52,7 +52,7 @@ class NodeControllers:
             _elect_leader(world, world.refresh_live_members(cluster))
             if not cluster.has_quorum:
                 continue
-            for host in world.control_planes:
+            for host in _list_etcd_hosts(world):
                 if self._member_statuses.get((cluster.key, host.name)) != _get_member_status(
                     cluster, host
                 ):
@@ -148,6 +148,11 @@ class NodeControllers:
             details = {name: str(before[name]) for name in ("message", "reason") if name in before}
             nodes.mark_node_not_ready(world, store, host.name, **details)
         nodes.restore_pod_readiness(world, store, host.name)
+
+
+def _list_etcd_hosts(world: World) -> list[Host]:
+    """Return the servers that are meant to run etcd. Only they have an EtcdIsVoter condition."""
+    return [host for host in world.control_planes if host.machine.runs_etcd]
 
 
 def _elect_leader(world: World, cluster: EtcdCluster) -> None:

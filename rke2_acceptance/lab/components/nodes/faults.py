@@ -2,15 +2,19 @@
 
 from dataclasses import replace
 from datetime import datetime, timedelta
-from ipaddress import IPv4Network
 from typing import Any
 
 from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.cluster.cni import get_node_pod_cidrs, get_pod_addresses
 from rke2_acceptance.lab.components.cilium import custom_resources
 from rke2_acceptance.lab.components.health import steady_state
 from rke2_acceptance.lab.components.pods.objects import PodTemplate, build_pod
+from rke2_acceptance.lab.contents.nodes import build_node
 from rke2_acceptance.lab.faults.registry import fault, require_host
+from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.layout import Machine, MachineRole
+from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
 _PLATFORM_LABELS = {"wetopi.io/role": "platform"}
@@ -31,7 +35,40 @@ def inject_unlisted_node(world: World, name: str = "rke-cp99") -> None:
     model["metadata"] |= {"name": name, "uid": world.seed.derive_uuid("node", name)}
     model["metadata"]["labels"]["kubernetes.io/hostname"] = name
     world.objects.put(model)
-    steady_state.populate_unlisted_node(world, name)
+    steady_state.populate_unlisted_node(world, name, world.first_control_plane.name, is_server=True)
+
+
+@fault("node-reports-address", "the Node reports this text as its InternalIP, whatever it is")
+def inject_reported_address(world: World, node: str, address: str = "127.0.0.1") -> None:
+    """Replace the Node's internal addresses, as a misconfigured or hostile kubelet can."""
+    if item := world.objects.get("Node", "", node):
+        others = [entry for entry in item["status"]["addresses"] if entry["type"] != "InternalIP"]
+        item["status"]["addresses"] = [{"address": address, "type": "InternalIP"}, *others]
+        world.objects.put(item)
+    else:
+        require_host(world, node)
+
+
+@fault("node-extra", "an agent that is not in the inventory and has no host is registered")
+def inject_extra_agent(
+    world: World, name: str = "extra-agent", address: str = "203.0.113.250"
+) -> None:
+    """Register a Ready agent with its own address and machine ID, at which no host responds."""
+    if not world.etcd:
+        return
+    machine, seed = Machine(name, address, MachineRole.WORKER), world.seed
+    machine_id, boot_id = seed.derive_hex("extra", name, digits=32), seed.derive_uuid("boot", name)
+    node = build_node(
+        world,
+        Host(machine, FileSystem(), machine_id, boot_id),
+        seed.created_at - timedelta(minutes=11),
+        ready=True,
+        tainted=False,
+        etcd_member_name=None,
+        pod_cidrs=get_node_pod_cidrs(world.layout, len(world.layout.nodes)),
+    )
+    world.objects.put(node)
+    steady_state.populate_unlisted_node(world, name, world.layout.nodes[-1].name, is_server=False)
 
 
 @fault("node-ready", "the node's Ready condition has this status")
@@ -103,15 +140,18 @@ def _add_workload_pod(
 def add_pod_to_host(world: World, host: Host, template: PodTemplate, created: datetime) -> None:
     """Create a pod from the template on the host, with an endpoint if Cilium is installed."""
     store = world.objects
-    cilium = store.peek("CiliumNode", "", host.name)
-    if cilium is None:
+    node = store.peek("Node", "", host.name)
+    if node is None or not world.phase.has_reached(Phase.E):
         store.put(build_pod(world.seed, template, created))
         return
-    network = IPv4Network(cilium["spec"]["ipam"]["podCIDRs"][0])
     taken = {pod["status"].get("podIP") for pod in store.iterate("Pod")}
-    free = next(str(address) for address in list(network)[-6::-1] if str(address) not in taken)
-    item = build_pod(world.seed, replace(template, address=free), created)
-    store.put(item)
-    store.put(
-        custom_resources.build_cilium_endpoint(world.seed, item, host.machine.address, created)
+    candidates = (
+        get_pod_addresses(node["spec"]["podCIDRs"], offset) for offset in range(250, 0, -1)
     )
+    address, *others = next(addresses for addresses in candidates if addresses[0] not in taken)
+    template = replace(template, address=address, other_addresses=tuple(others))
+    store.put(item := build_pod(world.seed, template, created))
+    if store.peek("CiliumNode", "", host.name):
+        store.put(
+            custom_resources.build_cilium_endpoint(world.seed, item, host.machine.address, created)
+        )

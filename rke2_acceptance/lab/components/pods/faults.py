@@ -7,7 +7,9 @@ from rke2_acceptance.lab.api import builders
 from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import conditions, disruption
+from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
 from rke2_acceptance.lab.cluster.kubelet import pod_status
+from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
 from rke2_acceptance.lab.components.nodes.faults import add_pod_to_host
 from rke2_acceptance.lab.components.pods.objects import PodTemplate
 from rke2_acceptance.lab.components.pods.owners import build_pod_owners
@@ -45,6 +47,30 @@ def inject_pods_missing(
             world.objects.delete(kind, namespace, pod["metadata"]["name"])
 
 
+@fault("cni-crash-loop", "the agents of the network plugin are crash-looping, on one node or all")
+def inject_cni_crash_loop(world: World, node: str = "") -> None:
+    """Make the pods of the network plugin's DaemonSet crash-loop, whichever plugin it is."""
+    agent = CNI_AGENTS[world.layout.cni]
+    ((key, value),) = agent.labels.items()
+    name = node and require_host(world, node).name
+    inject_pods_crash_loop(world, f"{key}={value}", agent.namespace, name)
+    if daemon_set := world.objects.get("DaemonSet", agent.namespace, agent.name):
+        ready = sum(map(is_pod_ready, world.objects.select("Pod", agent.namespace, agent.labels)))
+        status = daemon_set["status"]
+        status["numberUnavailable"] = status["desiredNumberScheduled"] - ready
+        status |= {"numberAvailable": ready, "numberReady": ready}
+        world.objects.put(daemon_set)
+
+
+@fault("cni-missing", "the DaemonSet of the network plugin has been deleted, with its pods")
+def inject_cni_missing(world: World) -> None:
+    """Delete the plugin's DaemonSet. The nodes stay Ready, because its files are still there."""
+    agent = CNI_AGENTS[world.layout.cni]
+    world.objects.delete("DaemonSet", agent.namespace, agent.name)
+    for pod in world.objects.select("Pod", agent.namespace, agent.labels):
+        world.objects.delete("Pod", agent.namespace, pod["metadata"]["name"])
+
+
 @fault(
     "pods-moved", "the pods with the label are moved from the node `source` to the node `target`"
 )
@@ -59,7 +85,7 @@ def inject_pods_moved(
         pod["spec"]["nodeName"] = host.name
         pod["status"]["hostIP"] = host.machine.address
         if pod["spec"].get("hostNetwork"):
-            pod_status.set_pod_address(pod, host.machine.address)
+            pod_status.set_pod_address(pod, *host.machine.ip_addresses)
         world.objects.put(pod)
 
 
@@ -163,7 +189,7 @@ def inject_emptydir_pod(
 def _add_running_pod(
     world: World, node: str, name: str, namespace: str, empty_dirs: tuple[str, ...] = ()
 ) -> None:
-    """Add a running pod to the node, if the node exists and Cilium is installed."""
+    """Add a running pod to the node, if the node exists and has a network plugin."""
     host, store, seed = require_host(world, node), world.objects, world.seed
     if store.peek("Node", "", node) is None or not world.phase.has_reached(Phase.E):
         return

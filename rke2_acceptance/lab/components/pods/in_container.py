@@ -82,7 +82,10 @@ async def run_in_pod(
     if image is None:
         shell.session.unsupported.append(f"exec in {pod_key}: {line}")
         raise _executable_not_found_error(command[0])
-    pod_shell = shell.fork(user="root", variables=containers.build_pod_environment(pod), name="sh")
+    # The lab's files are owned by names, so `nobody` stands for every user other than root.
+    user = "nobody" if containers.get_container_user_id(pod, container) else "root"
+    variables = containers.build_pod_environment(shell.world, pod)
+    pod_shell = shell.fork(user=user, variables=variables, name="sh")
     function = image.container_programs.get(command[0].rpartition("/")[2])
     if function is not None:
         pod_shell.host = host

@@ -4,7 +4,6 @@ from collections.abc import Iterable
 
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import dns
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 
@@ -13,7 +12,7 @@ async def run_bind_nslookup(call: Invocation, pod: KubeObject) -> int:
     if not _contact_dns_server(call, "#"):
         return 1
     (name,) = call.arguments
-    resolved = dns.resolve_name_in_pod(call.world.objects, pod, name)
+    resolved = dns.resolve_name_in_pod(call.world, pod, name)
     return _print_addresses(call, *resolved) if resolved else _print_addresses(call, name, None)
 
 
@@ -25,16 +24,15 @@ async def run_busybox_nslookup(call: Invocation, pod: KubeObject) -> int:
     candidates = (
         [name]
         if "." in name
-        else [f"{name}.{domain}" for domain in dns.get_dns_search_domains(pod)]
+        else [f"{name}.{domain}" for domain in dns.get_dns_search_domains(call.world, pod)]
     )
-    ipv4 = [
-        (candidate, dns.find_service_addresses(call.world.objects, candidate))
+    return max(
+        _print_addresses(
+            call, candidate, dns.find_service_addresses(call.world, candidate, ipv6=ipv6)
+        )
+        for ipv6 in (False, True)
         for candidate in candidates
-    ]
-    ipv6 = [
-        (candidate, None if addresses is None else addresses[:0]) for candidate, addresses in ipv4
-    ]
-    return max(_print_addresses(call, *record) for record in ipv4 + ipv6)
+    )
 
 
 def _contact_dns_server(call: Invocation, port_separator: str) -> bool:
@@ -43,10 +41,9 @@ def _contact_dns_server(call: Invocation, port_separator: str) -> bool:
         raise UsageError(
             f"nslookup: the lab supports only one name without options, not {call.arguments}"
         )
-    is_available = dns.is_coredns_available(call.world.objects)
-    server = (
-        f"Server:\t\t{layout.CLUSTER_DNS_IP}\nAddress:\t{layout.CLUSTER_DNS_IP}{port_separator}53\n"
-    )
+    is_available = dns.is_coredns_available(call.world)
+    address = call.world.layout.cluster_dns_ip
+    server = f"Server:\t\t{address}\nAddress:\t{address}{port_separator}53\n"
     call.print_lines(
         server if is_available else ";; connection timed out; no servers could be reached\n"
     )

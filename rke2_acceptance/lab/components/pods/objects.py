@@ -1,6 +1,6 @@
 """Builders for Pod objects as the kubelet and the API server write them."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from rke2_acceptance.lab.api.builders import build_metadata, format_timestamp
@@ -35,6 +35,12 @@ class PodTemplate:
     scratch: tuple[str, ...] = ()
     # The names of the containers other than the first.
     sidecars: tuple[str, ...] = ()
+    # The pod's IPv6 address in a dual-stack cluster.
+    other_addresses: tuple[str, ...] = ()
+    # The environment variables of the first container.
+    environment: dict[str, str] = field(default_factory=dict)
+    # Whether the pod has the settings that the Pod Security level `restricted` requires.
+    is_restricted: bool = False
 
 
 def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObject:
@@ -68,8 +74,20 @@ def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObjec
 def build_pod_spec(template: PodTemplate) -> KubeObject:
     """Return the pod's spec without a node name, which also serves as a controller's template."""
     names, exists = (template.container, *template.sidecars), {"operator": "Exists"}
+    containers: list[KubeObject] = [{"image": template.image, "name": name} for name in names]
+    if template.environment:
+        variables = template.environment.items()
+        containers[0]["env"] = [{"name": name, "value": value} for name, value in variables]
+    for container in containers if template.is_restricted else ():
+        container["securityContext"] = {
+            "allowPrivilegeEscalation": False,
+            "capabilities": {"drop": ["ALL"]},
+            "runAsNonRoot": True,
+            "runAsUser": 999,
+            "seccompProfile": {"type": "RuntimeDefault"},
+        }
     spec = {
-        "containers": [{"image": template.image, "name": name} for name in names],
+        "containers": containers,
         "dnsPolicy": "ClusterFirst",
         "restartPolicy": "OnFailure" if template.phase == "Succeeded" else "Always",
         "terminationGracePeriodSeconds": 30,
@@ -127,6 +145,6 @@ def _build_pod_status(template: PodTemplate, since: str) -> KubeObject:
         "startTime": since,
         "hostIP": template.host_address,
         "podIP": template.address,
-        "podIPs": template.address and [{"ip": template.address}],
+        "podIPs": [{"ip": ip} for ip in (template.address, *template.other_addresses) if ip],
     }
     return {key: value for key, value in status.items() if value}

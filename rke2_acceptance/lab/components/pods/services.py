@@ -2,19 +2,21 @@
 
 from collections.abc import Iterable, Iterator
 from datetime import datetime
-from ipaddress import IPv4Network
+from ipaddress import ip_address, ip_network
 from typing import Any
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
-from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
+from rke2_acceptance.lab.api.responses import StatusError
+from rke2_acceptance.lab.cluster.pod_index import is_pod_ready, list_pod_addresses
 from rke2_acceptance.lab.components.pods.objects import build_owner_references
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.model.world import World
 
-_SERVICE_NETWORK = IPv4Network(layout.SERVICE_CIDR)
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 _FIRST_DYNAMIC_OFFSET = 16
 _DNS_PORTS = [("udp-53", 53, "UDP", 53), ("tcp-53", 53, "TCP", 53)]
@@ -36,32 +38,28 @@ _PORT_FIELDS = ("name", "port", "protocol", "targetPort")
 
 
 def build_built_in_services(
-    seed: Seed, phase: Phase, servers: Iterable[Host], created: datetime
+    world: World, servers: Iterable[Host], created: datetime
 ) -> Iterator[KubeObject]:
     """Yield the Services that exist at this phase, and the EndpointSlice of `kubernetes`.
 
     That Service has no selector, so its slice cannot be derived from pods.
     """
-    count = (
-        len(_BUILT_IN_SERVICES)
-        if phase.has_reached(Phase.E)
-        else 2
-        if phase.has_reached(Phase.B)
-        else 1
-    )
-    for name, number, selector, ports in _BUILT_IN_SERVICES[:count]:
-        namespace, address = "kube-system" if selector else "default", str(_SERVICE_NETWORK[number])
+    seed, layout = world.seed, world.layout
+    for name, offset, selector, ports in _BUILT_IN_SERVICES:
+        if not world.phase.has_reached(Phase.B if offset in _LABELS_BY_OFFSET else Phase.E):
+            continue
+        if name.startswith("hubble-") and not layout.has(Part.HUBBLE):
+            continue
+        namespace = "kube-system" if selector else "default"
         metadata = build_metadata(
             name, seed.derive_uuid("service", namespace, name), created, namespace=namespace
         )
-        if number in _LABELS_BY_OFFSET:
-            metadata["labels"] = dict(_LABELS_BY_OFFSET[number])
+        if offset in _LABELS_BY_OFFSET:
+            metadata["labels"] = dict(_LABELS_BY_OFFSET[offset])
+        policy = "PreferDualStack" if ports is _DNS_PORTS and layout.service_cidr_v6 else ""
         spec = {
-            "clusterIP": address,
-            "clusterIPs": [address],
+            **build_address_fields(layout, _get_service_address(layout, offset), policy),
             "internalTrafficPolicy": "Cluster",
-            "ipFamilies": ["IPv4"],
-            "ipFamilyPolicy": "SingleStack",
             "ports": [dict(zip(_PORT_FIELDS, port, strict=True)) for port in ports],
             "sessionAffinity": "None",
             "type": "ClusterIP",
@@ -70,58 +68,87 @@ def build_built_in_services(
         item = {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
         yield {**item, "status": {"loadBalancer": {}}}
         if not selector:
-            uid, labels = (
-                seed.derive_uuid("endpointslice", namespace, name),
-                {SERVICE_NAME_LABEL: name},
-            )
-            addresses = (host.machine.address for host in servers)
+            uid = seed.derive_uuid("endpointslice", namespace, name)
+            labels = {SERVICE_NAME_LABEL: name}
+            addresses = (host.machine.address for host in servers if host.machine.runs_api_server)
             endpoints = [{"addresses": [ip], "conditions": {"ready": True}} for ip in addresses]
-            yield _assemble_endpoint_slice(
-                build_metadata(name, uid, created, labels=labels, namespace=namespace),
-                spec,
-                endpoints,
-            )
+            metadata = build_metadata(name, uid, created, labels=labels, namespace=namespace)
+            yield _assemble_endpoint_slice(metadata, spec, "IPv4", endpoints)
 
 
-def allocate_cluster_ip(store: ObjectStore, seed: Seed, *names: str) -> str:
+def build_address_fields(layout: Layout, cluster_ip: str, family_policy: str) -> KubeObject:
+    """Return the fields of a Service's spec for its addresses and IP families.
+
+    In a dual-stack cluster, a Service that asks for both families also gets an IPv6 address.
+    """
+    addresses, families = [cluster_ip], ["IPv4"]
+    if layout.service_cidr_v6 and family_policy.endswith("DualStack"):
+        families.append("IPv6")
+        if cluster_ip != "None":
+            offset = int(ip_address(cluster_ip)) - int(ip_network(layout.service_cidr)[0])
+            addresses.append(str(ip_network(layout.service_cidr_v6)[0] + offset))
+    return {
+        "clusterIP": cluster_ip,
+        "clusterIPs": addresses,
+        "ipFamilies": families,
+        "ipFamilyPolicy": family_policy or "SingleStack",
+    }
+
+
+def allocate_cluster_ip(world: World, store: ObjectStore, uid: str) -> str:
     """Return a pseudo-random cluster IP that no Service uses."""
     taken = {item["spec"].get("clusterIP") for item in store.iterate("Service")}
-    span = _SERVICE_NETWORK.num_addresses - _FIRST_DYNAMIC_OFFSET - 1
-    number = seed.derive_integer("cluster address", *names) % span
-    while (address := str(_SERVICE_NETWORK[_FIRST_DYNAMIC_OFFSET + number])) in taken:
-        number = (number + 1) % span
-    return address
+    span = ip_network(world.layout.service_cidr).num_addresses - _FIRST_DYNAMIC_OFFSET - 1
+    start = world.seed.derive_integer("cluster address", uid)
+    for step in range(span):
+        offset = _FIRST_DYNAMIC_OFFSET + (start + step) % span
+        if (address := _get_service_address(world.layout, offset)) not in taken:
+            return address
+    message = "Internal error occurred: failed to allocate a serviceIP: range is full"
+    raise StatusError(500, "InternalError", message)
 
 
-def build_endpoint_slice(
+def _get_service_address(layout: Layout, offset: int) -> str:
+    """Return the address at this offset in the IPv4 range of the Services."""
+    return str(ip_network(layout.service_cidr).network_address + offset)
+
+
+def build_endpoint_slices(
     seed: Seed, store: ObjectStore, service_object: KubeObject, created: datetime
-) -> KubeObject | None:
-    """Return the Service's EndpointSlice, or None if the Service has no selector."""
-    if not (selector := service_object["spec"].get("selector")):
-        return None
+) -> Iterator[KubeObject]:
+    """Yield one EndpointSlice for each IP family of a Service that has a selector."""
+    spec = service_object["spec"]
+    if not (selector := spec.get("selector")):
+        return
     namespace, service, uid = (
         service_object["metadata"][key] for key in ("namespace", "name", "uid")
     )
-    name = f"{service}-{seed.derive_name_suffix('slice', namespace, service, digits=5)}"
-    if existing := store.peek("EndpointSlice", namespace, name):
-        metadata = dict(existing["metadata"])
-    else:
-        owner = build_owner_references("Service", service, uid, controller=True)
-        extra_fields = {
-            "labels": {SERVICE_NAME_LABEL: service},
-            "namespace": namespace,
-            "ownerReferences": owner,
-        }
-        metadata = build_metadata(
-            name, seed.derive_uuid("endpointslice", uid), created, **extra_fields
-        )
-    pods = (pod for pod in store.iterate("Pod", namespace) if has_labels(pod, selector))
-    endpoints = [_build_endpoint(pod) for pod in pods if pod["status"].get("podIP")]
-    return _assemble_endpoint_slice(metadata, service_object["spec"], endpoints)
+    pods = [pod for pod in store.iterate("Pod", namespace) if has_labels(pod, selector)]
+    for family in spec.get("ipFamilies", ["IPv4"]):
+        suffix = seed.derive_name_suffix("slice", namespace, service, family, digits=5)
+        name = f"{service}-{suffix}"
+        if existing := store.peek("EndpointSlice", namespace, name):
+            metadata = dict(existing["metadata"])
+        else:
+            metadata = build_metadata(
+                name,
+                seed.derive_uuid("endpointslice", uid, family),
+                created,
+                labels={SERVICE_NAME_LABEL: service},
+                namespace=namespace,
+                ownerReferences=build_owner_references("Service", service, uid, controller=True),
+            )
+        endpoints = [
+            _build_endpoint(pod, address)
+            for pod in pods
+            for address in list_pod_addresses(pod)
+            if (":" in address) == (family == "IPv6")
+        ]
+        yield _assemble_endpoint_slice(metadata, spec, family, endpoints)
 
 
 def _assemble_endpoint_slice(
-    metadata: KubeObject, service_spec: KubeObject, endpoints: list[Any]
+    metadata: KubeObject, service_spec: KubeObject, family: str, endpoints: list[Any]
 ) -> KubeObject:
     """Build an EndpointSlice from its metadata, the Service's ports and the endpoints."""
     ports = [
@@ -132,16 +159,16 @@ def _assemble_endpoint_slice(
         }
         for port in service_spec.get("ports", [])
     ]
-    head = {"addressType": "IPv4", "apiVersion": "discovery.k8s.io/v1", "endpoints": endpoints}
+    head = {"addressType": family, "apiVersion": "discovery.k8s.io/v1", "endpoints": endpoints}
     return {**head, "kind": "EndpointSlice", "metadata": metadata, "ports": ports}
 
 
-def _build_endpoint(pod: KubeObject) -> KubeObject:
+def _build_endpoint(pod: KubeObject, address: str) -> KubeObject:
     """Build the EndpointSlice entry that gives the pod's address and readiness."""
     ready, is_terminating = is_pod_ready(pod), "deletionTimestamp" in pod["metadata"]
     reference = {key: pod["metadata"][key] for key in ("name", "namespace", "uid")}
     return {
-        "addresses": [pod["status"]["podIP"]],
+        "addresses": [address],
         "conditions": {"ready": ready, "serving": ready, "terminating": is_terminating},
         "nodeName": pod["spec"].get("nodeName", ""),
         "targetRef": {"kind": "Pod", **reference},

@@ -27,10 +27,10 @@ async def run_busybox_wget(call: Invocation, pod: KubeObject) -> int:
     if url.scheme != "http" or not url.hostname or url.path[1:] or to_file:
         raise UsageError(f"wget: the lab supports only `-O- http://HOST`, not {call.arguments}")
     try:
-        address = str(ipaddress.IPv4Address(url.hostname))
+        address = str(ipaddress.ip_address(url.hostname))
     except ValueError:
-        if not dns.is_coredns_available(store) or not (
-            resolved := dns.resolve_name_in_pod(store, pod, url.hostname)
+        if not dns.is_coredns_available(call.world) or not (
+            resolved := dns.resolve_name_in_pod(call.world, pod, url.hostname)
         ):
             return call.fail(f"wget: bad address '{url.netloc}'")
         address = resolved[1][0]

@@ -6,9 +6,9 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.lab.components.ceph import tofu_plan
-from rke2_acceptance.lab.components.cilium.releases import list_installed_releases
 from rke2_acceptance.lab.components.preconditions import checkouts
 from rke2_acceptance.lab.components.preconditions.bastion_state import GitRepository
+from rke2_acceptance.lab.contents.charts import list_installed_releases
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 
@@ -40,7 +40,7 @@ def provision_bastion(world: World) -> None:
     world.operations.repositories[world.bastion.name, CHECKOUT_DIR] = clone
     if world.phase.has_reached(Phase.F):
         files.add_file(tofu_plan.PLAN_PATH, tofu_plan.build_plan_file(world), 0o600, user)
-    world.operations.releases = list_installed_releases(world.phase)
+    world.operations.releases = list_installed_releases(world.layout, world.phase)
 
 
 def format_hosts_json(hosts: dict[str, Any]) -> str:

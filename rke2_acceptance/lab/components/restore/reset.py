@@ -8,7 +8,6 @@ import posixpath
 from functools import partial
 from typing import NoReturn
 
-from rke2_acceptance.lab.api.new_cluster import populate_new_cluster
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.components.etcd import databases
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
@@ -16,6 +15,7 @@ from rke2_acceptance.lab.components.etcd.membership import generate_member_name,
 from rke2_acceptance.lab.components.nodes.servers import STATIC_POD_PROCESSES
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.components.restore import snapshots
+from rke2_acceptance.lab.contents.populate import populate_new_cluster
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileType
 from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome

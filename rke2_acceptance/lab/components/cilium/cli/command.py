@@ -4,7 +4,6 @@ from importlib import import_module
 
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.kubectl.kubeconfig import open_kubectl_session
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
 
@@ -39,7 +38,9 @@ async def _print_version(call: Invocation) -> None:
         store = await connect_to_object_store(call, "/api/v1/namespaces/kube-system/secrets")
         reason = store if isinstance(store, str) else "release: not found"
         versions = [
-            release.app_version for release in operations.releases if release.name == "cilium"
+            release.app_version
+            for release in operations.releases
+            if release.name in ("cilium", "rke2-cilium")
         ]
         unknown = f"unknown. Unable to obtain cilium version. Reason: {reason}"
         call.print_lines(
@@ -60,5 +61,5 @@ async def connect_to_object_store(call: Invocation, path: str) -> ObjectStore | 
     if "Unauthorized" in stderr:
         return "Unauthorized"
     reason = next((error for phrase, error in _GO_DIAL_ERRORS.items() if phrase in stderr), "EOF")
-    address = f"{layout.VIP}:6443"
+    address = call.world.layout.api_endpoint
     return f'Get "https://{address}{path}": dial tcp {address}: {reason}'

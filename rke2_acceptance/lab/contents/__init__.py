@@ -1,0 +1,1 @@
+"""What runs in the simulated cluster: its Nodes, bundled charts and workloads."""

@@ -14,9 +14,10 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from bench.relay import RelayProcess
-from rke2_acceptance.gates import Phase, list_phase_gates, phase_d2
+from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.commands import KUBECTL
+from rke2_acceptance.runbook.tables import phase_d2
 from rke2_acceptance.session.batch import list_gate_requests
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes
 

@@ -12,8 +12,7 @@ from typing import Final
 
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import GateRecord, LineKind
-from rke2_acceptance.applylog.state import history
-from rke2_acceptance.gates import GATES, GateScope, Phase, get_gate
+from rke2_acceptance.gates import GATES, GateScope, Phase, get_gate, select_procedure
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
@@ -47,7 +46,7 @@ def write(ledger, gates, nodes=NODES, verdict=Verdict.PASS):
     """Record the verdict for these gates, for the log's current cluster if it has one."""
     cluster_identity = ledger.read().current.identity
     for gate in gates:
-        for key in history.list_gate_keys(gate, nodes):
+        for key in select_procedure().expand(nodes).list_keys(gate):
             node = key.partition("[")[2].removesuffix("]") or None
             ledger.append(
                 LineKind.GATE, identity=cluster_identity, **_record(gate, node, verdict).to_fields()

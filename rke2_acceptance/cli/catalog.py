@@ -14,11 +14,12 @@ from rke2_acceptance.cli.selectors import find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError, quote, wants_help
 from rke2_acceptance.gates import (
     GATES,
+    STEPS,
     Gate,
     GateScope,
-    Phase,
     list_phase_gates,
     list_phase_prerequisites,
+    select_procedure,
 )
 from rke2_acceptance.inventory.health.catalog import CHECKS, Check, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
@@ -27,20 +28,11 @@ from rke2_acceptance.inventory.text import find_similar
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from rke2_acceptance.procedure.step import Step
+
 _WIDTH: Final = 100
 _LABEL_WIDTH: Final = 14
-_PHASE_TITLES: Final = {
-    Phase.ZERO: "preconditions",
-    Phase.B: "the first server",
-    Phase.C: "three servers with etcd quorum",
-    Phase.F6: "snapshot, outage and restore drills",
-    Phase.E: "Cilium",
-    Phase.D: "the workers join",
-    Phase.D2: "validation of the whole cluster",
-    Phase.W: "drain and reboot drills on the workers",
-    Phase.F: "Ceph storage",
-    Phase.G: "Argo CD",
-}
+_PHASE_TITLES: Final = select_procedure().step_titles
 _LIST_HELP: Final = f"""\
 usage: {COMMAND_NAME} list [gates|checks|PHASE]
 
@@ -61,7 +53,7 @@ def list_items(arguments: list[str]) -> int:
     sections: list[str] = []
     for word in arguments or ("gates", "checks"):
         if word == "gates":
-            sections += map(_format_phase, Phase)
+            sections += map(_format_phase, STEPS)
         elif word in {"checks", "health"}:
             sections.append(_format_checks())
         elif phase := find_phase(word):
@@ -146,7 +138,7 @@ def _format_rows(heading: str, rows: Iterable[tuple[str, str]]) -> str:
     return "\n".join(lines)
 
 
-def _format_phase(phase: Phase) -> str:
+def _format_phase(phase: Step) -> str:
     """Return a phase's heading and a line for each of its gates."""
     gates = list_phase_gates(phase)
     width = max(len(gate.id) for gate in gates) + 2

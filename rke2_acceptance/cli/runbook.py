@@ -8,19 +8,22 @@ from __future__ import annotations
 import argparse
 import os
 from itertools import pairwise
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cli.arguments import may_take_value, print_help, select_options
 from rke2_acceptance.cli.selectors import find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError, quote, wants_help
-from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.gates import GATES, STEPS
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.text import find_similar
 from rke2_acceptance.session.commands import launcher
 
+if TYPE_CHECKING:
+    from rke2_acceptance.procedure.step import Step
+
 _TARGET_OPTIONS: Final = ("--inventory", "--lab")
 _SELECTION_HELP: Final = f"""\
-PHASE is one of {", ".join(phase.value.lower() for phase in Phase)}, in the order in which they run.
+PHASE is one of {", ".join(phase.value.lower() for phase in STEPS)}, in the order in which they run.
 GATE is an id such as C.1; `{COMMAND_NAME} list gates` shows them. PATH holds custom checks."""
 _RUN_HELP: Final = f"""\
 Run gates of the bring-up runbook, and record their verdicts in the apply log.
@@ -87,7 +90,7 @@ def translate_selection(arguments: list[str]) -> list[str]:
         UsageError: A word is no phase, gate or path, or phases are given together with `-m`.
     """
     positional, options = _split_positional(arguments)
-    phases: list[Phase] = []
+    phases: list[Step] = []
     gate_ids: list[str] = []
     paths: list[str] = []
     for word in positional:

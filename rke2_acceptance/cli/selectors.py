@@ -5,7 +5,12 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
-from rke2_acceptance.gates import GATES, Gate, Phase
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.gates import GATES, STEPS, Gate
+
+if TYPE_CHECKING:
+    from rke2_acceptance.procedure.step import Step
 
 
 def find_gate(word: str) -> Gate | None:
@@ -13,7 +18,7 @@ def find_gate(word: str) -> Gate | None:
     return next((gate for gate in GATES if gate.id.lower() == word.lower()), None)
 
 
-def find_phase(word: str) -> Phase | None:
+def find_phase(word: str) -> Step | None:
     """Return the phase that `c`, `C`, `gate_c` or `phase_c` names, or None if there is none."""
     name = word.lower().removeprefix("gate_").removeprefix("phase_")
-    return next((phase for phase in Phase if phase.value.lower() == name), None)
+    return next((phase for phase in STEPS if phase.value.lower() == name), None)

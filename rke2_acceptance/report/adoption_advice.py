@@ -2,54 +2,34 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.applylog.state.valid_records import RESTORE_GATE, was_measured
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.applylog.state.valid_records import was_measured
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.applylog.state.log_state import LogState
-
-_REFERENCE_PLACEHOLDER: Final = "NAME: where it is written down"
-_F6_NOT_DONE_OPTION: Final = "--adopt=f6=not done: NAME, reason"
+    from rke2_acceptance.procedure.step import Step
 
 
-def needs_adoption(log: LogState) -> bool:
-    """Return whether workers have joined although the log has no restore drill.
-
-    Phase F6 can no longer run then, so only an adoption unblocks the later phases.
-    """
-    record = log.historical.records.get(RESTORE_GATE)
-    return log.current.has_workers and not (
-        record and (record.verdict.satisfies_dependents or was_measured(record))
+def find_step_to_adopt(log: LogState) -> Step | None:
+    """Return the phase that only an adoption can supply, or None if no adoption is needed."""
+    record = log.historical.records.get(log.rules.restore_gate or "")
+    has_restore = bool(record and (record.verdict.satisfies_dependents or was_measured(record)))
+    return log.rules.find_step_to_adopt(
+        has_workers=log.current.has_workers, has_restore=has_restore
     )
 
 
 def list_adoption_steps(
     log: LogState, format_command: Callable[..., str], *, has_cilium: bool = True
 ) -> list[str]:
-    """Return two alternative commands, each below the condition under which it is right.
-
-    The suite cannot see whether F6 was done, so the operator has to choose. The command that
-    claims less comes last, where `status` shows it as the next step. Phase D waits for phase E, so
-    both are left out on a cluster without Cilium.
-    """
-    applied = [Phase.B, Phase.C, Phase.F6, *([Phase.E, Phase.D] if has_cilium else [])]
+    """Return the lines that advise how to adopt the phases that are still open."""
     open_phases = {
         status.gate.phase
         for status in list_gate_statuses(log)
         if not (status.is_satisfied or status.caveat)
     }
-    phases = [phase.value.lower() for phase in applied if phase in open_phases]
-    others = ",".join(phase for phase in phases if phase != "f6")
-    return [
-        "if the drills of phase F6 were done and that is written down:",
-        format_command(f"--adopt={','.join(phases)}={_REFERENCE_PLACEHOLDER}"),
-        "if they were not (they cannot be run once workers have joined):",
-        format_command(
-            *([f"--adopt={others}={_REFERENCE_PLACEHOLDER}"] if others else []), _F6_NOT_DONE_OPTION
-        ),
-    ]
+    return log.rules.list_adoption_steps(open_phases, format_command, has_cilium=has_cilium)

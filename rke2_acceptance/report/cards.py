@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.procedure.procedure import TaskGraph
 
 FAILING_VERDICTS: Final = frozenset({Verdict.FAIL, Verdict.UNKNOWN})
 
@@ -263,7 +264,9 @@ def _build_follow_up(
 ) -> dict[str, list[str]]:
     """Return the rows that say how to go on. `has_steps` means the hint lists a full repair."""
     needs_attestation = advice.needs_attestation(records[0])
-    step = _format_rerun_advice(records, format_command, with_attestation=needs_attestation)
+    step = _format_rerun_advice(
+        records, log.build_graph(), format_command, with_attestation=needs_attestation
+    )
     is_command = advice.is_suite_command(step)
     first = []
     if log.undo_tracker.running_drills:
@@ -274,7 +277,11 @@ def _build_follow_up(
 
 
 def _format_rerun_advice(
-    records: Sequence[GateRecord], format_command: Callable[..., str], *, with_attestation: bool
+    records: Sequence[GateRecord],
+    graph: TaskGraph,
+    format_command: Callable[..., str],
+    *,
+    with_attestation: bool,
 ) -> str:
     """Return the command that runs these gates again, or the advice to call the lead."""
     ids = unique_nonempty(record.gate for record in records)
@@ -283,10 +290,10 @@ def _format_rerun_advice(
         custom_tests = unique_nonempty(name.partition("(")[0] for name in ids if "::" in name)
         return format_command(*custom_tests or ("-m", "health"))
     if with_attestation:
-        return format_command(*advice.build_rerun_options(runbook_gates[:1], ids))
+        return format_command(*advice.build_rerun_options(graph, runbook_gates[:1], ids))
     if any(advice.needs_escalation(gate, records[0].verdict) for gate in runbook_gates):
         return advice.CALL_LEAD_ADVICE
-    return format_command(*advice.build_rerun_options(runbook_gates))
+    return format_command(*advice.build_rerun_options(graph, runbook_gates))
 
 
 def _find_last_pass_times(log: LogState) -> dict[tuple[str, str | None], str]:
@@ -301,11 +308,11 @@ def _find_last_pass_times(log: LogState) -> dict[tuple[str, str | None], str]:
 
 def _format_stop_instruction(gate: gates.Gate | None, log: LogState) -> str:
     """Return a sentence that says which part of the runbook the failed gate blocks."""
-    if gate is None or (log.current.has_workers and gate.phase is gates.Phase.ZERO):
+    has_workers = log.current.has_workers
+    if gate is None or not log.rules.can_block(gate.phase, has_workers=has_workers):
         return ""
-    blocked = (phase for phase in gates.Phase if gate in gates.list_phase_prerequisites(phase))
-    phase = next(blocked, None)
-    if phase is None or (log.current.has_workers and phase.position <= gates.Phase.D.position):
+    phase = log.build_graph().find_blocked_step(gate)
+    if phase is None or log.rules.is_past(phase, has_workers=has_workers):
         return "Do not go on with the runbook."
     return f"Do not start phase {phase.value}."
 

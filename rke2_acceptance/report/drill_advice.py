@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX
-from rke2_acceptance.gates import Phase
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -41,8 +40,11 @@ def list_undo_steps(
             f"repair what {drill} left; drills are locked until then",
             format_command(_CLEAR_LATCH_OPTION),
         ]
-    # Every run checks the cluster after an unfinished drill, and phase B is the shortest.
-    check = format_command("-m", Phase.B.marker)
+    # Every run checks the cluster after an unfinished drill, so a short phase is enough.
+    graph = log.build_graph()
+    phase = graph.recheck_step
+    has_drills = any(gate.drill for gate in graph.list_step_gates(phase))
+    check = format_command("-m", f"{phase.marker} and not drill" if has_drills else phase.marker)
     if log.undo_tracker.was_checked(undo):
         return [f"repair what {drill} left, or wait until the node's timer has undone it", check]
     return [check]

@@ -10,10 +10,10 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.state.done_progress import CriterionState
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.gates.done_criteria import CriterionKind
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.text import format_count, format_times
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.procedure.done_criteria import CriterionKind
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.cards import (
@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.state.done_progress import DoneProgress
     from rke2_acceptance.applylog.state.gate_status import GateStatus
     from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.procedure.step import Step
 
 VERDICT_ORDER: Final = tuple(
     map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))
@@ -64,11 +66,11 @@ def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     return f"phase{'s' if phases[1:] else ''} {', '.join(phases)}", noun
 
 
-def _list_phases(keys: Iterable[str]) -> list[gates.Phase]:
+def _list_phases(keys: Iterable[str]) -> list[Step]:
     """Return the phases that the gates with these keys belong to, in the runbook's order."""
     selected = (gates.find_gate(key.partition("[")[0]) for key in keys)
     phases = {gate.phase for gate in selected if gate}
-    return [phase for phase in gates.Phase if phase in phases]
+    return [phase for phase in gates.STEPS if phase in phases]
 
 
 def build_run_cards(
@@ -105,7 +107,8 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
     """Return the card of a run in which nothing failed, although drills may be unauthorized."""
     skipped = {record.gate: record for record in records if record.verdict is Verdict.UNAUTHORIZED}
     verdicts = {record.key: record.verdict for record in records if record.gate not in skipped}
-    selection, noun = describe_selection(gates.exclude_repeated_gates(verdicts) or skipped)
+    graph = log.build_graph()
+    selection, noun = describe_selection(graph.exclude_repeated_gates(verdicts) or skipped)
     statuses, is_health = list_gate_statuses(log), selection == _HEALTH_SELECTION
     card = Card(
         CardStatus.ALL_PASSED,
@@ -116,9 +119,9 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
     is_complete = (
         len(verdicts) >= HEALTH_CHECK_COUNT
         if is_health
-        else _covers_entire_phases({record.key for record in records}, statuses)
+        else _covers_entire_phases({record.key for record in records}, graph)
     )
-    phases = _list_phases(gates.exclude_repeated_gates(verdicts) or skipped)
+    phases = _list_phases(graph.exclude_repeated_gates(verdicts) or skipped)
     if len(phases) > 1 and any(record.adopted for record in records):
         card.status = CardStatus.ADOPTED
     elif verdicts and not is_complete:
@@ -130,12 +133,12 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
     if skipped:
         drills = _list_due_drills(skipped, statuses, log)
         not_run = f"{format_count(len(skipped), 'drill')} not run."
-        card.headline += f" {_format_due_drills(drills) if drills else not_run}"
+        card.headline += f" {_format_due_drills(drills, graph) if drills else not_run}"
         if drills and not (
             advice.list_open_problems(statuses, log) or advice.get_drill_advice(log)
         ):
             step = advice.Advice(
-                advice.make_command_formatter(log)(*advice.build_selection_options(drills))
+                advice.make_command_formatter(log)(*advice.build_selection_options(graph, drills))
             )
         first = next(iter(skipped.values()))
         if not verdicts:
@@ -167,30 +170,27 @@ def _list_due_drills(
         for gate in map(gates.find_gate, gate_ids)
         if gate
         and gate.id not in done
-        and advice.can_still_run(gate, has_workers=log.current.has_workers)
+        and log.rules.can_still_run(gate, has_workers=log.current.has_workers)
     ]
 
 
-def _covers_entire_phases(keys: set[str], statuses: Sequence[GateStatus]) -> bool:
+def _covers_entire_phases(keys: set[str], graph: TaskGraph) -> bool:
     """Return whether the keys include every gate of their phases, not counting drills."""
-    phase_keys = gates.exclude_repeated_gates(keys)
-    phases = {status.gate.phase for status in statuses if status.key in phase_keys}
+    phase_keys = graph.exclude_repeated_gates(keys)
+    phases = {task.gate.phase for task in graph.tasks if task.key in phase_keys}
     return all(
-        status.key in keys
-        for status in statuses
-        if status.gate.phase in phases and not status.gate.drill
+        task.key in keys
+        for task in graph.tasks
+        if task.gate.phase in phases and not task.gate.drill
     )
 
 
-def _format_due_drills(drills: Sequence[gates.Gate]) -> str:
+def _format_due_drills(drills: Sequence[gates.Gate], graph: TaskGraph) -> str:
     """Return a sentence such as `2 drills are still due before F6.`."""
-    deadlines = [
-        f" before {phase.value}"
-        for phase in gates.Phase
-        if drills[0] in gates.list_phase_prerequisites(phase)
-    ]
+    phase = graph.find_blocked_step(drills[0])
+    deadline = f" before {phase.value}" if phase else ""
     verb = "are" if drills[1:] else "is"
-    return f"{format_count(len(drills), 'drill')} {verb} still due{''.join(deadlines[:1])}."
+    return f"{format_count(len(drills), 'drill')} {verb} still due{deadline}."
 
 
 def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Card]:

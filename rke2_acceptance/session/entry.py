@@ -32,7 +32,7 @@ _FIXTURE_MODULES: Final = (
 _MARKERS: Final = (
     "nodes(*names): the roles or hosts on which a test that takes `host` runs",
     "drill: stops, moves, reboots, drains or restores something; needs --authorize",
-    "destructive: all gates of phase F6",
+    "destructive: the snapshot, outage and restore drills, with their preconditions",
 )
 _WORKER_ERROR_KEY: Final = "rke2_refused"
 

@@ -15,7 +15,7 @@ from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_gate_or_check, get_node
 from rke2_acceptance.session.order import adopting, attesting, selection
-from rke2_acceptance.session.order.prerequisites import list_prerequisite_keys
+from rke2_acceptance.session.order.prerequisites import build_graph
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, compute_exit_status
 from rke2_acceptance.session.output import html_report, terminal
 from rke2_acceptance.session.state import (
@@ -89,14 +89,17 @@ def pytest_collection(session: pytest.Session) -> bool | None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Sort the gates into the runbook's order, even if another plugin has reordered them."""
+    """Sort the gates into running order, even if another plugin has reordered them."""
     config, option = session.config, session.config.option
     if selection.REQUESTED_PATHS in config.stash:
         selection.add_missing_prerequisites(session)
     if option.adopt and CLUSTER in config.stash and not (option.plan or option.collectonly):
         adopting.exclude_measured_gates(session, target.read_log(config))
+    graph = build_graph(config.stash.get(CLUSTER, None))
     gates = {
-        item: gate for item in selection.sort_gate_items(session.items) if (gate := get_gate(item))
+        item: gate
+        for item in selection.sort_gate_items(session.items, graph)
+        if (gate := get_gate(item))
     }
     session.items[:] = [*gates, *(item for item in session.items if not get_gate(item))]
     config.stash[SELECTED_ITEMS] = [*gates, *collection.register_custom_checks(session)]
@@ -106,12 +109,11 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     cluster, ids = config.stash.get(CLUSTER, None), {gate.id for gate in gates.values()}
     attesting.require_statements_usable(attesting.parse_attest_options(option.attest), ids, cluster)
     if cluster:
-        for item, gate in gates.items():
-            prerequisites = list_prerequisite_keys(gate, get_node(item), cluster)
-            mark = pytest.mark.dependency(
-                name=get_gate_key(item), depends=prerequisites, scope="session"
-            )
-            item.add_marker(mark)
+        waits_for = {task.key: task.waits_for for task in graph.tasks}
+        for item in gates:
+            key = get_gate_key(item)
+            depends = list(waits_for.get(key, ()))
+            item.add_marker(pytest.mark.dependency(name=key, depends=depends, scope="session"))
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -11,13 +11,13 @@ from rke2_acceptance.applylog.liveness import RunLock
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.components.nodes.identity import Identity, build_identity_requests
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.session.batch import list_prefetch_requests
 from rke2_acceptance.session.health.recorder import Recorder
 from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
-from rke2_acceptance.session.order import attesting, deviations
+from rke2_acceptance.session.order import attesting
+from rke2_acceptance.session.order.prerequisites import describe_skipped_phases
 from rke2_acceptance.session.records import build_undo_record
 from rke2_acceptance.session.run_state import RunState
 
@@ -25,12 +25,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.attestations import Attestation
+    from rke2_acceptance.procedure.step import Step
     from rke2_acceptance.queries.requests import Request
     from rke2_acceptance.session.changes.drills import DrillManager
     from rke2_acceptance.session.outcomes import GateAttempt
 
 _UNLOGGED_RESTORE_MESSAGE = (
-    "STOP: etcd was restored outside this log. Find out why, then re-run from phase B."
+    "STOP: etcd was restored outside this log. Find out why, then re-run from phase {}."
 )
 
 
@@ -57,7 +58,7 @@ class Run(RunState):
         self.liveness.release()
         self.live.clear()
 
-    def begin_phase(self, phase: Phase) -> None:
+    def begin_phase(self, phase: Step) -> None:
         """Send the queries of the phase's selected gates in one batch, and identify the cluster.
 
         The first phase of a run also cleans up after dead runs.
@@ -84,11 +85,17 @@ class Run(RunState):
         if first:
             self.send_log_anchor()
         self.identify_cluster()
-        if deviation := deviations.describe_order_deviation(self, phase):
+        if deviation := self._describe_order_deviation(phase):
             self.write_log(LineKind.DEVIATION, gate=phase.value, deviation=deviation)
             self.add_note(f"deviation: {deviation}")
         self.client.pop_evidence()
         self.live.clear()
+
+    def _describe_order_deviation(self, phase: Step) -> str:
+        """Return the deviation to log if the phase runs before an earlier one, or else nothing."""
+        if skippable := self.find_skippable_step(phase):
+            return skippable[1]
+        return describe_skipped_phases(phase, self.graph, self.effective_verdicts)
 
     def identify_cluster(self) -> None:
         """Read the cluster's identity, so that records of another cluster do not count.
@@ -121,11 +128,12 @@ class Run(RunState):
             )
         self._cluster_summary, current = summary, self.ledger.read().current
         if current.manual_restore_line and current.manual_restore_line.run == self.ledger.run:
-            self.add_note(_UNLOGGED_RESTORE_MESSAGE)
+            self.add_note(_UNLOGGED_RESTORE_MESSAGE.format(self.graph.recheck_step.value))
         self._earlier_records = records = dict(current.get_records(self.identity))
         self._facts = {key: record.facts for key, record in records.items()}
         applied = current.applied_servers if current.identity in {None, self.identity} else ()
-        quorum = history.is_phase_satisfied(Phase.C, records, self.nodes_by_role)
+        joined_step = self.graph.rules.servers_joined_step
+        quorum = joined_step is None or history.is_phase_satisfied(joined_step, records, self.graph)
         self.applied_before = frozenset(
             self.nodes_by_role[Role.CONTROL_PLANE] if quorum else applied
         )

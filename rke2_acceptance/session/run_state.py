@@ -11,11 +11,11 @@ from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.gates import Phase, is_verdict_reusable
+from rke2_acceptance.gates import is_verdict_reusable
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.polling import SharedTimeouts
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.session.order.prerequisites import group_nodes_by_role
+from rke2_acceptance.session.order.prerequisites import build_graph, group_nodes_by_role
 from rke2_acceptance.session.output.live import LiveLine
 
 if TYPE_CHECKING:
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.procedure.step import Step
     from rke2_acceptance.session.arguments.adoption import AdoptedGate
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.transport.remote_client import RemoteClient
@@ -51,7 +53,7 @@ class RunState:
     status: int = 0
     failed_on_warnings: bool = False
     current: GateAttempt | None = None
-    phase: Phase | None = None
+    phase: Step | None = None
     log_error: str | None = None
     failed_undo: GateRecord | None = None
     identity: str | None = None
@@ -61,7 +63,7 @@ class RunState:
     _earlier_records: Mapping[str, GateRecord] = field(default_factory=dict)
     _facts: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     applied_before: frozenset[str] = frozenset()
-    """The control-plane nodes recorded as applied earlier, or all once phase C has passed."""
+    """The control-plane nodes recorded as applied earlier, or all once they have joined."""
     _namespaces_swept: bool = False
 
     @property
@@ -137,10 +139,21 @@ class RunState:
         """Return the inventory's node names by role."""
         return group_nodes_by_role(self.cluster)
 
+    @cached_property
+    def graph(self) -> TaskGraph:
+        """Return the tasks of the cluster's procedure."""
+        return build_graph(self.cluster)
+
+    def find_skippable_step(self, phase: Step) -> tuple[Step, str] | None:
+        """Return an earlier phase for which this one need not wait, and the deviation to log."""
+        return self.graph.rules.find_skippable_step(
+            phase, is_adopted=self.gate_statuses.is_adopted, verdict_keys=self.effective_verdicts
+        )
+
     @property
     def gate_statuses(self) -> StatusEvaluator:
         """Return an evaluator that says which verdicts are no longer valid, and why."""
-        return StatusEvaluator(self.ledger.read(), self.nodes_by_role)
+        return StatusEvaluator(self.ledger.read(), self.graph)
 
     def is_in_drill(self) -> bool:
         """Return whether the running test is an authorized and admitted drill."""

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.record import EMPTY_HEAD, GateRecord, LineKind, LogLine
-from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.gates import select_procedure
 from rke2_acceptance.inventory.verdicts import Verdict
 
 AT = datetime(2026, 11, 30, 3, 4, 5, tzinfo=UTC)
@@ -66,4 +66,4 @@ def get_passing_verdict(gate):
 
 
 def list_record_keys(gate):
-    return list(history.list_gate_keys(gate, NODES))
+    return list(select_procedure().expand(NODES).list_keys(gate))

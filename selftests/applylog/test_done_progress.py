@@ -6,10 +6,10 @@ from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state import done_progress
 from rke2_acceptance.applylog.state.done_progress import CriterionState
 from rke2_acceptance.gates import GATES, get_gate, get_transitive_prerequisites
-from rke2_acceptance.gates.done_criteria import DONE_CRITERIA
 from rke2_acceptance.report.command import main
 from rke2_acceptance.report.console import format_done_lines
 from rke2_acceptance.report.run_summary import format_done_summary
+from rke2_acceptance.runbook.done_criteria import DONE_CRITERIA
 from selftests.applylog.log_builder import (
     IDENTITY,
     OTHER_IDENTITY,

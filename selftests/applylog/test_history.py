@@ -8,7 +8,7 @@ from rke2_acceptance.applylog.state.excerpt import LogExcerpt
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_drills
-from rke2_acceptance.gates import Phase, list_phase_gates
+from rke2_acceptance.gates import Phase, list_phase_gates, select_procedure
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.milestones import LOCKING, RECOVERED
 from selftests.applylog.log_builder import (
@@ -110,12 +110,13 @@ def test_phase_passes_when_every_gate_passes_on_every_node(story, phase):
     for gate in list_phase_gates(phase):
         for key in list_record_keys(gate):
             records = story.decide(key).log.current.records
-    assert history.is_phase_satisfied(phase, records, NODES)
-    assert not history.is_phase_satisfied(Phase.C, records, {})
-    assert not history.is_phase_satisfied(Phase.W, records, NODES)
+    graph = select_procedure().expand(NODES)
+    assert history.is_phase_satisfied(phase, records, graph)
+    assert not history.is_phase_satisfied(Phase.C, records, select_procedure().expand({}))
+    assert not history.is_phase_satisfied(Phase.W, records, graph)
     for missing in records:
         assert not history.is_phase_satisfied(
-            phase, {k: v for k, v in records.items() if k != missing}, NODES
+            phase, {k: v for k, v in records.items() if k != missing}, graph
         )
 
 

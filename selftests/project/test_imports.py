@@ -20,7 +20,9 @@ COMPONENTS = [
 ]
 BELOW = {
     "inventory": [],
-    "gates": ["inventory"],
+    "procedure": ["inventory"],
+    "runbook": ["procedure"],
+    "gates": ["runbook"],
     "queries": ["inventory"],
     "applylog": ["queries", "gates"],
     "report": ["applylog"],

@@ -5,7 +5,8 @@ import re
 
 import pytest
 
-from rke2_acceptance.gates import Phase, f1, f2
+from rke2_acceptance.gates import Phase
+from rke2_acceptance.runbook.tables import f1, f2
 from selftests.passed import pass_all_before, pass_also
 from selftests.session.suite import log_lines, suite
 

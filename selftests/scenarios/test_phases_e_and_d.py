@@ -2,9 +2,9 @@
 
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state import history
-from rke2_acceptance.gates import Phase, d2_cilium, list_phase_gates, phase_d, phase_d2
+from rke2_acceptance.gates import Phase, list_phase_gates, select_procedure
 from rke2_acceptance.lab.scenario import load_scenario
+from rke2_acceptance.runbook.tables import d2_cilium, phase_d, phase_d2
 from selftests.passed import NODES, pass_also
 from selftests.scenarios.comparing import (
     expected,
@@ -65,7 +65,7 @@ def test_workers_join(path, before):
     )
     run = replay_and_compare(reports, path, ids(gates))
     assert set(run.verdicts) == {
-        key for gate in gates for key in history.list_gate_keys(gate, NODES)
+        key for gate in gates for key in select_procedure().expand(NODES).list_keys(gate)
     }
 
 

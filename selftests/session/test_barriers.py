@@ -10,13 +10,14 @@ from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.session.order.blocked import suggest_unblocking_options
-from rke2_acceptance.session.order.prerequisites import describe_unsatisfied, list_prerequisite_keys
+from rke2_acceptance.session.order.prerequisites import build_graph, describe_unsatisfied
 from rke2_acceptance.session.run import Run
 from selftests.passed import RUN, pass_all_before, write
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
+GRAPH = build_graph(CLUSTER)
 RESTORE_GATES = ["F6-3", "F6-3.journal", "F6-1R", "F6-2R"]
 REQUIRED = ["0.2", "0.4", "0.5", "0.6", "0.7", "0.9"]
 NOT_REQUIRED = ["0.1", "0.3", "0.8"]
@@ -50,7 +51,7 @@ def suggested_options(ledger, gate="B.1"):
     """Return the options that the suite suggests for unblocking the gate."""
     return " ".join(
         suggest_unblocking_options(
-            gates.get_gate(gate), None, CLUSTER, current_verdicts(ledger, None)
+            gates.get_gate(gate), None, GRAPH, current_verdicts(ledger, None)
         )
     )
 
@@ -68,7 +69,7 @@ def current_verdicts(ledger, identity):
 
 def blockers(ledger, gate="B.1", identity=IDENTITY):
     """Return a description of each unsatisfied prerequisite of the gate."""
-    needed = list_prerequisite_keys(gates.get_gate(gate), None, CLUSTER)
+    needed = GRAPH.list_prerequisite_keys(gates.get_gate(gate))
     return describe_unsatisfied(needed, current_verdicts(ledger, identity))
 
 
@@ -146,8 +147,7 @@ def test_the_earliest_missing_step_is_suggested_for_any_gate(ledger):
 
 def test_each_gate_of_e_needs_the_restore_and_what_was_repeated_after_it():
     e0, *others = (
-        list_prerequisite_keys(gate, None, CLUSTER)
-        for gate in gates.list_phase_gates(gates.Phase.E)
+        GRAPH.list_prerequisite_keys(gate) for gate in gates.list_phase_gates(gates.Phase.E)
     )
     assert (e0, set(map(tuple, others))) == (RESTORE_GATES, {(*RESTORE_GATES, "E.0")})
 

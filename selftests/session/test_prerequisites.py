@@ -9,60 +9,57 @@ from rke2_acceptance import gates
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.order.prerequisites import (
+    build_graph,
     describe_skipped_phases,
     describe_unsatisfied,
-    list_gate_keys,
-    list_prerequisite_keys,
     summarize_unsatisfied,
 )
 from selftests.project.tree import ROOT
 
 CLUSTER = load_inventory(ROOT / "inventories" / "wetopi.yaml")
+GRAPH = build_graph(CLUSTER)
 B = ["B.1", "B.2", "B.3", "B.4", "B.5", "B.6", "B.7", "B.8"]
 
 
 def test_the_first_phase_needs_nothing():
     for gate in gates.list_phase_gates(gates.Phase.ZERO):
-        assert list_prerequisite_keys(gate, None, CLUSTER) == []
+        assert GRAPH.list_prerequisite_keys(gate) == []
 
 
 def test_a_phase_needs_every_gate_of_the_one_before():
-    assert list_prerequisite_keys(gates.get_gate("C.1"), None, CLUSTER) == B
-    assert list_prerequisite_keys(gates.get_gate("C.3"), CLUSTER.nodes[1], CLUSTER) == B
+    assert GRAPH.list_prerequisite_keys(gates.get_gate("C.1")) == B
+    assert GRAPH.list_prerequisite_keys(gates.get_gate("C.3"), "rke-cp02") == B
 
 
 def test_argo_cd_requires_the_full_validation_but_not_ceph():
-    needed = list_prerequisite_keys(gates.get_gate("G.1"), None, CLUSTER)
+    needed = GRAPH.list_prerequisite_keys(gates.get_gate("G.1"))
     assert needed == [gate.id for gate in gates.list_phase_gates(gates.Phase.D2)]
 
 
 def test_argo_cd_before_ceph_is_reported_as_a_deviation():
-    everything = {
-        key: Verdict.PASS for gate in gates.GATES for key in list_gate_keys(gate, CLUSTER)
-    }
-    assert describe_skipped_phases(gates.Phase.G, CLUSTER, everything) == ""
-    assert describe_skipped_phases(gates.Phase.F, CLUSTER, {}) == ""
+    everything = {key: Verdict.PASS for gate in gates.GATES for key in GRAPH.list_keys(gate)}
+    assert describe_skipped_phases(gates.Phase.G, GRAPH, everything) == ""
+    assert describe_skipped_phases(gates.Phase.F, GRAPH, {}) == ""
     without = {key: verdict for key, verdict in everything.items() if key != "F2.class"}
-    assert describe_skipped_phases(gates.Phase.G, CLUSTER, without).startswith(
+    assert describe_skipped_phases(gates.Phase.G, GRAPH, without).startswith(
         "phase G runs before F,"
     )
     failed = everything | {"F1.ping": Verdict.FAIL, "W-2": Verdict.UNAUTHORIZED}
-    assert "before W and F," in describe_skipped_phases(gates.Phase.G, CLUSTER, failed)
-    assert "before W and F," in describe_skipped_phases(gates.Phase.G, CLUSTER, {})
+    assert "before W and F," in describe_skipped_phases(gates.Phase.G, GRAPH, failed)
+    assert "before W and F," in describe_skipped_phases(gates.Phase.G, GRAPH, {})
     # This gate's verdict is never carried over between runs, so it may be missing later.
     passing = {key: verdict for key, verdict in everything.items() if key != "F2.bound"}
-    assert describe_skipped_phases(gates.Phase.G, CLUSTER, passing) == ""
+    assert describe_skipped_phases(gates.Phase.G, GRAPH, passing) == ""
 
 
 def test_a_cluster_gate_needs_a_per_node_gate_on_every_inventory_node():
-    needed = list_prerequisite_keys(gates.get_gate("C.5"), None, CLUSTER)
+    needed = GRAPH.list_prerequisite_keys(gates.get_gate("C.5"))
     assert needed == [*B, "C.1", "C.2", *(f"C.3[rke-cp0{n}]" for n in (1, 2, 3)), "C.4"]
 
 
-def test_a_per_node_gate_depends_only_on_gates_of_the_same_node(monkeypatch):
+def test_a_per_node_gate_depends_only_on_gates_of_the_same_node():
     later = replace(gates.get_gate("C.3"), id="C.9", depends_on=("C.3",))
-    monkeypatch.setitem(gates._BY_ID, "C.9", later)
-    assert list_prerequisite_keys(later, CLUSTER.nodes[1], CLUSTER)[len(B) :] == ["C.3[rke-cp02]"]
+    assert GRAPH.list_prerequisite_keys(later, "rke-cp02")[len(B) :] == ["C.3[rke-cp02]"]
 
 
 @pytest.mark.parametrize("verdict", list(Verdict))

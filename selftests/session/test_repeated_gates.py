@@ -4,7 +4,7 @@ import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.gates import Phase, get_gate, list_phase_gates
+from rke2_acceptance.gates import Phase, get_gate, list_phase_gates, select_procedure
 from rke2_acceptance.inventory.verdicts import Verdict
 from selftests.passed import NODES, RUN, pass_all_before, write
 from selftests.session.suite import log_lines, verdicts
@@ -62,7 +62,9 @@ def test_phase_d2_fails_if_a_pod_on_a_new_worker_has_no_endpoint(tmp_path):
 
 def gates_to_repeat(reports, phase):
     """Return the ids of the gates that this phase must repeat."""
-    evaluator = StatusEvaluator(Ledger.open(reports, "lab").read(), NODES)
+    evaluator = StatusEvaluator(
+        Ledger.open(reports, "lab").read(), select_procedure().expand(NODES)
+    )
     return [gate.id for gate in evaluator.list_gates_to_repeat(phase)]
 
 

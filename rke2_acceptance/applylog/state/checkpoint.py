@@ -23,6 +23,8 @@ _MAX_BYTES: Final = 256 << 20
 _SOURCE_PATTERNS: Final = (
     "applylog/**/*.py",
     "gates/*.py",
+    "procedure/*.py",
+    "runbook/**/*.py",
     "queries/finding_codes.py",
     "queries/milestones.py",
     "inventory/verdicts.py",

@@ -1,17 +1,17 @@
 """The Definition of Done, computed from the log."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
 from rke2_acceptance.applylog.describe import Attestation
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import GateRecord
-from rke2_acceptance.applylog.state.gate_status import GateStatus, list_gate_statuses
+from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.gates import done_criteria
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.procedure import done_criteria
 
 
 class CriterionState(StrEnum):
@@ -92,24 +92,18 @@ class DoneProgress:
 
 def compute_done_progress(log: LogState) -> DoneProgress:
     """Return how much of the Definition of Done the log shows to be met."""
-    return build_done_progress(list_gate_statuses(log), log.open_undos)
-
-
-def build_done_progress(
-    statuses: Iterable[GateStatus], undos: Iterable[GateRecord]
-) -> DoneProgress:
-    """Return the state of the Definition of Done, given the gates' statuses and the open undos."""
+    graph = log.build_graph()
     by_gate: dict[str, list[GateEvidence]] = {}
-    for status in statuses:
+    for status in StatusEvaluator(log, graph).list_statuses():
         proof = GateEvidence(
             status.key, status.record, status.counts_as_done, status.invalid_reason or status.caveat
         )
         by_gate.setdefault(status.gate.id, []).append(proof)
-    items = tuple(_evaluate_criterion(row, by_gate) for row in done_criteria.DONE_CRITERIA)
+    items = tuple(_evaluate_criterion(row, by_gate) for row in graph.procedure.done_criteria)
     unsatisfied = [
         proof for proofs in by_gate.values() for proof in proofs if not proof.is_satisfied
     ]
-    unsatisfied += [GateEvidence(record.key, record) for record in undos]
+    unsatisfied += [GateEvidence(record.key, record) for record in log.open_undos]
     return DoneProgress(items, tuple(unsatisfied))
 
 

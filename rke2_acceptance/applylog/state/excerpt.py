@@ -5,12 +5,12 @@ from collections import deque
 from dataclasses import dataclass, field
 from operator import attrgetter
 
+from rke2_acceptance import gates
 from rke2_acceptance.applylog.health.compact import is_compact
 from rke2_acceptance.applylog.record import LineKind, LogLine
 from rke2_acceptance.applylog.state.drill_history import SUCCESS_OUTCOMES, parse_steps
 
 MAX_RECENT_LINES = 4_000  # ten times as many as the whole runbook writes
-_FULL_HISTORY_GATES = ("F2.enc-i", "G.3")  # Their verdicts depend on all their earlier records.
 _RunLines = tuple[list[LogLine], list[LogLine]]  # a run's start and end, and its other lines
 
 
@@ -77,7 +77,8 @@ class LogExcerpt:
             self._unsettled_runs.setdefault(line.run, ([], [])),
             line.fields.get,
         )
-        needs_full_history = line.kind is LineKind.GATE and get_field("gate") in _FULL_HISTORY_GATES
+        gate_id = str(get_field("gate")) if line.kind is LineKind.GATE else ""
+        needs_full_history = gate_id in gates.get_rules(gate_id).full_history_gates
         if line.seq == 1 or line.kind is LineKind.LATCH or needs_full_history:
             self._retained[line.seq] = ends, [line]
         elif line.kind in {LineKind.GATE, LineKind.CHECK, LineKind.DEVIATION}:

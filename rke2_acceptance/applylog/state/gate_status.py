@@ -1,28 +1,23 @@
 """The status of each gate: whether later gates may depend on it, and whether it counts as done.
 
 The two differ after a restore. Its reset invalidates all earlier results, so nothing may depend on
-them. Phases B and C still count as done, because the runbook does not repeat them after the
-restore. Every gate that comes later in the runbook must pass after the last restore.
+them, but the procedure may still count as done the gates that it does not repeat afterwards.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.record import GateRecord, LogLine, dict_or_empty, parse_name_set
-from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.record import GateRecord, LogLine, parse_name_set
 from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.applylog.state.valid_records import APPLY_GATE, PLAN_GATE, RESTORE_GATE
 from rke2_acceptance.gates import Gate
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import Verdict
-
-_DRIFT_GATE = "G.9"
-# This gate records how many resources Argo CD manages. With none, the drift check is deferred.
-_APPLICATION_GATE = "G.6"
-_GATE_POSITIONS = {gate.id: index for index, gate in enumerate(gates.GATES)}
+from rke2_acceptance.procedure.procedure import TaskGraph
+from rke2_acceptance.procedure.step import Step
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,23 +49,22 @@ class GateStatus:
 
 
 def list_gate_statuses(log: LogState) -> list[GateStatus]:
-    """Return the status of every gate according to the log, in the runbook's order."""
-    nodes = history.get_nodes_by_role(log.lines, log.latest_records)
-    keys = (key for gate in gates.GATES for key in history.list_gate_keys(gate, nodes) or [gate.id])
-    return list(map(StatusEvaluator(log, nodes).get_status, keys))
+    """Return the status of every gate according to the log, in running order."""
+    return StatusEvaluator(log, log.build_graph()).list_statuses()
 
 
 class StatusEvaluator:
     """Decides whether logged verdicts still count, for gate ordering and for every report."""
 
-    def __init__(self, log: LogState, nodes: Mapping[str, Sequence[str]]) -> None:
-        self._nodes, self.has_workers = nodes, log.current.has_workers
+    def __init__(self, log: LogState, graph: TaskGraph) -> None:
+        self._graph, self._rules, self._nodes = graph, graph.rules, graph.nodes
+        self.has_workers = log.current.has_workers
         self._current, self._historical, self._latest_records = (
             log.current,
             log.historical,
             log.latest_records,
         )
-        current_nodes = {None, *(name for names in nodes.values() for name in names)}
+        current_nodes = {None, *(name for names in graph.nodes.values() for name in names)}
         failing = [
             record
             for record in log.current.records.values()
@@ -79,9 +73,9 @@ class StatusEvaluator:
         failing = [
             record
             for record in failing
-            if record.gate in _GATE_POSITIONS and record.node in current_nodes
+            if record.gate in graph.positions and record.node in current_nodes
         ]
-        failing.sort(key=lambda record: (_GATE_POSITIONS[record.gate], record.seq))
+        failing.sort(key=lambda record: (graph.positions[record.gate], record.seq))
         self._unsatisfied_records = {
             (record.gate, record.verdict): record for record in failing
         }.values()
@@ -92,13 +86,17 @@ class StatusEvaluator:
         return any(record.adopted for record in self._historical.records.values())
 
     def can_block(self, gate: Gate) -> bool:
-        """Return whether the gate can block others. Phase 0 cannot once workers have joined."""
-        return not (self.has_workers and gate.phase is gates.Phase.ZERO)
+        """Return whether the gate can still block others."""
+        return self._rules.can_block(gate.phase, has_workers=self.has_workers)
+
+    def list_statuses(self) -> list[GateStatus]:
+        """Return the status of every task, in running order."""
+        return [self.get_status(task.key) for task in self._graph.tasks]
 
     def get_status(self, key: str) -> GateStatus:
         """Return the status of the gate with that key."""
         name, _, rest = key.partition("[")
-        gate, node = gates.get_gate(name), rest.removesuffix("]") or None
+        gate, node = self._graph.get_gate(name), rest.removesuffix("]") or None
         record = self._historical.records.get(key)
         if record is None:
             latest = self._latest_records.get(key)
@@ -109,7 +107,7 @@ class StatusEvaluator:
         if invalid_reason := self._find_invalid_reason(gate, record):
             return GateStatus(gate, node, record, invalid_reason)
         if key not in self._current.records:
-            counts_as_done = _GATE_POSITIONS[gate.id] < _GATE_POSITIONS[RESTORE_GATE]
+            counts_as_done = self._rules.stays_done_after_restore(gate)
             reason = self._explain_predates_restore(counts_as_done)
             return GateStatus(gate, node, record, reason, satisfied and counts_as_done)
         if satisfied and (prerequisite := self._find_failed_prerequisite(gate, record)):
@@ -120,14 +118,21 @@ class StatusEvaluator:
                 f"does not count: {format_first_names(new_nodes, 3)} joined later; run it again"
             )
             return GateStatus(gate, node, record, reason, misses_new_nodes=True)
-        caveat = _find_caveat(record)
+        is_not_done = record.adopted and record.verdict is Verdict.DEFERRED
+        caveat = (
+            "not done" if is_not_done else self._rules.find_adoption_caveat(gate, record.adopted)
+        )
         return GateStatus(gate, node, record, None, satisfied and not caveat, caveat=caveat)
 
     def list_coverage_gaps(self, gate: Gate) -> list[GateStatus]:
         """Return the gate's transitive prerequisites that must cover every node but do not."""
-        prerequisites = gates.get_transitive_prerequisites(gate.id) & self._current.records.keys()
+        prerequisites = (
+            self._graph.get_transitive_prerequisites(gate.id) & self._current.records.keys()
+        )
         statuses = (
-            self.get_status(gate_id) for gate_id in gates.COVERED_ROLES if gate_id in prerequisites
+            self.get_status(gate_id)
+            for gate_id in self._rules.covered_roles
+            if gate_id in prerequisites
         )
         return [
             status
@@ -136,30 +141,30 @@ class StatusEvaluator:
             or (status.record and not status.record.verdict.satisfies_dependents)
         ]
 
-    def list_gates_to_repeat(self, phase: gates.Phase) -> list[Gate]:
+    def list_gates_to_repeat(self, phase: Step) -> list[Gate]:
         """Return the earlier gates that must now run on the nodes that this phase accepts.
 
         Nothing is due until the phase's own read-only gates pass: a node that has not joined
         properly is reported by them, and repeating more gates would only report it twice.
         """
-        earlier = map(self.get_status, gates.REPEATED_GATES_BY_PHASE.get(phase, ()))
+        earlier = map(self.get_status, self._rules.repeated_gates.get(phase, ()))
         due = [
             status.gate
             for status in earlier
             if status.misses_new_nodes or self._predates_worker_join(status)
         ]
         read_only = (
-            gate for gate in gates.list_phase_gates(phase) if not (gate.drill or gate.creates)
+            gate for gate in self._graph.list_step_gates(phase) if not (gate.drill or gate.creates)
         )
-        keys = (key for gate in read_only for key in history.list_gate_keys(gate, self._nodes))
+        keys = (key for gate in read_only for key in self._graph.list_keys(gate))
         return due if due and all(self.get_status(key).is_satisfied for key in keys) else []
 
     def _predates_worker_join(self, status: GateStatus) -> bool:
         """Return whether a worker joined after a pass that does not list the nodes it checked.
 
-        Release 0.1 did not record them for E.6.
+        Release 0.1 did not record them for every such gate.
         """
-        record, role = status.record, gates.COVERED_ROLES[status.gate.id]
+        record, role = status.record, self._rules.covered_roles[status.gate.id]
         if not (record and status.is_satisfied and role is gates.GateScope.WORKER):
             return False
         joined = (self._current.join_seqs.get(name, 0) for name in self._nodes.get(role.value, ()))
@@ -172,14 +177,13 @@ class StatusEvaluator:
         FAIL.
         """
         for failing in self._unsatisfied_records:
-            other = gates.get_gate(failing.gate)
-            # P1 to P4 apply only to the drills in the same run.
-            is_per_run = other.phase is gates.Phase.F6 and not other.verdict_reusable
+            other = self._graph.get_gate(failing.gate)
+            is_per_run = self._rules.is_only_for_its_run(other)
             if (failing.seq or 0) < (record.seq or 0) or is_per_run or not self.can_block(other):
                 continue
-            direct_ids = {prerequisite.id for prerequisite in gates.list_prerequisites(gate)}
+            direct_ids = {prerequisite.id for prerequisite in self._graph.list_prerequisites(gate)}
             if other.id in (
-                gates.get_transitive_prerequisites(gate.id)
+                self._graph.get_transitive_prerequisites(gate.id)
                 if failing.verdict is Verdict.FAIL
                 else direct_ids
             ):
@@ -188,7 +192,7 @@ class StatusEvaluator:
 
     def _list_uncovered_nodes(self, gate: Gate, record: GateRecord) -> list[str]:
         """Return the nodes that the gate must cover now but did not cover when it ran."""
-        role, current = gates.COVERED_ROLES.get(gate.id), self._current
+        role, current = self._rules.covered_roles.get(gate.id), self._current
         if role is None:
             return []
         covered = parse_name_set(record.facts.get("covered", record.facts.get("applied")))
@@ -198,7 +202,7 @@ class StatusEvaluator:
                 (current.join_seqs.keys() | current.applied_servers).intersection(names) - covered
             )
         late = [name for name in names if current.join_seqs.get(name, 0) > (record.seq or 0)]
-        return late if gate.phase.position > gates.Phase.D.position else []
+        return late if self._rules.expects_all_nodes(gate) else []
 
     def _find_invalid_reason(self, gate: Gate, record: GateRecord) -> str | None:
         """Return why the record is invalid regardless of its prerequisites, or else None."""
@@ -218,32 +222,23 @@ class StatusEvaluator:
             )
         if verdict is Verdict.DEFERRED and record.identity is None and self._current.identity:
             return f"due now, the cluster exists: {COMMAND.gates} --gate={gate.id}"
-        if verdict is Verdict.DEFERRED and gate.id == _DRIFT_GATE:
-            return self._explain_drift_check_due(record)
+        if verdict is Verdict.DEFERRED:
+            return self._rules.explain_deferral_ended(gate, partial(self._get_later_facts, record))
+        plan_gate = self._rules.attested_plans.get(gate.id, "")
         attested_plan, checked_plan = (
-            self._current.plan_digests.get(gate_id, "") for gate_id in (APPLY_GATE, PLAN_GATE)
+            self._current.plan_digests.get(gate_id, "") for gate_id in (gate.id, plan_gate)
         )
-        if (
-            gate.id == APPLY_GATE
-            and verdict.satisfies_dependents
-            and attested_plan
-            and attested_plan != checked_plan
-        ):
+        if plan_gate and verdict.satisfies_dependents and attested_plan not in {"", checked_plan}:
             return (
-                f"does not count: attested for plan {attested_plan[:12]}, {PLAN_GATE} checked "
+                f"does not count: attested for plan {attested_plan[:12]}, {plan_gate} checked "
                 f"{checked_plan[:12]}"
             )
         return None
 
-    def _explain_drift_check_due(self, record: GateRecord) -> str | None:
-        """Return a message if Argo CD has gained resources since the drift check was deferred."""
-        later = self._historical.records.get(_APPLICATION_GATE)
-        if later is None or (later.seq or 0) < (record.seq or 0):
-            return None
-        # The fact is a number only if there are resources. Otherwise it is a text.
-        managed = dict_or_empty(later.facts.get("application")).get("resources")
-        due = isinstance(managed, int) and managed > 0
-        return f"due now, Argo CD manages resources ({managed})" if due else None
+    def _get_later_facts(self, record: GateRecord, gate_id: str) -> Mapping[str, object]:
+        """Return the facts that the gate has recorded since this record, if any."""
+        later = self._historical.records.get(gate_id)
+        return later.facts if later and (later.seq or 0) >= (record.seq or 0) else {}
 
     def _explain_ignored_record(self, record: GateRecord) -> str | None:
         """Return why a record does not count, or None if the gate did not run at all."""
@@ -265,18 +260,6 @@ class StatusEvaluator:
         assert self._current.restore_line is not None
         older = f"older than the restore of {_format_line_time(self._current.restore_line)}"
         return f"{older}; run it again to be sure" if counts_as_done else f"does not count: {older}"
-
-
-def _find_caveat(record: GateRecord) -> str | None:
-    """Return why an adopted record is not evidence for the Definition of Done, or None."""
-    if record.adopted and record.verdict is Verdict.DEFERRED:
-        return "not done"
-    stopped = record.adopted.get("stopped", "killall")
-    if stopped == "killall" or record.gate == RESTORE_GATE:
-        return None
-    if stopped == "unit":
-        return "outage not proved: `systemctl stop` alone leaves etcd and the API running"
-    return "outage not proved: the attestation does not say how the server was stopped"
 
 
 def _format_line_time(line: LogLine) -> str:

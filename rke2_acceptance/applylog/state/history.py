@@ -1,4 +1,4 @@
-"""Groups log lines into runs, parses their records, and derives the keys of gates."""
+"""Groups log lines into runs, and parses their records."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -11,7 +11,8 @@ from rke2_acceptance.applylog.record import (
     list_or_empty,
     parse_name_set,
 )
-from rke2_acceptance.gates import Gate, Phase
+from rke2_acceptance.procedure.procedure import TaskGraph
+from rke2_acceptance.procedure.step import Step
 
 
 @dataclass(slots=True)
@@ -68,28 +69,18 @@ def list_unfinished_runs(lines: Iterable[LogLine]) -> list[LoggedRun]:
     return [run for run in group_by_run(lines) if run.start and not run.end]
 
 
-def list_gate_keys(gate: Gate, nodes: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
-    """Return the keys under which a gate is recorded, given the node names by role."""
-    if gate.scope is gates.GateScope.CLUSTER:
-        return (gate.id,)
-    return tuple(f"{gate.id}[{node}]" for node in nodes.get(gate.scope.value, ()))
-
-
-def is_phase_satisfied(
-    phase: Phase, records: Mapping[str, GateRecord], nodes: Mapping[str, Sequence[str]]
-) -> bool:
+def is_phase_satisfied(phase: Step, records: Mapping[str, GateRecord], graph: TaskGraph) -> bool:
     """Return whether every gate of the phase is satisfied.
 
     A per-node gate must be satisfied on every node, and there must be at least one.
     """
     required = [
         (gate, key)
-        for gate in gates.list_phase_gates(phase)
-        for key in list_gate_keys(gate, nodes) or [None]
+        for gate in graph.list_step_gates(phase)
+        for key in graph.list_keys(gate) or [""]
     ]
     return bool(required) and all(
-        key and key in records and gate.is_satisfied_by(records[key].verdict)
-        for gate, key in required
+        key in records and gate.is_satisfied_by(records[key].verdict) for gate, key in required
     )
 
 

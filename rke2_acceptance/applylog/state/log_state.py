@@ -5,6 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
+from rke2_acceptance import gates
 from rke2_acceptance.applylog.chain import ChainVerifier, build_broken_log_error, read_head
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health import compact
@@ -15,6 +16,8 @@ from rke2_acceptance.applylog.state import checkpoint, history
 from rke2_acceptance.applylog.state.excerpt import LogExcerpt
 from rke2_acceptance.applylog.state.undos import UndoTracker
 from rke2_acceptance.applylog.state.valid_records import ValidRecords
+from rke2_acceptance.procedure.procedure import TaskGraph
+from rke2_acceptance.procedure.rules import Rules
 from rke2_acceptance.queries.milestones import BEGIN
 
 
@@ -65,6 +68,16 @@ class LogState:
     def lines(self) -> list[LogLine]:
         """Return the lines that are kept in memory, oldest first."""
         return self.excerpt.lines
+
+    @property
+    def rules(self) -> Rules:
+        """Return the rules of the cluster's procedure."""
+        return gates.select_procedure().rules
+
+    def build_graph(self) -> TaskGraph:
+        """Return the cluster's tasks, according to what the last run logged about it."""
+        nodes = history.get_nodes_by_role(self.lines, self.latest_records)
+        return gates.select_procedure().expand(nodes)
 
     @property
     def open_undos(self) -> tuple[GateRecord, ...]:

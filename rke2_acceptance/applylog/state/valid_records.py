@@ -6,7 +6,7 @@ could not be identified. The first `identity` line binds the log, including earl
 null, to that cluster.
 
 A gate that is not `Gate.about_cluster` needs no identity. It is valid with null, after a restore,
-and while the cluster cannot be identified, so that phase B can still run to diagnose the cluster.
+and while the cluster cannot be identified, so that the next gates can still run to diagnose it.
 """
 
 import re
@@ -24,17 +24,6 @@ from rke2_acceptance.applylog.record import (
 )
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
-
-RESTORE_GATE = "F6-3"
-PLAN_GATE = "F0.plan"
-APPLY_GATE = "F0.apply"
-_RETROACTIVE_GATES = frozenset(gate.id for gate in gates.GATES if gate.attestable_retroactively)
-_ADOPTABLE_GATES = frozenset(gate.id for gate in gates.GATES if gate.adoptable)
-_UNREPEATABLE_GATES = (
-    _RETROACTIVE_GATES
-    | {"E.1"}
-    | {gate.id for gate in gates.list_phase_gates(gates.Phase.F6) if not gate.blocks_next_phase}
-)
 
 
 class ValidRecords:
@@ -102,7 +91,8 @@ class ValidRecords:
         self.unidentified_line = line if self.identity and not identity else None
         if not identity:
             return
-        if self.identity not in {None, identity} and line.fields.get("drill") != RESTORE_GATE:
+        is_restore = gates.is_restore(str(line.fields.get("drill")))
+        if self.identity not in {None, identity} and not is_restore:
             # This is permanent, because a machine that was rolled back is not the one that was
             # checked. Checks made since the old cluster was last seen were meant for the new one.
             self._invalidate_records(
@@ -118,8 +108,8 @@ class ValidRecords:
     def _detect_manual_restore(self, line: LogLine) -> None:
         """Invalidate the records if the identity line shows that etcd was restored by hand.
 
-        Such a restore keeps the identity, but renames every member or lowers every revision. Once
-        workers have joined, the records of gates that can never run again are kept.
+        Such a restore keeps the identity, but renames every member or lowers every revision. The
+        procedure may keep the records of gates that can never run again.
         """
         members, revisions = (
             dict_or_empty(line.fields.get(key)) for key in ("members", "revisions")
@@ -131,15 +121,18 @@ class ValidRecords:
         ]
         if (renamed and all(renamed)) or (lower and all(lower)):
             self.manual_restore_line, self._members = line, {}
-            self._invalidate_records(
-                lambda record: (
-                    _is_cluster_independent(record)
-                    or (self.has_workers and record.gate in _UNREPEATABLE_GATES)
-                )
-            )
+            self._invalidate_records(self._survives_manual_restore)
         # Each member's first name is kept, because a restore renames the members one at a time.
         self._members = {**members, **self._members}
         self._revisions = revisions or self._revisions
+
+    def _survives_manual_restore(self, record: GateRecord) -> bool:
+        """Return whether the record stays valid after etcd was restored by hand."""
+        gate, rules = gates.find_gate(record.gate), gates.get_rules(record.gate)
+        return gate is not None and (
+            not gate.about_cluster
+            or rules.survives_manual_restore(gate, has_workers=self.has_workers)
+        )
 
     def _invalidate_records(self, should_keep: Callable[[GateRecord], bool]) -> None:
         """Mark every gate result that `should_keep` rejects as no longer valid."""
@@ -164,13 +157,15 @@ class ValidRecords:
         self.invalidated.pop(record.key, None)
         self.records[record.key] = record
         self.applied_servers |= parse_name_set(record.facts.get("applied"))
+        rules = gates.get_rules(record.gate)
         if record.node and record.verdict is Verdict.PASS:
             self.join_seqs.setdefault(record.node, record.seq or 0)
-            self.has_workers |= record.gate == "D.1"
-        if record.gate == PLAN_GATE and (match := re.search("[0-9a-f]{64}", str(record.facts))):
-            self.plan_digests[PLAN_GATE] = match[0]
-        elif record.gate == APPLY_GATE:
-            self.plan_digests[APPLY_GATE] = self.plan_digests.get(PLAN_GATE, "")
+            self.has_workers |= record.gate == rules.worker_join_gate
+        if record.gate in rules.attested_plans.values():
+            if match := re.search("[0-9a-f]{64}", str(record.facts)):
+                self.plan_digests[record.gate] = match[0]
+        elif plan_gate := rules.attested_plans.get(record.gate):
+            self.plan_digests[record.gate] = self.plan_digests.get(plan_gate, "")
 
 
 def get_line_identity(line: LogLine) -> str | None:
@@ -186,8 +181,10 @@ def _is_cluster_independent(record: GateRecord) -> bool:
 
 def _is_retroactive_attestation(record: GateRecord) -> bool:
     """Return whether the record attests to something that was done before the log existed."""
-    is_attested = record.verdict is Verdict.ATTESTED and record.gate in _RETROACTIVE_GATES
-    return is_attested or (bool(record.adopted) and record.gate in _ADOPTABLE_GATES)
+    if (gate := gates.find_gate(record.gate)) is None:
+        return False
+    is_attested = record.verdict is Verdict.ATTESTED and gate.attestable_retroactively
+    return is_attested or (bool(record.adopted) and gate.adoptable)
 
 
 def was_measured(record: GateRecord | None) -> bool:

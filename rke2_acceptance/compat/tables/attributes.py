@@ -292,8 +292,8 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "drills.step:Step": {"limit": "timeout", "manner": "mode", "said": "display_text"},
     "drills.undo:NoUndo": {"why": "reason"},
     "drills.undo:Undo": {"again": "retry_interval", "limit": "command_timeout"},
-    "gates.done_criteria:Criterion": {"part": "section", "remark": "note"},
-    "gates.gate:Gate": {
+    "procedure.done_criteria:Criterion": {"part": "section", "remark": "note"},
+    "procedure.gate:Gate": {
         "after": "depends_on",
         "authorized": "needs_authorization",
         "bars": "blocks_next_phase",

@@ -101,7 +101,7 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "drills.step:Step.__init__": {"limit": "timeout", "manner": "mode", "said": "display_text"},
     "drills.undo:NoUndo.__init__": {"why": "reason"},
     "drills.undo:Undo.__init__": {"again": "retry_interval", "limit": "command_timeout"},
-    "gates.gate:Gate.__init__": {
+    "procedure.gate:Gate.__init__": {
         "after": "depends_on",
         "authorized": "needs_authorization",
         "bars": "blocks_next_phase",

@@ -335,7 +335,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     "drills.units:DrillUnits": {"step": "step_unit", "undo": "undo_units"},
     "drills.units:TransientUnit": {"course": "progress"},
     "drills.units:UndoUnits": {"gone": "is_removed"},
-    "gates.gate:Gate": {
+    "procedure.gate:Gate": {
         "recallable": "attestable_retroactively",
         "satisfied_by": "is_satisfied_by",
         "takes_statement": "accepts_attestation",

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-MODULES: Final[dict[str, str]] = {
+MODULES: Final[dict[str, str | tuple[str, ...]]] = {
     "asking": "queries",
     "asking.answers": "queries.results",
     "asking.host.clis": "queries.host.bastion_tools",
@@ -16,7 +16,23 @@ MODULES: Final[dict[str, str]] = {
     "asking.withheld": "queries.withholding",
     "drills.availability.watch": "drills.availability.monitor",
     "drills.observing": "drills.read_only_context",
-    "gates.done": "gates.done_criteria",
+    "gates.d2_cilium": "runbook.tables.d2_cilium",
+    "gates.d2_pods": "runbook.tables.d2_pods",
+    "gates.deviations": "runbook.tables.deviations",
+    "gates.done": "runbook.done_criteria",
+    "gates.f1": "runbook.tables.f1",
+    "gates.f2": "runbook.tables.f2",
+    "gates.f6": "runbook.tables.f6",
+    "gates.gate": ("procedure.gate", "runbook.phases"),
+    "gates.phase_0": "runbook.tables.phase_0",
+    "gates.phase_b": "runbook.tables.phase_b",
+    "gates.phase_c": "runbook.tables.phase_c",
+    "gates.phase_d": "runbook.tables.phase_d",
+    "gates.phase_d2": "runbook.tables.phase_d2",
+    "gates.phase_e": "runbook.tables.phase_e",
+    "gates.phase_f": "runbook.tables.phase_f",
+    "gates.phase_g": "runbook.tables.phase_g",
+    "gates.phase_w": "runbook.tables.phase_w",
     "inventory.file": "inventory.loader",
     "inventory.statements": "inventory.attestations",
     "reach": "transport",

@@ -18,7 +18,6 @@ from rke2_acceptance.applylog.escaping import escape_invisible
 from rke2_acceptance.applylog.state import done_progress, drill_history, history
 from rke2_acceptance.applylog.state.excerpt import MAX_RECENT_LINES
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.report import advice, run_summary
@@ -91,7 +90,6 @@ def get_jinja_environment() -> jinja2.Environment:
         format_finding_headline,
         format_count,
         parse_timestamp,
-        Phase,
         CardStatus,
     ):
         environment.globals[helper.__name__.rpartition(".")[2]] = helper
@@ -141,10 +139,11 @@ def render_log_page(
         at=at,
         head=head,
         statuses=statuses,
+        phases=log.build_graph().steps,
         checks=checks,
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),
-        done=done_progress.build_done_progress(statuses, log.open_undos),
+        done=done_progress.compute_done_progress(log),
         step=advice.get_next_step(statuses, log),
         unlisted_records=[
             record for key, record in log.latest_records.items() if key not in listed_keys

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import Gate, Phase, list_phase_gates
+from rke2_acceptance.gates import STEPS, Gate, get_rules, list_phase_gates
 from rke2_acceptance.inventory import document, values
 from rke2_acceptance.session.arguments.parsing import (
     clean_option_text,
@@ -23,11 +23,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rke2_acceptance.inventory.attestations import Attestation
+    from rke2_acceptance.procedure.step import Step
 
 NOT_DONE: Final = "not done"
-_DRILLS_THAT_STOP_RKE2: Final = ("C.6", "F6-2", "F6-3", "F6-2R")
-_PARTLY_ATTESTED_GATES: Final = ("E.1", "F2.enc-i", "G.3")
-"""Gates that are measured as far as possible, while their history is attested."""
 _PLACEHOLDERS: Final = ("name", "reason", "where", "where it is written down")
 _ADOPT_PATTERN: Final = re.compile(
     r"([^=]+)=\s*(?:not done\s*:([^,]+),(.+)|(?!\s*not done)([^:]+):(.+))", re.IGNORECASE
@@ -44,9 +42,9 @@ class AdoptedGate:
 
 def parse_adopt_options(
     arguments: Sequence[str], details_file: str | None
-) -> tuple[list[Phase], dict[str, AdoptedGate]]:
+) -> tuple[list[Step], dict[str, AdoptedGate]]:
     """Return the adopted phases and the attestation for each gate id, or raise `UsageError`."""
-    declarations: dict[Phase, tuple[str, str, bool]] = {}
+    declarations: dict[Step, tuple[str, str, bool]] = {}
     for text in arguments:
         if not (match := _ADOPT_PATTERN.fullmatch(clean_option_text(text, "--adopt"))):
             raise pytest.UsageError(
@@ -64,7 +62,7 @@ def parse_adopt_options(
         gate
         for adopted_phase in declarations
         for gate in list_phase_gates(adopted_phase)
-        if gate.adoptable or gate.id in _PARTLY_ATTESTED_GATES
+        if gate.adoptable or gate.id in get_rules(gate.id).partly_attested_gates
     ]
     details = (
         _read_details_file(
@@ -87,11 +85,11 @@ def _reject_placeholder(text: str) -> str:
     return cleaned
 
 
-def _parse_phase(name: str, *, done: bool) -> Phase:
+def _parse_phase(name: str, *, done: bool) -> Step:
     """Return the named phase. Unless it is `done`, it must have adoptable gates."""
     phases = {
         phase.value.lower(): phase
-        for phase in Phase
+        for phase in STEPS
         if done or any(gate.adoptable for gate in list_phase_gates(phase))
     }
     if name.lower() not in phases:
@@ -118,7 +116,9 @@ def _build_adopted_gate(
 def _get_detail_keys(gate_id: str) -> tuple[str, ...]:
     """Return the keys that the details file accepts for a gate."""
     return (
-        ("date", "result", "stopped") if gate_id in _DRILLS_THAT_STOP_RKE2 else ("date", "result")
+        ("date", "result", "stopped")
+        if gate_id in get_rules(gate_id).server_stopping_gates
+        else ("date", "result")
     )
 
 

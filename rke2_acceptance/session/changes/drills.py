@@ -18,7 +18,6 @@ from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.notes import split_into_findings, summarize_finding
 from rke2_acceptance.drills.step import build_display_fields
-from rke2_acceptance.gates import Phase
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding, format_findings
@@ -101,14 +100,13 @@ class DrillManager:
         """Check that the gate is authorized, and announce the changes before the first drill.
 
         Raises:
-            NotRunError: UNAUTHORIZED, or BLOCKED for phase F6 on a cluster with workers.
+            NotRunError: UNAUTHORIZED, or BLOCKED if it is too late for the gate.
             RunInterruptedError: The operator cancelled the countdown to the first change.
         """
-        if not self.authorized_by and gate.phase is Phase.F6 and self.run.gate_statuses.has_workers:
-            raise NotRunError(
-                Verdict.BLOCKED, "F6 requires a cluster without workers, but this one has workers"
-            )
         if not self.authorized_by:
+            has_workers = self.run.gate_statuses.has_workers
+            if too_late := self.run.graph.rules.explain_too_late(gate, has_workers=has_workers):
+                raise NotRunError(Verdict.BLOCKED, too_late)
             finding = Finding(
                 "a drill requires authorization: --authorize=NAME", code=FindingCode.NOT_AUTHORIZED
             )

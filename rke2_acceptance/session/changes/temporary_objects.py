@@ -28,8 +28,8 @@ def open_sandbox(run: Run, wait: Wait) -> AbstractContextManager[Sandbox]:
 
 
 def open_test_volume(run: Run, wait: Wait) -> AbstractContextManager[VolumeLifecycle]:
-    """Return a context manager for the test volume of phase F2, which removes what remains."""
-    lifecycle = VolumeLifecycle(_create_sandbox(run, wait, "F2.volume"))
+    """Return a context manager for the shared test volume, which removes what remains."""
+    lifecycle = VolumeLifecycle(_create_sandbox(run, wait, run.graph.rules.test_volume_name))
     return _remove_on_exit(run, lifecycle, lifecycle.close)
 
 

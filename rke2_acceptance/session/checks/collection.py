@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.gates import Gate, Phase
+from rke2_acceptance.gates import STEPS, Gate
 from rke2_acceptance.inventory.installation import SUITE_DIR
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
@@ -149,7 +149,7 @@ def _build_gate_for_check(item: pytest.Item) -> Gate:
     title = docstring.splitlines()[0] if docstring else title_from_name
     gate = Gate(
         _format_check_id(item),
-        Phase.G,
+        STEPS[-1],  # Checks run after all gates.
         title,
         "",
         "",

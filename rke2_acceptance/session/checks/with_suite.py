@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.gates import STEPS
 from rke2_acceptance.inventory.installation import SUITE_DIR
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.marks import get_gate
@@ -127,5 +127,5 @@ def pytest_collection_modifyitems(
 def _list_selected_suite_markers(config: pytest.Config) -> list[str]:
     """Return the markers of phases and of health that `-m` selects, leaving out negated ones."""
     selected = re.sub(r"\bnot\s*(\(.*?\)|\s\w+)", "", config.option.markexpr)
-    names = {"health", *(phase.marker for phase in Phase)}
+    names = {"health", *(phase.marker for phase in STEPS)}
     return [name for name in re.findall(r"\w+", selected) if name in names]

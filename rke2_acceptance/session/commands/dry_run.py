@@ -29,7 +29,6 @@ from rke2_acceptance.drills.dry_run import (
 )
 from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER, make_placeholder
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
-from rke2_acceptance.gates import list_phase_prerequisites
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.not_queried import NotQueried
 from rke2_acceptance.queries.requests import HostCommand
@@ -41,6 +40,7 @@ from rke2_acceptance.session.leftovers.changed_objects import undo_worker_drill
 from rke2_acceptance.session.leftovers.objects import list_namespace_requests
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
+from rke2_acceptance.session.order.prerequisites import build_graph
 from rke2_acceptance.transport.copy_plan import FileCopy
 
 if TYPE_CHECKING:
@@ -49,8 +49,9 @@ if TYPE_CHECKING:
     import pytest
 
     from rke2_acceptance.drills.plan import PlanEntry
-    from rke2_acceptance.gates import Gate, Phase
+    from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.procedure.step import Step
     from rke2_acceptance.queries.requests import Request
 
 
@@ -88,18 +89,20 @@ def build_plan_sections(cluster: Cluster, items: Sequence[pytest.Item]) -> Itera
 
 class _PlanBuilder:
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+        self._cluster, self._graph = cluster, build_graph(cluster)
         self._client = PlanningClient(cluster)
         self._locks = DryRunLocks(cluster, self._client, {"run": RUN_PLACEHOLDER})
         self._memory = RestoreState()
-        self._volume = VolumeLifecycle(DryRunSandbox(cluster, self._client, "F2.volume"))
+        self._volume = VolumeLifecycle(
+            DryRunSandbox(cluster, self._client, self._graph.rules.test_volume_name)
+        )
         self._namespaces_swept = False
 
     def build_sections(self, items: Sequence[pytest.Item]) -> Iterator[PlanSection]:
         """Yield a section for each phase start and gate, and for the work around them."""
         gates = [(gate, item) for item in items if (gate := get_gate(item))]
         batches: dict[str, list[Request]] = {}
-        phase: Phase | None = None
+        phase: Step | None = None
         yield from self._plan_log_anchor()
         for gate, item in gates:
             if gate.phase is not phase:
@@ -132,30 +135,37 @@ class _PlanBuilder:
 
     def _plan_leftover_cleanup(self) -> PlanSection:
         """Return the section that a run starts with if an earlier run was killed in a drill."""
-        client = PlanningClient(self._cluster)
+        cluster, rules, client = self._cluster, self._graph.rules, PlanningClient(self._cluster)
+        drain_gate, edit_gate, secret_gate = (
+            gate_id if gate_id in self._graph.positions else None
+            for gate_id in (rules.drain_gate, rules.object_edit_gate, rules.probe_secret_gate)
+        )
         with client.only_if("an earlier run did not finish a drill"):
-            for node in self._cluster.workers[:1]:
-                undo_worker_drill(DryRunContext(self._cluster, client, "W-1"), node, drained=True)
-            ConfigMapEdit.from_config_map(ConfigMap.placeholder()).revert(
-                DryRunContext(self._cluster, client, "G.9")
-            )
+            if drain_gate and cluster.workers:
+                context = DryRunContext(cluster, client, drain_gate)
+                undo_worker_drill(context, cluster.workers[0], drained=True)
+            if edit_gate:
+                ConfigMapEdit.from_config_map(ConfigMap.placeholder()).revert(
+                    DryRunContext(cluster, client, edit_gate)
+                )
             client.clear_cache()
             unfinished_drills.inspect_cluster_after_drill(
                 self._cluster, client, self._cluster.workers[:2]
             )
-        with client.only_if("a dead run in this log left its Secret (0.8)"):
-            client.clear_cache()
-            ProbeSecret(self._cluster, client, RUN_PLACEHOLDER, client.log).remove_for_run(
-                make_placeholder("leftover"), RUN_PLACEHOLDER
-            )
+        if secret_gate:
+            with client.only_if(f"a dead run in this log left its Secret ({secret_gate})"):
+                client.clear_cache()
+                ProbeSecret(cluster, client, RUN_PLACEHOLDER, client.log).remove_for_run(
+                    make_placeholder("leftover"), RUN_PLACEHOLDER
+                )
         return PlanSection(
             None, "before the first gate: clean up after dead runs", entries=client.pop_entries()
         )
 
-    def _plan_phase_start(self, phase: Phase) -> PlanSection:
+    def _plan_phase_start(self, phase: Step) -> PlanSection:
         """Return the section that identifies the cluster at the start of a phase.
 
-        The first phase from E onwards also looks for objects that dead runs left behind.
+        The first phase with access to the API also looks for objects that dead runs left behind.
         """
         self._client.clear_cache()
         namespace_requests = (
@@ -165,7 +175,7 @@ class _PlanBuilder:
         section = PlanSection(
             None, f"phase {phase.value} starts: identify the cluster", self._flush_requests()
         )
-        if prerequisites := list_phase_prerequisites(phase):
+        if prerequisites := self._graph.list_step_prerequisites(phase):
             self._client.add_note(f"BLOCKED without {', '.join(gate.id for gate in prerequisites)}")
         if namespace_requests:
             self._namespaces_swept = True
@@ -296,7 +306,7 @@ def _reject_deferral(_reason: str) -> NoReturn:
 
 
 def _build_placeholder_snapshot(cluster: Cluster) -> Snapshot:
-    """Return a placeholder for the snapshot that gate P2 would have taken."""
+    """Return a placeholder for the snapshot that an earlier gate would have taken."""
     name = make_placeholder("snapshot")
     blank = cast("Any", NotQueried())
     copy = f"{get_bastion_snapshot_dir(cluster)}/{name}"

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
-from rke2_acceptance.gates import COVERED_ROLES, get_transitive_prerequisites
 from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
@@ -18,6 +17,7 @@ from rke2_acceptance.queries.requests import (
 )
 from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
+from rke2_acceptance.session.order.prerequisites import build_graph
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     import pytest
 
     from rke2_acceptance.drills.plan import PlanEntry
+    from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.queries.requests import Request
 
 _BATCH_HEADING: Final = "in one batch, when the phase starts"
@@ -46,7 +47,7 @@ def print_plan(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     """Yield the lines of the plan, gate by gate."""
-    request_count = 0
+    request_count, graph = 0, build_graph(config.stash[CLUSTER])
     yield ""
     yield from _LEGEND
     if config.option.adopt:
@@ -60,7 +61,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
         batch.append(PlanSection(None, "health", requests, is_complete=False))
     for section in (*build_plan_sections(config.stash[CLUSTER], items), *batch):
         yield ""
-        yield from _format_section(section)
+        yield from _format_section(section, graph)
         planned = (entry for entry in section.entries if isinstance(entry, PlannedRequests))
         request_count += len(section.batch) + sum(len(entry.requests) for entry in planned)
     if checks := [
@@ -73,15 +74,14 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     yield f"{request_count} requests; nothing was contacted, nothing was logged."
 
 
-def _format_section(section: PlanSection) -> Iterator[str]:
+def _format_section(section: PlanSection, graph: TaskGraph) -> Iterator[str]:
     """Yield the lines of `--plan` output for one gate or other section."""
     gate = section.gate
     yield f"{section.key}  {gate.title}" if gate else section.key
     if gate and gate.needs_authorization:
         yield f"  only with --authorize=NAME (runbook: {gate.section})"
-        if repeated := [
-            gate_id for gate_id in COVERED_ROLES if gate_id in get_transitive_prerequisites(gate.id)
-        ]:
+        prerequisites = graph.get_transitive_prerequisites(gate.id)
+        if repeated := [name for name in graph.rules.covered_roles if name in prerequisites]:
             yield f"  ({', '.join(repeated)}: re-run first if nodes have joined since they passed)"
     if section.batch:
         if gate:

@@ -26,7 +26,6 @@ from rke2_acceptance.components.secrets.probe_secret import (
     ProbeSecret,
 )
 from rke2_acceptance.drills.notes import format_notes
-from rke2_acceptance.gates.gate import Phase
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.queries.kube.namespaces import Namespace, Namespaces
@@ -35,11 +34,13 @@ from rke2_acceptance.queries.requests import KUBERNETES, Request
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.sandbox.removal import ADOPT_STEP_TITLE, NamespaceAdoption, NamespaceToRemove
 from rke2_acceptance.sandbox.sandbox import Sandbox
+from rke2_acceptance.session.order.prerequisites import build_graph
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.procedure.step import Step
     from rke2_acceptance.session.run_state import RunState
 
 SECRET_STEPS: Final = CREATE_SECRET_STEP_PREFIX, REMOVE_SECRET_STEP_PREFIX
@@ -113,9 +114,9 @@ def _remove_and_report(
 
 
 def remove_leftover_secrets(run: RunState) -> None:
-    """Remove the test Secrets that dead runs left in gate 0.8.
+    """Remove the test Secrets that dead runs left behind.
 
-    They can exist before phase E, when there is no kubeconfig, so they are found through the log.
+    They can exist before there is a kubeconfig, so they are found through the log.
     """
     for name, line in find_unremoved_objects(
         run.ledger.read().lines, run.ledger.run, SECRET_STEPS
@@ -136,11 +137,11 @@ def remove_leftover_secrets(run: RunState) -> None:
         run.client.clear_cache()
 
 
-def list_namespace_requests(phase: Phase, cluster: Cluster) -> Sequence[Request]:
-    """Return the requests that list namespaces, or none before phase E provides a kubeconfig."""
+def list_namespace_requests(phase: Step, cluster: Cluster) -> Sequence[Request]:
+    """Return the requests that list namespaces, or none while there is no kubeconfig."""
     return (
         Namespaces.all_namespaces.first_requests(cluster)
-        if phase.position >= Phase.E.position
+        if build_graph(cluster).rules.has_api_access(phase)
         else ()
     )
 

@@ -196,7 +196,7 @@ def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[st
     worker = _find_target_worker(drill, cluster)
     if drill.is_frozen:
         yield "FREEZE: its reset may have started; do not start or kill anything"
-        yield "call the lead, who decides on the runbook's recovery options (F6-3)"
+        yield f"call the lead, who decides on the runbook's recovery options ({drill.gate})"
     elif worker and drill.started_drain:
         yield Fix(f"uncordon {worker.name}, unless another operator has cordoned it since")
         yield Fix(f"on {cluster.first_control_plane.name}: `{KUBECTL} uncordon {worker.name}`")

@@ -7,12 +7,11 @@ from typing import TYPE_CHECKING, Final
 import pytest
 from pytest_dependency import DependencyItemStatus, DependencyManager
 
-from rke2_acceptance.gates import REPEATED_GATES_BY_PHASE, Phase
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.procedure.step import Step
 from rke2_acceptance.session.batch import get_gate_test
 from rke2_acceptance.session.marks import get_gate
 from rke2_acceptance.session.order import adopting, blocked
-from rke2_acceptance.session.order.prerequisites import list_prerequisite_keys
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from rke2_acceptance.session.output import terminal
 
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.session.run import Run
 
-REPEAT_PHASE: Final = pytest.StashKey[Phase]()
+REPEAT_PHASE: Final = pytest.StashKey[Step]()
 """The later phase during which a gate is repeated."""
 
 
@@ -33,7 +32,7 @@ def repeat_before_drill(item: pytest.Item, run: Run) -> None:
     if gate is None or not gate.needs_authorization or not run.drills.is_in_scope(gate):
         return
     statuses = run.gate_statuses
-    prerequisites = map(statuses.get_status, list_prerequisite_keys(gate, None, run.cluster))
+    prerequisites = map(statuses.get_status, run.graph.list_prerequisite_keys(gate))
     if not all(status.is_satisfied or status.misses_new_nodes for status in prerequisites):
         return
     for status in statuses.list_coverage_gaps(gate):
@@ -44,7 +43,7 @@ def repeat_before_drill(item: pytest.Item, run: Run) -> None:
 def repeat_after_phase(item: pytest.Item, nextitem: pytest.Item | None, run: Run) -> None:
     """After the last selected gate of a phase, repeat earlier gates on the nodes that joined."""
     gate, next_gate = get_gate(item), nextitem and get_gate(nextitem)
-    if gate is None or gate.phase not in REPEATED_GATES_BY_PHASE:
+    if gate is None or gate.phase not in run.graph.rules.repeated_gates:
         return
     if next_gate and next_gate.phase is gate.phase:
         return

@@ -5,24 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.identity import Identity
-from rke2_acceptance.gates import (
-    Phase,
-    get_gate,
-    get_transitive_prerequisites,
-    is_about_cluster,
-    is_verdict_reusable,
-    list_phase_gates,
-)
+from rke2_acceptance.gates import is_about_cluster, is_verdict_reusable
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report import advice
-from rke2_acceptance.report.adoption_advice import list_adoption_steps, needs_adoption
-from rke2_acceptance.session.order.deviations import may_skip_phase_w
+from rke2_acceptance.report.adoption_advice import find_step_to_adopt, list_adoption_steps
 from rke2_acceptance.session.order.prerequisites import (
     describe_unsatisfied,
     find_unsatisfied,
-    list_prerequisite_keys,
     lookup_gate_by_key,
     summarize_unsatisfied,
 )
@@ -31,7 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rke2_acceptance.gates import Gate
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.session.run import Run
 
 _ReasonAndAdvice = tuple[str, list[str]]
@@ -73,10 +65,12 @@ def _format_command_advice(run: Run, options: list[str]) -> list[str]:
 
 def _list_required_keys(run: Run, gate: Gate, node: Node | None, *, attest_only: bool) -> list[str]:
     """Return the keys of the gate's prerequisites, without those waived for an adopted cluster."""
-    statuses, keys = run.gate_statuses, list_prerequisite_keys(gate, node, run.cluster)
-    if may_skip_phase_w(run, gate.phase):
-        keys = [key for key in keys if not key.startswith("W-")]
-        keys += list_prerequisite_keys(get_gate("W-1"), None, run.cluster)
+    statuses, graph = run.gate_statuses, run.graph
+    keys = graph.list_prerequisite_keys(gate, node.name if node else None)
+    if skippable := run.find_skippable_step(gate.phase):
+        keys = [key for key in keys if graph.get_gate(key).phase is not skippable[0]]
+        for earlier in graph.list_step_prerequisites(skippable[0]):
+            keys += graph.list_keys(earlier)
     if attest_only:
         # The gate's direct prerequisites applied when it was done, not when it is attested.
         keys = [
@@ -84,9 +78,8 @@ def _list_required_keys(run: Run, gate: Gate, node: Node | None, *, attest_only:
             for key in keys
             if key not in gate.depends_on or (run.adoption and is_verdict_reusable(key))
         ]
-    elif run.adoption and gate.phase is Phase.C:
-        # Phases B and C now check the same servers, and C explains their problems better.
-        keys = [key for key in keys if not key.startswith("B.")]
+    elif run.adoption and (ignored := graph.rules.steps_ignored_in_adoption.get(gate.phase)):
+        keys = [key for key in keys if graph.get_gate(key).phase is not ignored]
     return [key for key in keys if statuses.can_block(lookup_gate_by_key(key))]
 
 
@@ -106,16 +99,17 @@ def _explain_unsatisfied(
     if run.identity_error and any(lookup_gate_by_key(key).about_cluster for key in unsatisfied):
         return _waiting_for(f"{summary}; earlier verdicts do not count: {run.identity_error}"), []
     options = suggest_unblocking_options(
-        gate, node, run.cluster, verdicts, cluster_running=log.current.has_workers
+        gate, node, run.graph, verdicts, cluster_running=log.current.has_workers
     )
     has_failure = any(
         verdicts.get(gate_id) is Verdict.FAIL and is_about_cluster(gate_id)
-        for gate_id in get_transitive_prerequisites(gate.id)
+        for gate_id in run.graph.get_transitive_prerequisites(gate.id)
     )
-    if has_failure or not needs_adoption(log) or (run.adoption and options):
+    missing_phase = find_step_to_adopt(log)
+    if has_failure or missing_phase is None or (run.adoption and options):
         return _waiting_for(summary), _format_command_advice(run, options)
     description, cilium = Identity(run.cluster, run.client).describe_cluster()
-    missing_part = "phase F6" if run.gate_statuses.is_adopted else "its apply"
+    missing_part = f"phase {missing_phase.value}" if run.gate_statuses.is_adopted else "its apply"
     reason = (
         f"this cluster is already running ({description}), and {missing_part} is not in the log"
     )
@@ -136,17 +130,19 @@ def _explain_stale(run: Run, gate: Gate, required_keys: list[str]) -> _ReasonAnd
         stale += statuses.list_coverage_gaps(gate)
     for status in stale:
         cause = (
-            get_gate(status.failed_prerequisite.gate) if status.failed_prerequisite else status.gate
+            run.graph.get_gate(status.failed_prerequisite.gate)
+            if status.failed_prerequisite
+            else status.gate
         )
-        # A gate such as F6-1R repeats F6-1, so a stale F6-1 must not block it.
-        if gate.needs_authorization or gate.id != f"{cause.id}R":
+        # A stale verdict must not block the gate that checks the same claim again.
+        if gate.needs_authorization or not run.graph.rules.repeats(gate, cause):
             reason = _waiting_for(
                 f"{status.key} ({status.invalid_reason or run.effective_verdicts.get(status.key)})"
             )
             options = (
                 []
                 if cause.needs_authorization
-                else advice.build_selection_options([cause], entire_phase=False)
+                else advice.build_selection_options(run.graph, [cause], entire_phase=False)
             )
             return reason, _format_command_advice(run, options)
     return None
@@ -155,7 +151,7 @@ def _explain_stale(run: Run, gate: Gate, required_keys: list[str]) -> _ReasonAnd
 def suggest_unblocking_options(
     gate: Gate,
     node: Node | None,
-    cluster: Cluster,
+    graph: TaskGraph,
     verdicts: Mapping[str, Verdict],
     *,
     cluster_running: bool = False,
@@ -166,12 +162,12 @@ def suggest_unblocking_options(
     The list is empty if a drill did not pass, because repeating it is for a person to decide.
     """
     missing: dict[str, Gate] = {}
-    queue: list[tuple[Gate, Node | None]] = [(gate, node)]
+    queue = [(gate, node.name if node else None)]
     while queue:
-        for key in find_unsatisfied(list_prerequisite_keys(*queue.pop(), cluster), verdicts):
-            prerequisite = lookup_gate_by_key(key)
-            if prerequisite.id not in missing and not (
-                cluster_running and prerequisite.phase is Phase.ZERO
+        for key in find_unsatisfied(graph.list_prerequisite_keys(*queue.pop()), verdicts):
+            prerequisite = graph.get_gate(key)
+            if prerequisite.id not in missing and graph.rules.can_block(
+                prerequisite.phase, has_workers=cluster_running
             ):
                 missing[prerequisite.id] = prerequisite
                 queue.append((prerequisite, None))
@@ -179,20 +175,22 @@ def suggest_unblocking_options(
         (candidate.phase for candidate in missing.values()),
         key=lambda candidate: candidate.position,
     )
-    first = [candidate for candidate in list_phase_gates(phase) if candidate.id in missing]
+    first = [candidate for candidate in graph.list_step_gates(phase) if candidate.id in missing]
     if any(candidate.needs_authorization and candidate.id in verdicts for candidate in first):
         return []
-    if not all(advice.can_still_run(candidate, has_workers=cluster_running) for candidate in first):
+    if not all(
+        graph.rules.can_still_run(candidate, has_workers=cluster_running) for candidate in first
+    ):
         return []
     # A verdict that cannot be reused must come from the same run as the gates that need it.
     needs_same_run = not all(candidate.verdict_reusable for candidate in first)
-    if needs_same_run and phase is Phase.F6:
-        return ["-m", "destructive", "--authorize=NAME"]
+    if needs_same_run and phase in graph.rules.whole_steps:
+        return ["-m", graph.rules.whole_steps[phase], "--authorize=NAME"]
     blocking = {
         candidate.id
-        for candidate in list_phase_gates(phase)
+        for candidate in graph.list_step_gates(phase)
         if candidate.blocks_next_phase and not candidate.needs_authorization
     }
     return advice.build_selection_options(
-        first, entire_phase=needs_same_run or blocking <= missing.keys()
+        graph, first, entire_phase=needs_same_run or blocking <= missing.keys()
     )

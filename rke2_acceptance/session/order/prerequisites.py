@@ -1,17 +1,11 @@
-"""Lists a gate's prerequisites, and describes those that are not satisfied."""
+"""Builds a cluster's graph of tasks, and describes the prerequisites that are not satisfied."""
 
 from __future__ import annotations
 
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import (
-    GateScope,
-    Phase,
-    get_gate,
-    list_bypassed_gates,
-    list_prerequisites,
-)
+from rke2_acceptance.gates import GateScope, get_gate, select_procedure
 from rke2_acceptance.inventory.cluster import Role
 
 if TYPE_CHECKING:
@@ -20,6 +14,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.verdicts import Verdict
+    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.procedure.step import Step
+
+
+def build_graph(cluster: Cluster | None) -> TaskGraph:
+    """Return the cluster's tasks. Without a cluster, every gate has one task."""
+    return select_procedure().expand(group_nodes_by_role(cluster) if cluster else {})
 
 
 def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
@@ -32,26 +33,6 @@ def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
 def lookup_gate_by_key(key: str) -> Gate:
     """Return the gate for a key, such as gate C.3 for `C.3[rke-cp02]`."""
     return get_gate(key.partition("[")[0])
-
-
-def list_prerequisite_keys(gate: Gate, node: Node | None, cluster: Cluster) -> list[str]:
-    """Return the keys that must be satisfied before this gate, such as `B.1` or `C.3[rke-cp02]`.
-
-    A direct dependency between two per-node gates applies to the same node. Any other per-node
-    prerequisite is required for every node of its role in the inventory, whatever `-k` selected.
-    """
-    keys: list[str] = []
-    for prerequisite in list_prerequisites(gate):
-        same_node = (
-            prerequisite.scope is gate.scope is not GateScope.CLUSTER
-            and prerequisite.id in gate.depends_on
-        )
-        keys += (
-            [f"{prerequisite.id}[{node.name}]"]
-            if node and same_node
-            else list_gate_keys(prerequisite, cluster)
-        )
-    return keys
 
 
 def describe_unsatisfied(
@@ -82,13 +63,6 @@ def find_unsatisfied(gate_keys: Iterable[str], verdicts: Mapping[str, Verdict]) 
     ]
 
 
-def list_gate_keys(gate: Gate, cluster: Cluster) -> list[str]:
-    """Return the gate's id, or a key for each node if it is a per-node gate."""
-    if gate.scope is GateScope.CLUSTER:
-        return [gate.id]
-    return [f"{gate.id}[{node.name}]" for node in get_gate_nodes(gate, cluster)]
-
-
 def summarize_unsatisfied(descriptions: Iterable[str]) -> str:
     """Join the results of `describe_unsatisfied` into one line, grouped by reason.
 
@@ -113,12 +87,12 @@ def group_nodes_by_role(cluster: Cluster) -> dict[str, list[str]]:
     return {role.value: [node.name for node in cluster.nodes if node.role is role] for role in Role}
 
 
-def describe_skipped_phases(phase: Phase, cluster: Cluster, verdicts: Mapping[str, Verdict]) -> str:
+def describe_skipped_phases(phase: Step, graph: TaskGraph, verdicts: Mapping[str, Verdict]) -> str:
     """Return a message if the phase runs before an unfinished earlier one, or an empty string."""
     skipped = [
         gate
-        for gate in list_bypassed_gates(phase)
-        if find_unsatisfied(list_gate_keys(gate, cluster), verdicts)
+        for gate in graph.list_bypassed_gates(phase)
+        if find_unsatisfied(graph.list_keys(gate), verdicts)
     ]
     names = " and ".join(dict.fromkeys(gate.phase.value for gate in skipped))
     return names and f"phase {phase.value} runs before {names}, out of the runbook's order"

@@ -1,4 +1,4 @@
-"""Selects the gates that run, and sorts them into the runbook's order."""
+"""Selects the gates that run, and sorts them into running order."""
 
 from __future__ import annotations
 
@@ -13,16 +13,14 @@ import pytest
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.cluster import Node
 from rke2_acceptance.inventory.installation import COMMAND, SUITE_DIR
-from rke2_acceptance.report.advice import can_still_run
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.checks.with_suite import list_custom_checks
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
 from rke2_acceptance.session.order.prerequisites import (
+    build_graph,
     get_gate_nodes,
-    group_nodes_by_role,
-    list_prerequisite_keys,
     lookup_gate_by_key,
 )
 from rke2_acceptance.session.state import CLUSTER, SUITE_ACTIVE
@@ -32,8 +30,8 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.procedure.procedure import TaskGraph
 
-_GATE_POSITIONS = {gate.id: position for position, gate in enumerate(GATES)}
 _PHASE_MARKEXPR: Final = re.compile(r"gate_\w+( or gate_\w+)*( and not \w+)*")
 REQUESTED_PATHS: pytest.StashKey[list[str]] = pytest.StashKey()
 COLLECTED_ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
@@ -65,8 +63,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = selected
 
 
-def sort_gate_items(items: list[pytest.Item]) -> list[pytest.Item]:
-    """Return the gates among the items in table order, and their nodes in inventory order.
+def sort_gate_items(items: list[pytest.Item], graph: TaskGraph) -> list[pytest.Item]:
+    """Return the gates among the items in the order of the graph's tasks.
 
     Raises:
         pytest.UsageError: Two different tests implement the same gate.
@@ -77,15 +75,9 @@ def sort_gate_items(items: list[pytest.Item]) -> list[pytest.Item]:
             raise pytest.UsageError(
                 f"{get_gate_key(item)} is implemented twice: {other} and {item.nodeid}"
             )
-    return sorted(items_by_key.values(), key=_get_sort_key)
-
-
-def _get_sort_key(item: pytest.Item) -> tuple[int, int]:
-    """Return a key that sorts tests by the order of their gates and then by node."""
-    callspec = getattr(item, "callspec", None)
-    return _GATE_POSITIONS[lookup_gate_by_key(get_gate_key(item)).id], callspec.indices.get(
-        "node", 0
-    ) if callspec else 0
+    positions = {task.key: position for position, task in enumerate(graph.tasks)}
+    keys = sorted(items_by_key, key=lambda key: positions.get(key, len(positions)))
+    return [items_by_key[key] for key in keys]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -160,13 +152,13 @@ def add_missing_prerequisites(session: pytest.Session) -> None:
     collected = {
         get_gate_key(item): item for item in config.stash.get(COLLECTED_ITEMS, ()) if get_gate(item)
     }
-    cluster = config.stash[CLUSTER]
-    statuses = StatusEvaluator(target.read_log(config), group_nodes_by_role(cluster))
+    graph = build_graph(config.stash[CLUSTER])
+    statuses = StatusEvaluator(target.read_log(config), graph)
+    waits_for = {task.key: task.waits_for for task in graph.tasks}
     selected = {get_gate_key(item) for item in items if get_gate(item)}
     # The list grows during the loop, so the prerequisites of added gates are added too.
     for item in items:
-        gate = get_gate(item)
-        required_keys = list_prerequisite_keys(gate, get_node(item), cluster) if gate else ()
+        required_keys = waits_for.get(get_gate_key(item), ()) if get_gate(item) else ()
         for status in map(statuses.get_status, required_keys):
             if (status.is_satisfied and status.gate.verdict_reusable) or not statuses.can_block(
                 status.gate
@@ -181,7 +173,7 @@ def add_missing_prerequisites(session: pytest.Session) -> None:
             if (
                 key in selected
                 or key not in collected
-                or not can_still_run(prerequisite, has_workers=statuses.has_workers)
+                or not graph.rules.can_still_run(prerequisite, has_workers=statuses.has_workers)
             ):
                 continue
             if prerequisite.drill:

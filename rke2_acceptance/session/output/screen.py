@@ -15,7 +15,6 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state import done_progress
-from rke2_acceptance.applylog.state.valid_records import RESTORE_GATE
 from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -69,7 +68,7 @@ class Screen:
             for gate, _, key in run.selected
             if not gate.needs_authorization or run.drills.is_in_scope(gate)
         }
-        restores = RESTORE_GATE in self._runnable_gates and self._verbose <= 0
+        restores = any(map(gates.is_restore, self._runnable_gates)) and self._verbose <= 0
         self._row_buffer = RowBuffer(
             run.live, len({gate.id for gate in self._runnable_gates.values()}), has_restore=restores
         )
@@ -146,7 +145,7 @@ class Screen:
             return
         drill, live = self._run.drills.progress, self._run.live
         # Hide the steps of a restore that failed, and of the gates around it that passed.
-        brief = (record.gate == RESTORE_GATE) != record.verdict.satisfies_dependents
+        brief = gates.is_restore(record.gate) != record.verdict.satisfies_dependents
         if had_steps := bool(live.footer):
             self._row_buffer.flush_steps(include_all=not brief)
             self._write([] if self._row_buffer.has_restore else [""])
@@ -269,7 +268,9 @@ class Screen:
                 "not run because of the failure below" if worst.records else "not run",
             )
             yield from layout.wrap_text("  BLOCKED  ", f"{format_gate_names(blocked)}: {reason}")
-        if {gate.phase for gate, _, _ in run.selected if not gate.is_custom} == set(gates.Phase):
+        if {gate.phase for gate, _, _ in run.selected if not gate.is_custom} == set(
+            run.graph.steps
+        ):
             yield f"dod: {format_done_summary(done_progress.compute_done_progress(summary.log))}"
         if self._verbose:
             yield f"{len(run.selected)} selected: {format_verdict_counts(run.verdicts.values())}"

@@ -4,28 +4,7 @@ The evidence for a criterion is the verdicts of its gates. The runbook notes tha
 two of the criteria, so those are never shown as met.
 """
 
-from dataclasses import dataclass
-from enum import StrEnum
-
-
-class CriterionKind(StrEnum):
-    """Whether a criterion is proved by gates, is a known gap, or is only documented."""
-
-    GATES = "gates"
-    GAP = "explicit gap"
-    DOCUMENTED = "documented, not exercised"
-
-
-@dataclass(frozen=True, slots=True)
-class Criterion:
-    """One criterion of the Definition of Done."""
-
-    section: str  # The subsection of the master plan's section 35.
-    claim: str
-    gates: tuple[str, ...] = ()  # The gates whose verdicts are the evidence.
-    kind: CriterionKind = CriterionKind.GATES
-    note: str = ""  # The runbook's comment on the criterion.
-
+from rke2_acceptance.procedure.done_criteria import Criterion, CriterionKind
 
 DONE_CRITERIA: tuple[Criterion, ...] = (
     Criterion("35.1", "losing one control plane does not break the API", ("C.6", "F6-2", "F6-2R")),

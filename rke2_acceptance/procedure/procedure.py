@@ -1,0 +1,186 @@
+"""A procedure, and the graph of tasks to which it expands on one cluster."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.procedure.gate import Gate, GateScope
+from rke2_acceptance.procedure.rules import Rules
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from rke2_acceptance.procedure.done_criteria import Criterion
+    from rke2_acceptance.procedure.step import Step
+
+ALL_PARTS: Final = frozenset(Part)
+
+
+@dataclass(frozen=True, eq=False)
+class Procedure:
+    """Steps that have gates, and the rules that apply to them.
+
+    Attributes:
+        step_titles: The steps in running order, each with a few words that describe it.
+        gates: The gates in running order, by ID.
+        previous_steps: For each step that waits for another, that other step.
+        done_criteria: The rows of its Definition of Done.
+        rules: Whatever the order of the gates cannot express.
+    """
+
+    step_titles: Mapping[Step, str]
+    gates: dict[str, Gate]
+    previous_steps: Mapping[Step, Step] = field(default_factory=dict)
+    done_criteria: Sequence[Criterion] = ()
+    rules: Rules = field(default_factory=Rules)
+
+    def expand(
+        self, nodes: Mapping[str, Sequence[str]], parts: frozenset[Part] = ALL_PARTS
+    ) -> TaskGraph:
+        """Return the tasks for a cluster with these node names by role and these parts."""
+        return TaskGraph(self, nodes, parts)
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """One gate, on one node if it is a per-node gate, and the keys of the tasks it waits for."""
+
+    gate: Gate
+    node: str | None
+    waits_for: tuple[str, ...]
+
+    @property
+    def key(self) -> str:
+        """Return the task's key in the log, such as `C.1` or `C.3[rke-cp01]`."""
+        return self.gate.id if self.node is None else f"{self.gate.id}[{self.node}]"
+
+
+class TaskGraph:
+    """The tasks of a procedure on one cluster. It has no gate that needs a missing part."""
+
+    def __init__(
+        self, procedure: Procedure, nodes: Mapping[str, Sequence[str]], parts: frozenset[Part]
+    ) -> None:
+        self.procedure, self.rules, self.nodes = procedure, procedure.rules, nodes
+        self.gates = tuple(gate for gate in procedure.gates.values() if gate.requires <= parts)
+        self.steps = tuple(dict.fromkeys(gate.phase for gate in self.gates))
+        self.positions = {gate.id: position for position, gate in enumerate(self.gates)}
+        self._step_prerequisites: dict[Step, tuple[Gate, ...]] = {}
+        self._transitive_prerequisites: dict[str, frozenset[str]] = {}
+
+    @cached_property
+    def tasks(self) -> tuple[Task, ...]:
+        """Return the tasks in running order.
+
+        A per-node gate whose nodes are not known has one task without a node.
+        """
+        return tuple(
+            Task(gate, node, tuple(self.list_prerequisite_keys(gate, node)))
+            for gate in self.gates
+            for node in self.list_nodes(gate) or (None,)
+        )
+
+    @property
+    def recheck_step(self) -> Step:
+        """Return the step that checks the cluster after a killed drill or a restore by hand."""
+        return self.rules.recheck_step or self.steps[0]
+
+    def get_gate(self, key: str) -> Gate:
+        """Return the procedure's gate for an ID or a task's key, or raise `KeyError`."""
+        return self.procedure.gates[key.partition("[")[0]]
+
+    def list_nodes(self, gate: Gate) -> Sequence[str]:
+        """Return the nodes on which a per-node gate runs, or none for a cluster-wide gate."""
+        return self.nodes.get(gate.scope.value, ())
+
+    def list_keys(self, gate: Gate) -> list[str]:
+        """Return the gate's ID, or a key for each node if it is a per-node gate."""
+        if gate.scope is GateScope.CLUSTER:
+            return [gate.id]
+        return [f"{gate.id}[{node}]" for node in self.list_nodes(gate)]
+
+    def list_step_gates(self, step: Step) -> tuple[Gate, ...]:
+        """Return the step's gates in running order."""
+        return tuple(gate for gate in self.gates if gate.phase is step)
+
+    def list_step_prerequisites(self, step: Step) -> tuple[Gate, ...]:
+        """Return the gates of an earlier step that must be satisfied before this step."""
+        if step not in self._step_prerequisites:
+            previous = self.procedure.previous_steps.get(step)
+            self._step_prerequisites[step] = self._replace_left_out(
+                gate
+                for gate in self.procedure.gates.values()
+                if gate.phase is previous and gate.blocks_next_phase
+            )
+        return self._step_prerequisites[step]
+
+    def list_prerequisites(self, gate: Gate) -> tuple[Gate, ...]:
+        """Return the gates that must be satisfied before this one."""
+        before = self.list_step_prerequisites(gate.phase) if gate.needs_previous_phase else ()
+        if not gate.depends_on:
+            return before
+        return self._replace_left_out((*before, *map(self.get_gate, gate.depends_on)))
+
+    def _replace_left_out(self, gates: Iterable[Gate]) -> tuple[Gate, ...]:
+        """Return the gates, with each one that is left out replaced by its own prerequisites."""
+        remaining = {
+            kept.id: kept
+            for gate in gates
+            for kept in ((gate,) if gate.id in self.positions else self.list_prerequisites(gate))
+        }
+        return tuple(remaining.values())
+
+    def list_prerequisite_keys(self, gate: Gate, node: str | None = None) -> list[str]:
+        """Return the keys of the tasks for which the gate waits on that node.
+
+        A direct dependency between two per-node gates applies to the same node. Any other per-node
+        prerequisite is required for every node of its role, whatever was selected.
+        """
+        keys: list[str] = []
+        for prerequisite in self.list_prerequisites(gate):
+            is_on_same_node = (
+                node is not None
+                and prerequisite.scope is gate.scope is not GateScope.CLUSTER
+                and prerequisite.id in gate.depends_on
+            )
+            keys += (
+                [f"{prerequisite.id}[{node}]"] if is_on_same_node else self.list_keys(prerequisite)
+            )
+        return keys
+
+    def get_transitive_prerequisites(self, gate_id: str) -> frozenset[str]:
+        """Return the IDs of all direct and indirect prerequisites of the gate."""
+        if gate_id not in self._transitive_prerequisites:
+            direct = [gate.id for gate in self.list_prerequisites(self.get_gate(gate_id))]
+            self._transitive_prerequisites[gate_id] = frozenset(direct).union(
+                *map(self.get_transitive_prerequisites, direct)
+            )
+        return self._transitive_prerequisites[gate_id]
+
+    def find_blocked_step(self, gate: Gate) -> Step | None:
+        """Return the first step that waits for the gate, or None if no step does."""
+        for step in self.steps:
+            if any(other.id == gate.id for other in self.list_step_prerequisites(step)):
+                return step
+        return None
+
+    def list_bypassed_gates(self, step: Step) -> tuple[Gate, ...]:
+        """Return the blocking gates between this step and the earlier one for which it waits."""
+        previous = self.procedure.previous_steps.get(step, step)
+        return tuple(
+            gate
+            for gate in self.gates
+            if previous.position < gate.phase.position < step.position
+            and gate.blocks_next_phase
+            and gate.verdict_reusable
+        )
+
+    def exclude_repeated_gates(self, keys: Iterable[str]) -> set[str]:
+        """Return the keys, except those of gates that are only repeated as part of a later step."""
+        remaining = set(keys)
+        gates = (self.procedure.gates.get(key.partition("[")[0]) for key in remaining)
+        steps = {gate.phase for gate in gates if gate}
+        return remaining.difference(*(self.rules.repeated_gates.get(step, ()) for step in steps))

@@ -1,0 +1,13 @@
+"""Tests that the runbook expands to the tasks and prerequisites in the golden file."""
+
+from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.session.order.prerequisites import build_graph
+from selftests.golden.files import assert_matches_golden
+from selftests.project.tree import ROOT
+
+
+def test_the_runbook_expands_to_its_tasks_in_running_order():
+    tasks = build_graph(load_inventory(ROOT / "inventories" / "wetopi.yaml")).tasks
+    assert (len(tasks), sum(len(task.waits_for) for task in tasks)) == (113, 942)
+    lines = [" ".join([f"{task.key}:", *task.waits_for]) for task in tasks]
+    assert_matches_golden("tasks.txt", lines)

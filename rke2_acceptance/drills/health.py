@@ -5,13 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
+from rke2_acceptance.drills.step import build_display_fields
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Findings, format_findings, require_no_findings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.parts import Part
     from rke2_acceptance.queries.requests import Client
 
 
@@ -52,7 +54,11 @@ class HealthChecks:
 
 
 def require_healthy(
-    context: _Context, check: Callable[[], Findings], when: str, description: str
+    context: _Context,
+    check: Callable[[], Findings],
+    when: str,
+    description: str,
+    missing_parts: Sequence[Part] = (),
 ) -> None:
     """Check the cluster's health with fresh queries, and log the result.
 
@@ -61,6 +67,7 @@ def require_healthy(
         check: Returns the findings that make the cluster unhealthy.
         when: Either `before` or `after`.
         description: What follows that word in the message, such as `the drill`.
+        missing_parts: The parts that the check leaves out, because the cluster lacks them.
 
     Raises:
         CheckFailedError: The cluster is unhealthy.
@@ -68,8 +75,12 @@ def require_healthy(
     """
     context.clear_cache()
     findings = context.evaluate(check)
-    context.log(
-        f"health {when}", state="failed" if findings else "done", why=format_findings(findings)
-    )
+    fields: dict[str, object] = {}
+    if missing_parts:
+        names = " and no ".join(part.description for part in missing_parts)
+        fields["left_out"] = message = f"left out of the health check: this cluster has no {names}"
+        fields |= build_display_fields(message if when == "before" else "", "NOTE")
+    state = "failed" if findings else "done"
+    context.log(f"health {when}", state=state, why=format_findings(findings), **fields)
     suffix = ", so it was not started" if when == "before" else ""
     require_no_findings(findings, f"the cluster is unhealthy {when} {description}{suffix}")

@@ -22,7 +22,7 @@ from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from rke2_acceptance.drills.authorization import Authorization
     from rke2_acceptance.drills.locks import DrillLocks
@@ -52,7 +52,7 @@ class ReadOnlyContext:
         gate: The id of the gate.
         client: Sends requests to the hosts.
         clear_cache: Discards cached results, so that unreachable hosts are tried again too.
-        locks: The lock, the latch and the STOP file on the bastion.
+        locks: The lock, the latch and the STOP file on the admin host.
         authorization: The authorization under which the drill runs.
         log: Writes a step to the apply log.
         get_pending_signal: Returns the name of a signal that was received, or None.
@@ -61,6 +61,7 @@ class ReadOnlyContext:
         add_note: Adds a note that the operator sees at the end of the run.
         checks: The health checks that run before and after the drill.
         show_line: Prints a permanent line on the console without logging it.
+        list_hosts_behind: Returns the hosts whose SSH connection passes through the named node.
         interrupt_message: Describes what Ctrl-C would do at this moment.
     """
 
@@ -78,6 +79,9 @@ class ReadOnlyContext:
     add_note: Callable[[str], None]
     checks: HealthChecks = field(default_factory=HealthChecks)
     show_line: Callable[[str], None] = field(default=lambda _line: None, kw_only=True)
+    list_hosts_behind: Callable[[str], Iterable[str]] = field(
+        default=lambda _name: (), kw_only=True
+    )
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _recovery_deadline: float | None = None

@@ -11,8 +11,13 @@ from rke2_acceptance.components.control_plane.ports import (
     Ports,
     check_server_ports_closed,
     check_server_ports_open,
+    describe_server_roles,
 )
-from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_tolerates_member_loss
+from rke2_acceptance.components.etcd.etcd import (
+    Etcd,
+    check_etcd_tolerates_member_loss,
+    check_etcd_voter_on_every_server,
+)
 from rke2_acceptance.components.etcd.status import (
     EtcdStatus,
     check_etcd_members_caught_up,
@@ -23,9 +28,16 @@ from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.drills.availability.allowance import AllowedGap
 from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages
+from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import RKE2_SERVER_UNIT
 from rke2_acceptance.inventory.cluster import StopMethod
+from rke2_acceptance.inventory.drills.targets import (
+    find_reason_not_to_stop,
+    find_server_stop_refusal,
+    list_stoppable_servers,
+)
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Finding, check_all
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import require_known
@@ -71,10 +83,11 @@ class ControlPlaneOutage(Drill):
     """The drill that stops rke2-server on one control-plane node and starts it again.
 
     The runbook's gate C asks for a node that does not hold the VIP. While it is down, `/readyz`
-    through the VIP must still be ok and the etcd member list must still have three members.
+    through the VIP must still be ok and the etcd member list must still have all members. With
+    kube-vip the holder is stopped instead, because no other drill makes that VIP move.
 
     Args:
-        name: The node to stop (F6-2). The default is the first one that does not hold the VIP.
+        name: The node to stop (F6-2). By default the drill chooses one that is safe to stop.
     """
 
     def __init__(self, context: DrillContext, name: str | None = None) -> None:
@@ -90,37 +103,59 @@ class ControlPlaneOutage(Drill):
         """Choose and return the node to stop, after checking quorum, ports and volumes."""
         cluster = self.context.cluster
         requested = [node for node in cluster.control_planes if node.name == self.target_name]
-        self.target = (
-            requested[0]
-            if requested
-            else self.context.or_placeholder(
-                self._find_node_without_vip, make_placeholder_node("target")
-            )
+        refuse_if(find_server_stop_refusal(cluster))
+        self.target = requested[0] if requested else self._choose_target()
+        check_etcd = (
+            check_etcd_tolerates_member_loss
+            if self.target.runs_etcd
+            else check_etcd_voter_on_every_server
         )
         self.context.require(
-            lambda: check_etcd_tolerates_member_loss(self.etcd.membership(), cluster),
+            lambda: check_etcd(self.etcd.membership(), cluster),
             lambda: check_server_ports_open(self.ports.for_node(self.target)),
             lambda: check_killall_is_safe(self.target, cluster, self.context.client),
             failure_message="the drill was not started",
         )
-        name = self.target.name
+        name, endpoint = self.target.name, cluster.api_endpoint
+        where = "through the VIP" if endpoint.host == str(cluster.network.vip) else f"at {endpoint}"
         self.messages = DrillMessages(
-            survived=f"the API is available through the VIP without {name}",
+            survived=f"the API is available {where} without {name}",
             undone=f"rke2-server runs on {name}, {self.recovered_message}",
             undo_failed=f"could not confirm that rke2-server on {name} rejoined the cluster",
         )
         return self.target
 
-    def _find_node_without_vip(self) -> Node:
-        """Return the first control-plane node that does not hold the virtual IP."""
+    def _choose_target(self) -> Node:
+        """Return the server to stop. A plan can name it only if the cluster has no VIP."""
+        cluster = self.context.cluster
+        candidates = list_stoppable_servers(cluster)
+        if not (cluster.has(Part.KEEPALIVED) or cluster.has(Part.KUBE_VIP)):
+            return candidates[0]
+        return self.context.or_placeholder(
+            lambda: self._choose_by_vip(candidates), make_placeholder_node("target")
+        )
+
+    def _choose_by_vip(self, candidates: Sequence[Node]) -> Node:
+        """Prefer the VIP's holder with kube-vip, and any other server with keepalived."""
         holders = self.vip.status().holders
-        nodes = self.context.cluster.control_planes
-        return next(node for node in nodes if node.name not in holders)
+        wants_holder = self.context.cluster.has(Part.KUBE_VIP)
+        target = min(candidates, key=lambda node: (node.name in holders) != wants_holder)
+        if wants_holder and target.name not in holders:
+            reason = (
+                find_reason_not_to_stop(self.context.cluster.node(holders[0]), self.context.cluster)
+                if holders
+                else "no server is known to hold it"
+            )
+            self.context.add_note(
+                f"{self.context.gate}: the failover of the VIP was not tested, because {reason}"
+            )
+        return target
 
     @property
     def deviation(self) -> str | None:
         """Return how `stop_method: killall` deviates from the runbook, or None without it."""
-        if self.context.cluster.stop_method is StopMethod.KILLALL:
+        cluster = self.context.cluster
+        if cluster.stop_method is StopMethod.KILLALL and cluster.has(Part.RUNBOOK_SITE):
             return f"{KILL_MODE_EXPLANATION}; so {_KILLALL_SCRIPT} is run after it"
         return None
 
@@ -140,32 +175,36 @@ class ControlPlaneOutage(Drill):
 
     def confirm_fault(self) -> str:
         """Wait until the target's etcd and API ports are closed, and return a summary."""
+        name, has_both = self.target.name, self.target.runs_etcd and self.target.runs_api_server
+        roles, ports = describe_server_roles(self.target)
         self.context.wait_until_passes(
             lambda: check_server_ports_closed(self.ports.for_node(self.target)),
-            f"etcd and the API server on {self.target.name} are down",
+            f"{roles} on {name} {'are' if has_both else 'is'} down",
             within=self.context.cluster.limits.server_stop,
         )
-        return f"2379 and 6443 of {self.target.name} refuse connections, and nothing listens there"
+        verb = "refuse" if has_both else "refuses"
+        return f"{ports} of {name} {verb} connections, and nothing listens there"
 
     def check_during_fault(self) -> Findings:
         """Watch the outage, then return findings about the API, the members and the ports.
 
-        The API must be ready through the VIP, the other servers must still list every etcd member,
+        The API must be ready at its endpoint, the other servers must still list every etcd member,
         and the target's ports must still be closed.
         """
         limits = self.context.cluster.limits
         self.context.pause(limits.outage_watch, f"{self.target.name} is down; watching the API")
         self.context.clear_cache()
         return check_all(
-            lambda: check_api_ready(self.api.readyz_through_vip()),
+            lambda: check_api_ready(self.api.readyz_through_vip(), self.context.cluster),
             self._check_member_count,
             lambda: check_server_ports_closed(self.ports.for_node(self.target)),
         )
 
     def _check_member_count(self) -> Findings:
         """Return a finding for each other server that lists a wrong number of etcd members."""
-        expected_count = len(self.context.cluster.control_planes)
-        views = [view for view in self.etcd.membership().views if view.node != self.target.name]
+        expected_count = len(self.context.cluster.etcd_nodes)
+        membership = self.etcd.membership_during_outage(self.target)
+        views = [view for view in membership.views if view.node != self.target.name]
         finding = partial(
             Finding,
             expected=f"expected {expected_count}",
@@ -194,9 +233,9 @@ class ControlPlaneOutage(Drill):
         cluster = self.context.cluster
         return check_all(
             lambda: check_server_ports_open(self.ports.for_node(self.target)),
-            lambda: check_etcd_voter_condition(self.nodes.via_kubectl(), cluster.control_planes),
+            lambda: check_etcd_voter_condition(self.nodes.via_kubectl(), cluster.etcd_nodes),
             lambda: check_etcd_members_caught_up(
-                self.etcd_status.via_all_servers(), cluster, cluster.control_planes
+                self.etcd_status.via_all_servers(), cluster, cluster.etcd_nodes
             ),
         )
 

@@ -45,12 +45,13 @@ class Ports(Observer):
 
     @query
     def for_node(self, node: Node) -> Query[PortStatus]:
-        """Probe the node's etcd and API ports from the bastion, and list its listening sockets."""
+        """Probe the node's etcd and API ports, if it has them, and list its listening sockets."""
         network = self.cluster.network
         ports = (ETCD_CLIENT_PORT, ETCD_PEER_PORT, network.api_port, network.supervisor_port)
         port_filter = " or ".join(f"sport = :{port}" for port in ports)
+        roles = {ETCD_CLIENT_PORT: node.runs_etcd, network.api_port: node.runs_api_server}
         probes, sockets = yield (
-            {port: self._probe_port(node, port) for port in (ETCD_CLIENT_PORT, network.api_port)},
+            {port: self._probe_port(node, port) for port in roles if roles[port]},
             self.command_on(node.name, f"sudo -n ss -Hltn '( {port_filter} )'"),
         )
         return PortStatus(node.name, probes, parse_or_unknown(sockets, parse_listeners))
@@ -66,6 +67,15 @@ class Ports(Observer):
             node.name, f"port {port} neither accepts nor refuses a connection"
         )
         return Unknown(result.reason if isinstance(result, NoResponse) else finding)
+
+
+def describe_server_roles(node: Node) -> tuple[str, str]:
+    """Return what a server runs, such as `etcd`, and the ports of that, such as `2379`."""
+    if not node.runs_api_server:
+        return "etcd", str(ETCD_CLIENT_PORT)
+    if not node.runs_etcd:
+        return "the API server", "6443"
+    return "etcd and the API server", f"{ETCD_CLIENT_PORT} and 6443"
 
 
 def parse_listeners(text: str) -> tuple[str, ...]:

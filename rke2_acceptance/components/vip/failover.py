@@ -10,8 +10,10 @@ from rke2_acceptance.components.vip.vip import Vip, format_vip_locations
 from rke2_acceptance.drills.availability.allowance import AllowedGap
 from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages
+from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import KEEPALIVED_UNIT
+from rke2_acceptance.inventory.drills.targets import find_failover_refusal
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, check_all
 from rke2_acceptance.queries.host.units import Units
@@ -32,7 +34,7 @@ class VipFailover(Drill):
 
     It stops keepalived on the current owner and expects the healthy peer with the highest priority
     to take the VIP within about 10 s. It then starts keepalived again, and the owner must reclaim
-    the VIP.
+    the VIP. If the inventory has no priorities, any healthy peer may take the VIP and keep it.
     """
 
     def __init__(self, context: DrillContext) -> None:
@@ -41,23 +43,28 @@ class VipFailover(Drill):
         self.vip, self.units = Vip(cluster, client), Units(cluster, client)
         self.api, self.network = Api(cluster, client), Network(cluster, client)
         self.owner: Node
-        self.successor: Node
+        self.successors: Sequence[Node]
 
     def prepare(self) -> Node:
         """Find the VIP's owner and a healthy successor, and return the owner."""
-        placeholders = make_placeholder_node("vip-owner"), make_placeholder_node("successor")
-        self.owner, self.successor = self.context.or_placeholder(
-            self._find_owner_and_successor, placeholders
+        refuse_if(find_failover_refusal(self.context.cluster))
+        placeholders = make_placeholder_node("vip-owner"), [make_placeholder_node("successor")]
+        self.owner, self.successors = self.context.or_placeholder(
+            self._find_owner_and_successors, placeholders
         )
         self.messages = DrillMessages(
             ready=f"VIP on {self.owner.name}",
-            survived=f"VIP moved to {self.successor.name}",
             undo_failed=f"could not confirm that {self.owner.name} has keepalived and the VIP back",
         )
         return self.owner
 
-    def _find_owner_and_successor(self) -> tuple[Node, Node]:
-        """Return the node that holds the virtual IP and the node that should take it over."""
+    @property
+    def successor(self) -> Node:
+        """Return the first of the nodes that may take the VIP over."""
+        return self.successors[0]
+
+    def _find_owner_and_successors(self) -> tuple[Node, list[Node]]:
+        """Return the node that holds the virtual IP and the nodes that may take it over."""
         status = self.vip.status()
         if not status.holders:
             raise InconclusiveError("no control plane is known to hold the VIP")
@@ -71,7 +78,8 @@ class VipFailover(Drill):
         candidates = [node for node in nodes if node.name in ready_names and node is not owner]
         if not candidates:
             raise InconclusiveError(f"no control plane besides {owner.name} could take the VIP")
-        return owner, max(candidates, key=lambda node: node.vip_priority or 0)
+        best = max(node.vip_priority or 0 for node in candidates)
+        return owner, [node for node in candidates if (node.vip_priority or 0) == best]
 
     def undo(self) -> Undo:
         """Return the undo that starts keepalived on the owner again."""
@@ -111,25 +119,26 @@ class VipFailover(Drill):
         status = self.vip.status()
         if self.owner.name not in status.holders:
             return ()
-        return (_build_misplaced_vip_finding(status, "must leave", self.owner),)
+        return (_build_misplaced_vip_finding(status, "must leave", [self.owner]),)
 
     def check_during_fault(self) -> Findings:
         """Wait for the successor to take the VIP, then return findings if the API or ping fails."""
         self._wait_until_passes(
-            self._check_vip_on_successor, f"{self.successor.name} alone holds the VIP"
+            self._check_vip_on_successor, f"{_format_names(self.successors)} alone holds the VIP"
         )
         self.context.clear_cache()
         return check_all(
-            lambda: check_api_ready(self.api.readyz_through_vip()),
+            lambda: check_api_ready(self.api.readyz_through_vip(), self.context.cluster),
             lambda: check_no_packet_loss(self.network.ping_vip()),
         )
 
     def _check_vip_on_successor(self) -> Findings:
-        """Return a finding unless only the node that should take over holds the virtual IP."""
+        """Return a finding unless only one node that may take over holds the virtual IP."""
         status = self.vip.status()
-        if status.holders == (self.successor.name,):
+        if status.holders in [(node.name,) for node in self.successors]:
+            self.messages.survived = f"VIP moved to {status.holders[0]}"
             return ()
-        return (_build_misplaced_vip_finding(status, "must be only on", self.successor),)
+        return (_build_misplaced_vip_finding(status, "must be only on", self.successors),)
 
     def allowances(self, fault: float, recovery: float) -> Sequence[AllowedGap]:
         """Return the two allowed API outages: one for the failover and one for the failback."""
@@ -144,8 +153,14 @@ class VipFailover(Drill):
 
     def wait_for_recovery(self) -> None:
         """Wait until keepalived runs on the owner again and the preferred server holds the VIP."""
-        self._wait_until_passes(self.check_health, "the VIP is back and every keepalived runs")
-        count, holders = len(self.context.cluster.control_planes), self.vip.status().holders
+        cluster = self.context.cluster
+        description = "the VIP is back and every keepalived runs"
+        if not any(node.vip_priority for node in cluster.nodes):
+            # The owner may or may not reclaim the VIP. If it does, the samples must include that.
+            self.context.pause(cluster.limits.vip_failover, "watching whether the VIP moves back")
+            description = "one server holds the VIP and every keepalived runs"
+        self._wait_until_passes(self.check_health, description)
+        count, holders = len(cluster.api_servers), self.vip.status().holders
         self.messages.undone = f"keepalived runs on {count} of {count}, VIP on {', '.join(holders)}"
 
     def _wait_until_passes(self, check: Callable[[], Findings], description: str) -> None:
@@ -155,13 +170,20 @@ class VipFailover(Drill):
         )
 
 
-def _build_misplaced_vip_finding(status: VipStatus, expectation: str, node: Node) -> Finding:
+def _format_names(nodes: Sequence[Node]) -> str:
+    """Return the names of the nodes as alternatives."""
+    return " or ".join(node.name for node in nodes)
+
+
+def _build_misplaced_vip_finding(
+    status: VipStatus, expectation: str, nodes: Sequence[Node]
+) -> Finding:
     """Return the finding that the virtual IP is not where it is expected."""
     holders = ", ".join(status.holders)
     return Finding(
         f"the VIP is on {holders or 'no node'}",
         where=holders,
-        expected=f"{expectation} {node.name}",
+        expected=f"{expectation} {_format_names(nodes)}",
         details=format_vip_locations(status),
-        hint=Diagnose(f"on {node.name}: sudo journalctl -u keepalived -n 50"),
+        hint=Diagnose(f"on {nodes[0].name}: sudo journalctl -u keepalived -n 50"),
     )

@@ -26,12 +26,22 @@ from rke2_acceptance.components.workers.evicted_pods import (
 )
 from rke2_acceptance.components.workers.worker_drill import WorkerDrill
 from rke2_acceptance.drills.run_drill import DrillMessages
+from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step, StepMode, format_step_unit_glob
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.drills.units import UnitProgress
+from rke2_acceptance.inventory.drills.targets import find_drain_refusal, list_workload_nodes
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import UNIT_KUBECTL
-from rke2_acceptance.queries.findings import Finding, Findings, check_all, format_findings
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    check_all,
+    format_findings,
+)
 from rke2_acceptance.queries.milestones import DRAINING
 from rke2_acceptance.queries.polling import Deadline
 from rke2_acceptance.queries.results import excerpt
@@ -50,17 +60,17 @@ _IN_PROGRESS_STATES = frozenset({UnitProgress.WAITING, UnitProgress.RUNNING})
 def build_uncordon_step(node: Node, cluster: Cluster) -> Step:
     """Return the step that uncordons the node. It is safe to repeat."""
     argv = f"{UNIT_KUBECTL} uncordon {node.name}"
-    return Step(f"uncordon {node.name}", cluster.first_control_plane, argv, cluster.limits.kubectl)
+    return Step(f"uncordon {node.name}", cluster.api_servers[0], argv, cluster.limits.kubectl)
 
 
 def build_uncordon_undo(node: Node, cluster: Cluster, run: str, gate: str) -> Undo:
-    """Return the undo timer, on the first server, that uncordons the node and retries.
+    """Return the undo timer, on the first API server, that uncordons the node and retries.
 
     It also runs `reset-failed`, because a drain that it had to stop would remain as a failed unit.
     """
     limits, steps = cluster.limits, format_step_unit_glob(run, gate)
     return Undo(
-        cluster.first_control_plane,
+        cluster.api_servers[0],
         f'{UNIT_KUBECTL} uncordon {node.name} && systemctl reset-failed "{steps}"',
         f"uncordons {node.name}",
         limits.undo_drain,
@@ -87,10 +97,15 @@ class WorkerDrain(WorkerDrill):
         cluster, client = context.cluster, context.client
         self.drains, self.budgets = Drains(cluster, client), Budgets(cluster, client)
         self.controllers = Controllers(cluster, client)
-        self.first_server = cluster.first_control_plane
+        self.first_server = cluster.api_servers[0]
         self.pods_to_evict: tuple[Pod, ...] = ()
         self.drain_step: Step
         self.deadline: Deadline
+
+    def list_candidates(self) -> Sequence[Node]:
+        """Return all workers, unless their pods would have nowhere to go."""
+        refuse_if(find_drain_refusal(self.context.cluster))
+        return self.context.cluster.workers
 
     def prepare(self) -> Node:
         """Check that the target's pods can be recreated on other workers, and return the target."""
@@ -127,18 +142,29 @@ class WorkerDrain(WorkerDrill):
         return target
 
     def _check_other_workers_available(self) -> Findings:
-        """Return findings unless the other workers can take the drained node's pods."""
-        heartbeats = self.heartbeats.for_all_nodes().heartbeats
+        """Return findings unless other nodes can take the drained node's pods.
+
+        The runbook requires that of every worker. Other clusters may reserve nodes with taints, so
+        one schedulable node is enough there, and the drill is refused if there is none.
+        """
+        cluster, heartbeats = self.context.cluster, self.heartbeats.for_all_nodes().heartbeats
         others = {
-            worker.name: worker
-            for worker in self.context.cluster.workers
-            if worker is not self.target
+            node.name: node for node in list_workload_nodes(cluster) if node is not self.target
         }
-        if not others:
-            raise InconclusiveError(
-                Finding("the inventory has no other worker that could take the pods")
-            )
         registered = {heartbeat.name: heartbeat.node for heartbeat in heartbeats}
+        if not cluster.has(Part.RUNBOOK_SITE):
+            if all(check_node_schedulable(registered[name], others[name]) for name in others):
+                refuse_if(
+                    f"every other node is cordoned or tainted, so the pods of {self.target.name} "
+                    f"have nowhere to go",
+                    Diagnose("kubectl describe nodes | grep -E '^(Name|Taints):'"),
+                )
+            if taints := check_node_schedulable(registered[self.target.name], self.target):
+                refuse_if(
+                    f"{Finding(taints[0]).observed}, so its pods may not fit on other nodes",
+                    Fix("list an agent without taints first in the inventory"),
+                )
+            return ()
         return check_all(
             lambda: check_nodes_ready(
                 [heartbeat for heartbeat in heartbeats if heartbeat.name in others], self._limits

@@ -30,9 +30,12 @@ from rke2_acceptance.queries.query import Observer, Query, by_request, query
 from rke2_acceptance.queries.results import parse_stdout, require_success
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.host.units import Unit
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.kube.pod import Pod
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +148,32 @@ def check_node_identity_preserved(
         findings.append(
             build_node_finding(node, "was registered again: its Node object has a new UID")
         )
-    return (*findings, *check_worker_label(registered_node, node, cluster))
+    return (*findings, *check_label_if_required(registered_node, node, cluster))
+
+
+def check_label_if_required(
+    registered_node: RegisteredNode | None, node: Node, cluster: Cluster
+) -> Findings:
+    """Return a finding if the inventory requires a worker label and the node lacks it."""
+    return check_worker_label(registered_node, node, cluster) if cluster.worker_label else ()
+
+
+def list_ready_daemonsets(pods: Iterable[Pod]) -> frozenset[str]:
+    """Return the DaemonSets that have a Ready pod among these, as `namespace/name`."""
+    return frozenset(
+        f"{pod.namespace}/{pod.controller.name}"
+        for pod in pods
+        if pod.healthy and pod.controller and pod.controller.kind == "DaemonSet"
+    )
+
+
+def check_daemonsets_ready(pods: Iterable[Pod], expected: frozenset[str], node: Node) -> Findings:
+    """Return a finding for each expected DaemonSet, such as the CNI's, without a Ready pod."""
+    hint = Diagnose(f"kubectl get pods -A --field-selector spec.nodeName={node.name}")
+    return tuple(
+        build_node_finding(node, f"has no Ready pod of DaemonSet {sanitize(name, 160)}", hint=hint)
+        for name in sorted(expected - list_ready_daemonsets(pods))
+    )
 
 
 def check_no_not_ready_taints(registered_node: RegisteredNode | None, node: Node) -> Findings:

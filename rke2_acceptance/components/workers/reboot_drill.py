@@ -15,10 +15,13 @@ from rke2_acceptance.components.pods.system_components import (
     check_one_ready_pod_per_node,
 )
 from rke2_acceptance.components.workers import reboot
-from rke2_acceptance.components.workers.agents import build_node_finding, check_worker_label
+from rke2_acceptance.components.workers.agents import build_node_finding
 from rke2_acceptance.components.workers.worker_drill import WorkerDrill
+from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step, StepMode
 from rke2_acceptance.drills.undo import NoUndo
+from rke2_acceptance.inventory.drills.targets import find_reboot_refusal, list_rebootable_agents
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Findings, check_all
 from rke2_acceptance.queries.host.machine import Machines
@@ -37,7 +40,8 @@ class WorkerReboot(WorkerDrill):
     """The reboot drill (runbook W-2).
 
     The worker must be Ready within 10 minutes, with its label and its Cilium agent. After 5 more
-    minutes no NotReady taint may remain.
+    minutes no NotReady taint may remain. With another CNI, every DaemonSet pod that was Ready on
+    the worker must be Ready again.
     """
 
     worker_index = 1
@@ -51,6 +55,13 @@ class WorkerReboot(WorkerDrill):
         self.reboot_step: Step | None = None
         self.deadline = Deadline.after(cluster.limits.reboot)
         self._ready_period: tuple[float, datetime | None] | None = None
+        self._ready_daemonsets: frozenset[str] = frozenset()
+        self._has_cilium = cluster.has(Part.CILIUM)
+
+    def list_candidates(self) -> Sequence[Node]:
+        """Return the workers on which the suite's own connections do not depend."""
+        refuse_if(find_reboot_refusal(self.context.cluster))
+        return list_rebootable_agents(self.context.cluster)
 
     def prepare(self) -> Node:
         """Check the target's agent, label and boot ID, record its identity, and return it."""
@@ -61,13 +72,17 @@ class WorkerReboot(WorkerDrill):
             lambda: reboot.check_node_reports_boot_id(
                 self.nodes.node_object(target), self.machines.boot_id(target), target
             ),
-            lambda: check_worker_label(
+            lambda: reboot.check_label_if_required(
                 self.nodes.node_object(target), target, self.context.cluster
             ),
         )
         self.previous_boot = self.context.or_placeholder(
             self._read_boot_identity, self.previous_boot
         )
+        if not self._has_cilium:
+            self._ready_daemonsets = self.context.or_placeholder(
+                lambda: reboot.list_ready_daemonsets(self.pods.on_node(target)), frozenset[str]()
+            )
         self.record("boot id before", self.previous_boot.id)
         return target
 
@@ -136,8 +151,11 @@ class WorkerReboot(WorkerDrill):
             ),
         )
 
-    def _check_cilium_agent_ready(self) -> Findings:
-        """Return findings unless the rebooted worker has exactly one Ready Cilium agent."""
+    def _check_node_agents_ready(self) -> Findings:
+        """Return findings unless the rebooted worker has its Cilium agent or DaemonSet pods."""
+        if not self._has_cilium:
+            pods = self.pods.on_node(self.target)
+            return reboot.check_daemonsets_ready(pods, self._ready_daemonsets, self.target)
         return check_one_ready_pod_per_node(self.pods.via_api(), CILIUM_AGENT, [self.target])
 
     def check_during_fault(self) -> Findings:
@@ -147,6 +165,7 @@ class WorkerReboot(WorkerDrill):
         may remain.
         """
         context, limits, node = self.context, self._limits, self.target
+        agents = "Cilium agent is" if self._has_cilium else "DaemonSet pods are"
         context.wait_and_report(
             self._check_ready_long_enough,
             f"{node.name} is Ready again and stays so",
@@ -155,9 +174,9 @@ class WorkerReboot(WorkerDrill):
         context.wait_and_report(
             lambda: check_all(
                 lambda: reboot.check_no_not_ready_taints(self.nodes.node_object(node), node),
-                self._check_cilium_agent_ready,
+                self._check_node_agents_ready,
             ),
-            f"{node.name} has no NotReady taints and its Cilium agent is Ready",
+            f"{node.name} has no NotReady taints and its {agents} Ready",
             within=limits.reboot_residue,
         )
         context.clear_cache()
@@ -197,6 +216,7 @@ class WorkerReboot(WorkerDrill):
     def wait_for_recovery(self) -> None:
         """Wait until any reboot has finished and the target and its Cilium agent are Ready."""
         context, node = self.context, self.target
+        agents = "Cilium agent" if self._has_cilium else "DaemonSet pods"
         # Right after the request, a machine still looks normal, and the API reports it as Ready
         # for even longer. A timeout is ignored, so that a machine that never reboots is reported
         # as not rebooted rather than as lost.
@@ -208,9 +228,9 @@ class WorkerReboot(WorkerDrill):
         context.wait_until_passes(
             lambda: check_all(
                 lambda: check_nodes_ready([self.heartbeats.for_node(node)], self._limits),
-                self._check_cilium_agent_ready,
+                self._check_node_agents_ready,
             ),
-            f"{node.name} and its Cilium agent are Ready",
+            f"{node.name} and its {agents} are Ready",
             within=ceil(self.deadline.remaining),
         )
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
@@ -16,7 +17,7 @@ from rke2_acceptance.components.pods.system_components import (
 from rke2_acceptance.components.workers.cordon import check_node_schedulable
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import Drill
-from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Finding, Findings, check_all, require_no_findings
 from rke2_acceptance.queries.host.units import Units
 from rke2_acceptance.queries.kube.nodes import Nodes
@@ -35,12 +36,13 @@ class WorkerDrill(Drill):
 
     Attributes:
         record: A function that adds a fact to the gate's record.
-        worker_index: The target's zero-based index among the inventory's workers. If there are
-            fewer workers, the last one is used.
+        worker_index: The target's zero-based index among the candidates. If there are fewer
+            candidates, the last one is used.
     """
 
     worker_index: ClassVar[int]
     recovered_message: ClassVar[str] = "the control planes and every node are healthy"
+    health_parts: ClassVar[tuple[Part, ...]] = (Part.KEEPALIVED, Part.CILIUM)
 
     def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
         super().__init__(context)
@@ -49,11 +51,14 @@ class WorkerDrill(Drill):
         self.nodes, self.pods = Nodes(cluster, client), Pods(cluster, client)
         self.heartbeats, self.units = NodeHeartbeat(cluster, client), Units(cluster, client)
 
+    @abstractmethod
+    def list_candidates(self) -> Sequence[Node]:
+        """Return the workers that may be disrupted, or raise `DrillRefusedError` if none may."""
+
     @property
     def target(self) -> Node:
-        """Return the worker to disrupt, or raise `InconclusiveError` if the inventory has none."""
-        if not (workers := self.context.cluster.workers):
-            raise InconclusiveError(Finding("the inventory names no worker for the drill"))
+        """Return the worker to disrupt."""
+        workers = self.list_candidates()
         return workers[min(self.worker_index, len(workers) - 1)]
 
     @property
@@ -86,7 +91,7 @@ class WorkerDrill(Drill):
             lambda: check_control_plane_health(cluster, self.context.client),
             check_nodes,
             lambda: check_all_units_running(self.units.rke2_by_node()),
-            check_agents,
+            *([check_agents] if cluster.has(Part.CILIUM) else []),
         )
 
     def require_preconditions(self, *checks: Callable[[], Findings]) -> None:

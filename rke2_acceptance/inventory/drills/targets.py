@@ -25,7 +25,7 @@ def find_reason_not_to_stop(node: Node, cluster: Cluster) -> str | None:
 
 
 def find_reason_not_to_reboot(node: Node, cluster: Cluster) -> str | None:
-    """Return why this agent must not be rebooted, or None if it may be."""
+    """Return why this node must not be rebooted, or None if it may be."""
     names = {node.name, node.login.alias, node.login.address}
     names |= set(map(str, (node.address, *node.other_addresses)))
     hops = {other.login.via for other in cluster.nodes}

@@ -60,4 +60,5 @@ def describe_remote_drill(run: RunState) -> Iterator[str]:
     failed = not {Verdict.FAIL, Verdict.UNKNOWN}.isdisjoint(run.verdicts.values())
     # Without an identity the bastion may be unreachable, and trying again would only time out.
     if failed and run.identity and (drill := find_remote_drill(run)):
-        yield f"according to the lock on the bastion, {drill}: it may be causing these failures"
+        host = "the bastion" if run.cluster.bastion else run.cluster.admin_host
+        yield f"according to the lock on {host}, {drill}: it may be causing these failures"

@@ -26,6 +26,7 @@ from rke2_acceptance.drills.notes import (
 )
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, check_all
@@ -236,7 +237,11 @@ def inspect_cluster_after_drill(
             partial(_check_worker_available, NodeHeartbeat(cluster, client), node)
             for node in workers
         ),
-        lambda: check_vip_on_preferred_server(Vip(cluster, client).status(), cluster),
+        lambda: (
+            check_vip_on_preferred_server(Vip(cluster, client).status(), cluster)
+            if cluster.has(Part.KEEPALIVED)
+            else ()
+        ),
         lambda: check_control_plane_health(cluster, client),
         lambda: (
             _check_no_lock_or_latch(DrillLocks(cluster, client, {}), dead_run_ids)
@@ -253,9 +258,10 @@ def inspect_cluster_after_drill(
 
 
 def _check_services_active(units: DrillUnits, node: Node) -> Iterator[str]:
-    """Yield a finding unless keepalived and rke2-server are active and enabled on the node."""
+    """Yield a finding unless rke2-server, and keepalived if it has it, are active and enabled."""
     services = units.services(node)
-    for unit in (services.keepalived, services.server):
+    has_keepalived = units.cluster.has(Part.KEEPALIVED) and node.runs_api_server
+    for unit in (services.keepalived, services.server) if has_keepalived else (services.server,):
         if unit.active != "active" or unit.file_state != "enabled":
             observed = f"{unit.name} is {unit.active} and {unit.file_state or unit.load}"
             yield Finding(observed, where=node.name, expected="expected active and enabled")

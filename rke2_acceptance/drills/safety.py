@@ -1,0 +1,58 @@
+"""Refuses a fault that would take down the cluster or the suite's own way in.
+
+The built-in drills choose a safe target. This is the last guard for them and for custom drills.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.step import StepMode
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.drills.targets import (
+    find_reason_not_to_reboot,
+    find_reason_not_to_stop,
+)
+from rke2_acceptance.queries.findings import Finding, Fix
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.drills.step import Step
+    from rke2_acceptance.inventory.cluster import Node
+
+_STOPS_SERVER_PATTERN = re.compile(
+    r"rke2-killall|\bsystemctl\b[^;&|]*\b(?:stop|restart|kill)\b[^;&|]*\brke2-server\b"
+)
+
+
+def refuse_if(reason: str | None, hint: str = "") -> None:
+    """Raise `DrillRefusedError` if there is a reason not to run the drill."""
+    if reason:
+        raise DrillRefusedError(Finding(f"the drill is refused: {reason}", hint=hint))
+
+
+def require_safe_to_reboot(context: DrillContext, node: Node) -> None:
+    """Refuse the drill if the inventory or the SSH configuration leads through the node."""
+    refuse_if(find_reason_not_to_reboot(node, context.cluster))
+    if behind := ", ".join(context.list_hosts_behind(node.name)):
+        refuse_if(
+            f"the SSH configuration reaches {behind} through {node.name}",
+            Fix(f"set `via: {node.name}` in the inventory, so that another node is chosen"),
+        )
+
+
+def require_safe_steps(context: DrillContext, steps: Iterable[Step]) -> None:
+    """Refuse the drill if a step stops a server or reboots a node that is indispensable."""
+    cluster = context.cluster
+    # A plan's placeholder stands for a node that is only chosen, and checked, in the real run.
+    for step in (step for step in steps if step.node in cluster.nodes):
+        reboots = step.mode is StepMode.DISCONNECTING
+        is_server = step.node.role is Role.CONTROL_PLANE
+        if is_server and (reboots or _STOPS_SERVER_PATTERN.search(step.argv)):
+            refuse_if(find_reason_not_to_stop(step.node, cluster))
+        if reboots:
+            require_safe_to_reboot(context, step.node)

@@ -135,9 +135,10 @@ class VipFailover(Drill):
     def _check_vip_on_successor(self) -> Findings:
         """Return a finding unless only one node that may take over holds the virtual IP."""
         status = self.vip.status()
-        if status.holders in [(node.name,) for node in self.successors]:
-            self.messages.survived = f"VIP moved to {status.holders[0]}"
-            return ()
+        for node in self.successors:
+            if status.holders == (node.name,):
+                self.messages.survived = f"VIP moved to {node.name}"
+                return ()
         return (_build_misplaced_vip_finding(status, "must be only on", self.successors),)
 
     def allowances(self, fault: float, recovery: float) -> Sequence[AllowedGap]:

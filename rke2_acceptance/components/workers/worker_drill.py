@@ -42,7 +42,7 @@ class WorkerDrill(Drill):
 
     worker_index: ClassVar[int]
     recovered_message: ClassVar[str] = "the control planes and every node are healthy"
-    health_parts: ClassVar[tuple[Part, ...]] = (Part.KEEPALIVED, Part.CILIUM)
+    health_parts: ClassVar[tuple[Part, ...]] = (*Drill.health_parts, Part.CILIUM)
 
     def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
         super().__init__(context)

@@ -1,0 +1,188 @@
+"""Tests that drills choose a safe target, and are refused with the reason if there is none."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
+from rke2_acceptance.components.vip.failover import VipFailover
+from rke2_acceptance.components.workers.drain_drill import WorkerDrain
+from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
+from rke2_acceptance.drills.dry_run import DryRunContext, DryRunMonitor
+from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
+from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
+from rke2_acceptance.drills.run_drill import run_drill
+from rke2_acceptance.drills.step import Step, StepMode
+from rke2_acceptance.inventory.cluster import Taint
+from rke2_acceptance.inventory.loader import parse_inventory
+from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
+
+SERVER, AGENT = "role: server", "role: agent"
+ETCD_ONLY, API_ONLY = f"{SERVER}, api_server: false", f"{SERVER}, etcd: false"
+BALANCED = "network: {endpoint: api.example.com}"
+KEEPALIVED = "network: {vip: 192.0.2.100}"
+
+
+def make_cluster(*nodes, settings=BALANCED, parts="", **changes):
+    """Return a cluster whose nodes are named n1, n2 and so on. The first is the admin host."""
+    rows = [
+        f"  - {{name: n{number}, address: 192.0.2.{number}, {node}}}"
+        for number, node in enumerate(nodes, start=1)
+    ]
+    lines = ["name: test", f"parts: [{parts}]", "stop_method: killall", settings, "nodes:", *rows]
+    return replace(parse_inventory("\n".join(lines), Path("test.yaml")), **changes)
+
+
+def make_context(cluster):
+    return DryRunContext(cluster, PlanningClient(cluster), "test", DRILL_HEALTH_CHECKS)
+
+
+def plan(drill_class, context):
+    takes_record = drill_class in {WorkerDrain, WorkerReboot}
+    drill = drill_class(context, lambda *_: None) if takes_record else drill_class(context)
+    run_drill(drill, DryRunMonitor(context.cluster, context.planner))
+
+
+def list_changes(context):
+    """Return the host of each planned change by its title, without the lock."""
+    return {
+        entry.change: entry.requests[0].host
+        for entry in context.planner.entries
+        if isinstance(entry, PlannedRequests) and entry.change not in {None, "take the lock"}
+    }
+
+
+def assert_refused(drill_class, context, reason):
+    with pytest.raises(DrillRefusedError, match=reason):
+        plan(drill_class, context)
+    assert list_changes(context) == {}
+
+
+@pytest.mark.parametrize(
+    ("drill_class", "cluster", "reason"),
+    [
+        (ControlPlaneOutage, make_cluster(SERVER, AGENT), "n1 is the only server"),
+        (ControlPlaneOutage, make_cluster(SERVER, SERVER), "lose its quorum without n2"),
+        (ControlPlaneOutage, make_cluster(ETCD_ONLY, API_ONLY), "n2 is the only API server"),
+        (
+            ControlPlaneOutage,
+            make_cluster(ETCD_ONLY, API_ONLY, API_ONLY, settings="", entry_node="n3"),
+            "n2 is the only API endpoint; n3 is the suite's way in",
+        ),
+        (
+            ControlPlaneOutage,
+            make_cluster(SERVER, SERVER, SERVER, stop_method=None),
+            "add `stop_method: killall` to test.yaml",
+        ),
+        (
+            VipFailover,
+            make_cluster(SERVER, settings=KEEPALIVED, parts="keepalived"),
+            "none can take the VIP",
+        ),
+        (
+            VipFailover,
+            make_cluster(
+                f"{SERVER}, ssh: {{address: 192.0.2.100}}",
+                SERVER,
+                SERVER,
+                settings=KEEPALIVED,
+                parts="keepalived",
+            ),
+            "way in is the VIP",
+        ),
+        (WorkerDrain, make_cluster(SERVER), "no agent to drain"),
+        (
+            WorkerDrain,
+            make_cluster(SERVER, AGENT, control_plane_taint=Taint("only", "us", "NoSchedule")),
+            "nowhere to go",
+        ),
+        (WorkerReboot, make_cluster(SERVER), "no agent to reboot"),
+        (WorkerReboot, make_cluster(SERVER, AGENT, entry_node="n2"), "n2 is the suite's way in"),
+        (
+            WorkerReboot,
+            make_cluster(SERVER, f"{SERVER}, ssh: {{via: n4}}", SERVER, AGENT, entry_node="n1"),
+            "reaches other nodes through n4",
+        ),
+    ],
+)
+def test_an_unsafe_drill_is_refused_before_any_change(drill_class, cluster, reason):
+    assert_refused(drill_class, make_context(cluster), reason)
+
+
+def test_a_reboot_is_refused_if_only_the_ssh_configuration_leads_through_the_node():
+    context = make_context(make_cluster(SERVER, AGENT))
+    context.list_hosts_behind = lambda name: ["n1"] if name == "n2" else []
+    assert_refused(WorkerReboot, context, "reaches n1 through n2")
+
+
+@pytest.mark.parametrize(
+    ("argv", "mode"),
+    [
+        ("systemctl --no-block restart rke2-server", StepMode.BLOCKING),
+        ("/usr/local/bin/rke2-killall.sh", StepMode.BLOCKING),
+        ("systemctl reboot", StepMode.DISCONNECTING),
+    ],
+)
+def test_a_custom_drill_cannot_take_down_the_only_server(argv, mode):
+    class CustomDrill(ControlPlaneOutage):
+        def prepare(self):
+            self.target = self.context.cluster.node("n1")
+            return self.target
+
+        def fault_steps(self):
+            return [Step("break it", self.target, argv, 1.0, mode)]
+
+    assert_refused(CustomDrill, make_context(make_cluster(SERVER)), "n1 is the only server")
+
+
+@pytest.mark.parametrize(
+    ("drill_class", "cluster", "step", "host"),
+    [
+        (ControlPlaneOutage, make_cluster(*[SERVER] * 5), "stop rke2-server", "n2"),
+        (
+            ControlPlaneOutage,
+            make_cluster(SERVER, SERVER, SERVER, settings="", entry_node="n2"),
+            "stop rke2-server",
+            "n3",
+        ),
+        (
+            ControlPlaneOutage,
+            make_cluster(*[ETCD_ONLY] * 3, API_ONLY, API_ONLY, entry_node="n4"),
+            "stop rke2-server",
+            "n5",
+        ),
+        (
+            ControlPlaneOutage,
+            make_cluster(*[ETCD_ONLY] * 3, API_ONLY, entry_node="n1"),
+            "stop rke2-server",
+            "n2",
+        ),
+        (WorkerReboot, make_cluster(SERVER, AGENT, AGENT, entry_node="n3"), "reboot", "n2"),
+        (WorkerDrain, make_cluster(ETCD_ONLY, API_ONLY, AGENT), "uncordon n3", "n2"),
+    ],
+)
+def test_a_drill_acts_on_a_safe_node(drill_class, cluster, step, host):
+    context = make_context(cluster)
+    plan(drill_class, context)
+    assert list_changes(context)[step] == host
+
+
+def test_the_health_conditions_leave_out_missing_parts_and_say_so():
+    context = make_context(make_cluster(SERVER, AGENT))
+    plan(WorkerReboot, context)
+    entries = context.planner.entries
+    notes = [entry.text for entry in entries if isinstance(entry, PlanNote)]
+    assert "left out of the health check: this cluster has no keepalived and no Cilium" in notes
+    assert "keepalived" not in str([entry for entry in entries if not isinstance(entry, PlanNote)])
+
+
+def test_operators_with_different_logins_and_cluster_names_use_the_same_lock():
+    commands = []
+    for user in ("first", "second"):
+        cluster = make_cluster(SERVER, settings=f"ssh: {{user: {user}}}", name=user)
+        client = PlanningClient(cluster)
+        DrillLocks(cluster, client, {"run": user}).lock()
+        commands.append(client.entries[0].requests[0].command)
+    assert commands[0] == commands[1]
+    assert "mkdir /var/lib/rke2-acceptance/lock" in commands[0]

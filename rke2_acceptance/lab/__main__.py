@@ -4,6 +4,7 @@ import argparse
 import asyncio
 import json
 import os
+import shlex
 import signal
 import sys
 from collections.abc import Sequence
@@ -12,10 +13,13 @@ from pathlib import Path
 from typing import NoReturn
 
 from rke2_acceptance.inventory.installation import COMMAND, find_scenario, get_reports_directory
+from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.lab.server import Lab, LabSettings, parse_rtt_seconds
+from rke2_acceptance.lab.ssh.client_files import SSH_CONFIG_FILE
 
 USAGE_EXIT_CODE = 4
 
@@ -39,8 +43,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         scenarios = tuple(load_scenario(find_scenario(path)) for path in options.scenario)
         phase = Phase.from_name(options.phase) if options.phase else None
         rtt = parse_rtt_seconds(options.rtt)
-        lab = Lab(LabSettings(Path(options.reports), scenarios, options.nodes, phase, rtt))
-    except (OSError, ValueError) as error:
+        cluster = load_inventory(Path(options.lab_inventory)) if options.lab_inventory else None
+        nodes = 6 if options.nodes is None else options.nodes
+        lab = Lab(LabSettings(Path(options.reports), scenarios, nodes, phase, rtt, cluster))
+    except (OSError, ValueError, InventoryError) as error:
         message = str(error)
         if isinstance(error, OSError) and error.filename:
             message = f"{error.filename}: {error.strerror}"
@@ -48,10 +54,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return USAGE_EXIT_CODE
     if options.command == "describe":
         _send_to_parent(inventory=str(lab.write_inventory_only().resolve()))
+    elif options.command == "serve":
+        asyncio.run(_serve_as_child_process(lab))
     else:
-        asyncio.run(
-            _serve_as_child_process(lab) if options.command == "serve" else _run_in_foreground(lab)
-        )
+        asyncio.run(_run_in_foreground(lab, control=options.control))
     return 0
 
 
@@ -71,7 +77,9 @@ def _build_parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--scenario", action="append", default=[], help="scenario file; repeatable")
     parser.add_argument("--rtt", default="0ms", help="round-trip time to add, as in 10ms")
-    parser.add_argument("--nodes", type=int, default=6, help="total number of nodes (default: 6)")
+    shape = parser.add_mutually_exclusive_group()
+    shape.add_argument("--nodes", type=int, help="total number of nodes (default: 6)")
+    shape.add_argument("--lab-inventory", metavar="PATH", help="simulate this inventory's cluster")
     parser.add_argument("--phase", help="last runbook phase to apply: 0 b c f6 e d d2 w f g")
     parser.add_argument(
         "--control",
@@ -100,46 +108,53 @@ async def _serve_as_child_process(lab: Lab) -> None:
 
 
 async def _handle_control_messages(lab: Lab) -> None:
-    """Apply each phase that the parent requests on stdin, and report the result."""
+    """Apply each phase or scenario that is requested on stdin, and report the result."""
     # Some kinds of stdin cannot be polled, so read it in a thread that is never joined.
     loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1)
     while line := await loop.run_in_executor(thread, sys.stdin.buffer.readline):
         # The parent must be told about any error.
         try:
-            phase = str(json.loads(line)["apply"])
-            # Health checks need a complete cluster. That phase is not saved, so a rehearsal in the
-            # same reports directory continues where it was.
-            checks = phase == "checks"
-            lab.apply_phase(Phase.G if checks else Phase.from_name(phase), persist=not checks)
+            _apply_control_message(lab, json.loads(line))
         except Exception as error:
             _send_to_parent(ok=False, error=f"{type(error).__name__}: {error}")
         else:
             _send_to_parent(ok=True)
 
 
-async def _run_in_foreground(lab: Lab) -> None:
+def _apply_control_message(lab: Lab, message: dict[str, str]) -> None:
+    """Act on `{"scenario": FILE}` or `{"apply": PHASE}`."""
+    if "scenario" in message:
+        lab.apply_scenario(load_scenario(find_scenario(message["scenario"])))
+        return
+    # Health checks need a complete cluster. That phase is not saved, so a rehearsal in the same
+    # reports directory continues where it was.
+    phase = str(message["apply"])
+    checks = phase == "checks"
+    lab.apply_phase(Phase.G if checks else Phase.from_name(phase), persist=not checks)
+
+
+async def _run_in_foreground(lab: Lab, *, control: bool) -> None:
     """Start the lab, print how to connect with OpenSSH, and run until Ctrl-C."""
     lab.apply_phase(Phase.C)
     stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     inventory = await lab.start()
-    print(f"lab: {len(lab.layout.nodes)} nodes, applied up to phase {lab.world.phase.value}")
+    state = f"applied up to phase {lab.world.phase.value}"
+    state = state if lab.layout.has(Part.RUNBOOK_SITE) else "running"
+    print(f"lab: {len(lab.layout.nodes)} nodes, {state}")
     for scenario in lab.settings.scenarios:
         print(f"scenario: {scenario.name} (faults: {', '.join(scenario.fault_names) or 'none'})")
-    options = (
-        f"-F none -i {lab.run_directory}/id_ed25519 -o IdentitiesOnly=yes -o "
-        f"StrictHostKeyChecking=yes "
-        f"-o UserKnownHostsFile={lab.run_directory}/known_hosts"
-    )
-    jump = f"{options} -p {lab.port} ubuntu@127.0.0.1"
-    print(f"{lab.layout.bastion.name}:\n  ssh {jump}")
-    for node in lab.layout.nodes:
-        print(f"{node.name}:")
-        print(f'  ssh {options} -o ProxyCommand="ssh -W %h:%p {jump}" ubuntu@{node.address}')
+    ssh_config = (lab.run_directory / SSH_CONFIG_FILE).resolve()
+    for machine in filter(None, (lab.layout.bastion, *lab.layout.nodes)):
+        print(f"{machine.name}:\n  ssh -F {shlex.quote(str(ssh_config))} {machine.name}")
+    print(f"ssh_config: {ssh_config}")
     print(f"every command is logged in {(lab.run_directory / 'commands.jsonl').resolve()}")
     print(f"inventory: {inventory.resolve()}\nPress Ctrl-C to stop the lab.", flush=True)
+    tasks = [asyncio.create_task(_handle_control_messages(lab))] if control else []
     await stop.wait()
+    for task in tasks:
+        task.cancel()
     await lab.stop()
     print("\nlab: ended")
 

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import timedelta
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.cluster.manager import ClusterManager
 from rke2_acceptance.lab.components.argocd import gitops
@@ -14,12 +15,13 @@ from rke2_acceptance.lab.components.health import proc, steady_state
 from rke2_acceptance.lab.components.nodes import node_heartbeat
 from rke2_acceptance.lab.components.nodes.servers import (
     AGENT_PROCESSES,
-    STATIC_POD_PROCESSES,
     UNIT_PROCESSES,
+    get_static_pod_processes,
 )
 from rke2_acceptance.lab.components.preconditions import proxmox
+from rke2_acceptance.lab.components.vip.election import KubeVipElection, VipElection
 from rke2_acceptance.lab.contents.populate import populate_cluster
-from rke2_acceptance.lab.model import journal, provision
+from rke2_acceptance.lab.model import configs, journal, provision
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host, SystemdUnit, VrrpSettings
 from rke2_acceptance.lab.model.layout import Layout, Machine
@@ -40,17 +42,18 @@ _AGENT_TEMPLATE = SystemdUnit(AGENT_UNIT, "Rancher Kubernetes Engine v2 (agent)"
 def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | None = None) -> World:
     """Return a healthy world at the given phase.
 
-    A `server_count` below three simulates a phase C that stopped halfway.
+    A `server_count` below the number of servers simulates a phase C that stopped halfway.
     """
-    machines = (*layout.machines, *layout.hypervisors)
-    hosts = {machine.name: _build_host(seed, machine) for machine in machines}
+    hosts = {machine.name: build_host(seed, machine) for machine in layout.all_machines}
     if server_count is None:
-        server_count = 3 if phase.has_reached(Phase.C) else 1 if phase.has_reached(Phase.B) else 0
+        is_complete = phase.has_reached(Phase.C)
+        server_count = len(layout.control_planes) if is_complete else int(phase is Phase.B)
     joined = [hosts[machine.name] for machine in layout.control_planes[:server_count]]
     agents = (
         [hosts[machine.name] for machine in layout.workers] if phase.has_reached(Phase.D) else []
     )
-    etcd = build_etcd_cluster(seed, "first", layout.control_planes[:server_count])
+    members = tuple(host.machine for host in joined if host.machine.has_etcd)
+    etcd = build_etcd_cluster(seed, "first", members)
     world = World(
         seed=seed,
         layout=layout,
@@ -60,6 +63,7 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
         objects=ObjectStore(),
         pki=Pki(seed),
         cluster=ClusterManager(),
+        election=KubeVipElection() if layout.has(Part.KUBE_VIP) else VipElection(),
         ceph_lan=CephLan.from_phase(phase),
         proxmox=proxmox.build_proxmox_state(seed, layout),
     )
@@ -71,7 +75,8 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
         host.units[AGENT_UNIT] = _AGENT_TEMPLATE.as_running(
             seed.created_at - timedelta(minutes=12), 2510
         )
-        host.units[SERVER_UNIT] = replace(_SERVER_TEMPLATE.as_stopped(), file_state="disabled")
+        if "server" in provision.list_installed_roles(host, "agent"):
+            host.units[SERVER_UNIT] = replace(_SERVER_TEMPLATE.as_stopped(), file_state="disabled")
         provision.provision_worker(world, host)
     if joined:
         populate_cluster(world, joined, agents)
@@ -86,9 +91,9 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
     return world
 
 
-def _build_host(seed: Seed, machine: Machine) -> Host:
+def build_host(seed: Seed, machine: Machine) -> Host:
     """Build a simulated Ubuntu host with its base files and running systemd units."""
-    machine_id = seed.derive_hex("machine-id", machine.name, digits=32)
+    machine_id = machine.machine_id or seed.derive_hex("machine-id", machine.name, digits=32)
     host = Host(machine, FileSystem(), machine_id, seed.derive_uuid("boot", machine.name))
     for unit in _UBUNTU_UNITS:
         host.units[unit.name] = unit.as_running(seed.created_at - timedelta(hours=2), unit.pid)
@@ -97,18 +102,22 @@ def _build_host(seed: Seed, machine: Machine) -> Host:
 
 
 def _join_server(world: World, host: Host, join_index: int) -> None:
-    """Install and start RKE2 and keepalived on a control-plane node."""
-    since = world.seed.created_at - timedelta(minutes=40 - 6 * join_index)
+    """Install and start RKE2 on a server, and keepalived if the cluster has it."""
+    layout, machine = world.layout, host.machine
+    since = world.seed.created_at - timedelta(minutes=40 - 6 * min(join_index, 4))
     started = since + timedelta(seconds=48)
-    host.processes |= UNIT_PROCESSES | STATIC_POD_PROCESSES
-    host.vrrp = VrrpSettings(host.machine.priority or 0)
-    host.units[KEEPALIVED_UNIT] = _KEEPALIVED_TEMPLATE.as_running(since, 2301)
+    host.processes |= UNIT_PROCESSES | get_static_pod_processes(host)
+    host.certificate_names = layout.list_certificate_names(machine)
+    if layout.has(Part.KEEPALIVED) and machine.has_api_server:
+        host.vrrp = VrrpSettings(configs.get_vrrp_priority(layout, machine))
+        host.units[KEEPALIVED_UNIT] = _KEEPALIVED_TEMPLATE.as_running(since, 2301)
+        provision.provision_keepalived(world, host)
     host.units[SERVER_UNIT] = _SERVER_TEMPLATE.as_running(started, 2877)
-    # The tarball installs both units on every node, but only one is ever started.
-    host.units[AGENT_UNIT] = replace(_AGENT_TEMPLATE.as_stopped(), file_state="disabled")
-    provision.provision_control_plane(world, host, bootstrap=join_index == 0)
+    if "agent" in provision.list_installed_roles(host, "server"):
+        host.units[AGENT_UNIT] = replace(_AGENT_TEMPLATE.as_stopped(), file_state="disabled")
+    provision.provision_control_plane(world, host)
     # rke2-server creates this directory when it first starts.
-    host.files.update_entry(f"{provision.RKE2_DATA_DIR}/server", created=started.timestamp())
+    host.files.update_entry(f"{host.data_dir}/server", created=started.timestamp())
     for member in world.etcd[0].members:
         if member.node == host.name:
             databases.create_database(host, world.etcd[0], member)

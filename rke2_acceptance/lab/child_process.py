@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _START_TIMEOUT_SECONDS = 30.0
 _CONTROL_TIMEOUT_SECONDS = 10.0
 _STOP_TIMEOUT_SECONDS = 5.0
-_PATH_OPTIONS = ("--reports", "--scenario")
+_PATH_OPTIONS = ("--reports", "--scenario", "--lab-inventory")
 
 
 class LabProcessError(Exception):
@@ -50,7 +50,7 @@ class LabProcess:
                 )
             except LabProcessError as error:
                 _stop_process(process)
-                raise LabProcessError(_read_last_error_line(stderr_file) or str(error)) from None
+                raise LabProcessError(_read_error(stderr_file) or str(error)) from None
 
     @staticmethod
     def write_inventory_only(arguments: Sequence[str]) -> Path:
@@ -59,20 +59,28 @@ class LabProcess:
             process = _spawn_lab(["describe", *arguments], stderr_file)
             output, _ = process.communicate()
             if process.returncode != 0:
-                raise LabProcessError(_read_last_error_line(stderr_file) or "the process exited")
+                raise LabProcessError(_read_error(stderr_file) or "the process exited")
         return Path(json.loads(output)["inventory"])
 
     def apply_phase(self, phase: str) -> None:
         """Tell the lab to advance the cluster to a phase, and wait until it has."""
+        self._send({"apply": phase}, f"phase {phase}")
+
+    def apply_scenario(self, path: Path) -> None:
+        """Tell the lab to inject a scenario's faults, and wait until it has."""
+        self._send({"scenario": str(path.absolute())}, f"the scenario {path}")
+
+    def _send(self, message: dict[str, str], description: str) -> None:
+        """Send a control message, and raise `LabProcessError` unless the lab confirms it."""
         assert self.process.stdin is not None
         try:
-            self.process.stdin.write(json.dumps({"apply": phase}).encode() + b"\n")
+            self.process.stdin.write(json.dumps(message).encode() + b"\n")
             self.process.stdin.flush()
         except (OSError, ValueError):
             raise LabProcessError("the lab has exited; start the run again") from None
         reply = _read_message(self.process, _CONTROL_TIMEOUT_SECONDS)
         if not reply.get("ok"):
-            raise LabProcessError(f"the lab could not apply phase {phase}: {reply.get('error')}")
+            raise LabProcessError(f"the lab could not apply {description}: {reply.get('error')}")
 
     def stop(self) -> None:
         """Stop the lab and wait for it to exit."""
@@ -124,8 +132,9 @@ def _stop_process(process: subprocess.Popen[bytes]) -> None:
         process.stdout.close()
 
 
-def _read_last_error_line(stderr_file: IO[bytes]) -> str:
-    """Return the last line of the captured stderr without its `lab: ` prefix."""
+def _read_error(stderr_file: IO[bytes]) -> str:
+    """Return the lab's error message from its stderr, or else the last line of a traceback."""
     stderr_file.seek(0)
     text = stderr_file.read().decode(errors="replace").strip()
-    return text.splitlines()[-1].removeprefix("lab: ") if text else ""
+    _, found, message = f"\n{text}".partition("\nlab: ")
+    return message if found else text.rpartition("\n")[2]

@@ -1,21 +1,51 @@
-"""Writes the files that pytest needs to connect to the lab: inventory, known_hosts and key."""
+"""Writes the files that pytest needs to connect to the lab: the inventory and the SSH files.
 
+The inventory is built key by key, so that no key file, alias or path of a simulated inventory can
+reach the suite.
+"""
+
+from collections.abc import Mapping
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 import yaml
 
+from rke2_acceptance.inventory.cluster import Cluster, Node
+from rke2_acceptance.inventory.parts import LISTED_PARTS, Part
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
 from rke2_acceptance.lab.components.ceph import storage, tofu_plan
 from rke2_acceptance.lab.components.preconditions import checkouts, proxmox, workstation
 from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERSIONS
-from rke2_acceptance.lab.model import layout
-from rke2_acceptance.lab.model.layout import Machine, MachineRole
-from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.model.layout import (
+    CEPH_CSI_VERSION,
+    CILIUM_VERSION,
+    ETCD_VERSION,
+    Layout,
+    Machine,
+)
+from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, World
+from rke2_acceptance.lab.ssh.client_files import (
+    KEY_FILE,
+    KNOWN_HOSTS_FILE,
+    SSH_CONFIG_FILE,
+    format_known_hosts,
+    format_ssh_config,
+    get_ssh_target,
+)
 from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
 
+_CLIENT_FILES = {"key": KEY_FILE, "known_hosts": KNOWN_HOSTS_FILE}
+_IMAGES = {
+    "dns_check": "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7",
+    "sched_check": "registry.k8s.io/e2e-test-images/busybox:1.36.1-1",
+    "dns_utils": "busybox:1.36",
+    "netpol_web": "nginx:1.27",
+    "netpol_probe": "busybox:1.36",
+    "ceph_writer": "nginx:alpine",
+}
 # Limits in seconds, scaled to the lab: commands respond immediately unless a fault delays them, a
 # drill takes seconds, and its undo timer must not fire when the drill succeeds.
 _RESPONSE_TIMEOUT_NAMES = ("connect", "command", "etcd", "kubectl", "ping")
@@ -60,156 +90,193 @@ _SCENARIO_LIMIT_SECONDS = (
 
 
 def write_inventory_files(
-    world: World, folder: Path, port: int, *, has_scenario: bool, rtt: float
+    world: World, source: Cluster | None, folder: Path, port: int, *, has_scenario: bool, rtt: float
 ) -> Path:
-    """Write the inventory, known_hosts and SSH keys, and return the inventory's path."""
+    """Write the inventory and the SSH files, and return the inventory's path.
+
+    `source` is the inventory that the lab simulates, or None for the default lab.
+    """
     secret, public = derive_ssh_key_pair(world.seed)
-    write_private_file(folder / "id_ed25519", secret.decode())
-    write_private_file(folder / "id_ed25519.pub", f"{public} operator@lab\n")
-    write_private_file(folder / "known_hosts", _format_known_hosts(world, port))
+    write_private_file(folder / KEY_FILE, secret.decode())
+    write_private_file(folder / f"{KEY_FILE}.pub", f"{public} operator@lab\n")
+    write_private_file(folder / KNOWN_HOSTS_FILE, format_known_hosts(world, port))
+    write_private_file(folder / SSH_CONFIG_FILE, format_ssh_config(world, folder, port))
     rows = (*_LIMIT_SECONDS, *(_SCENARIO_LIMIT_SECONDS if has_scenario else ()))
     # Allow for the round-trip time, so that latency alone does not cause a timeout.
     limits = {name: round(seconds + 20 * rtt, 6) for seconds, names in rows for name in names}
     limits |= {name: seconds for seconds, names in _INTERVAL_SECONDS for name in names}
-    document = _build_inventory(world, port) | {"limits": limits | world.limits}
+    # Only these two tables are copied as they are, because they name no host and no file.
+    original = yaml.safe_load(source.source.read_bytes()) if source else {}
+    health = original.get("health") or {}
+    health["accept"] = [*(health.get("accept") or ()), *world.faults.waivers]
+    document = _build_inventory(world, source, port) | _build_part_tables(world)
+    document |= {"health": health, "limits": (original.get("limits") or {}) | limits | world.limits}
     text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
     return write_private_file(folder / "inventory.yaml", text)
 
 
-def _build_inventory(world: World, port: int) -> dict[str, Any]:
-    """Build the inventory document that describes the simulated cluster."""
-    bastion, gateway = world.layout.bastion, world.layout.gateway
-    accessible_hypervisors = [
-        hypervisor
-        for hypervisor in world.layout.hypervisors
-        if hypervisor.name not in world.proxmox.nodes_without_access
-    ]
-    return {
-        "name": "lab",
+def _build_inventory(world: World, source: Cluster | None, port: int) -> dict[str, Any]:
+    """Build the part of the inventory that describes the machines and how they are reached."""
+    layout = world.layout
+    bastion, gateway, label, taint = (
+        layout.bastion,
+        layout.gateway,
+        layout.worker_label,
+        layout.server_taint,
+    )
+    document = {
+        "name": layout.name,
         "rehearsal": True,
-        "stop_method": "killall",
-        "versions": {
-            "rke2": layout.RKE2_VERSION,
-            "etcd": layout.ETCD_VERSION,
-            "cilium": layout.CILIUM_VERSION,
-            "ceph-csi-rbd": layout.CEPH_CSI_VERSION,
-            "kubernetes": layout.RKE2_VERSION.partition("+")[0],
-            **TOOL_VERSIONS,
-            "argocd": ARGOCD_VERSION,
-        },
-        "bastion": {
-            "name": bastion.name,
-            "address": "127.0.0.1",
-            "port": port,
-            "user": layout.SSH_USER,
-            "lan_address": bastion.address,
-            "key": "id_ed25519",
-            "known_hosts": "known_hosts",
-            **_build_vm_fields(bastion),
-        },
-        "nodes": [_build_node_entry(machine) for machine in world.layout.nodes],
-        "gateway": {"name": gateway.name, "address": gateway.address, **_build_vm_fields(gateway)},
-        "network": {
-            "vip": f"{layout.VIP}/{layout.VIP_PREFIX_LENGTH}",
-            "node_lan": layout.NODE_LAN_CIDR,
-            "pods": layout.POD_CIDR,
-            "services": layout.SERVICE_CIDR,
-            "ceph": str(ceph_lan.CEPH_NETWORK),
-            "tls_san": list(layout.TLS_SAN),
-            "api_port": 6443,
-            "supervisor_port": 9345,
-        },
-        "keepalived": {
-            "vrid": 51,
-            "interface": "eth0",
-            "advert_int": 1,
-            "script": "/etc/keepalived/check_rke2_api.sh",
-            "script_interval": 2,
-            "fall": 3,
-            "rise": 2,
-        },
-        "worker_label": "wetopi.io/role=platform",
-        "control_plane_taint": "node-role.kubernetes.io/control-plane=true:NoSchedule",
-        "controller": {
+        "stop_method": (source.stop_method and str(source.stop_method)) if source else "killall",
+        "versions": _build_versions(layout, source),
+        "bastion": bastion and _build_bastion_entry(layout, bastion, port),
+        "nodes": [_build_node_entry(machine) for machine in layout.nodes],
+        "gateway": gateway
+        and {"name": gateway.name, "address": gateway.address, **_build_vm_fields(gateway)},
+        "network": _build_network(layout, source),
+        "keepalived": layout.keepalived and asdict(layout.keepalived),
+        "worker_label": label and "=".join(label),
+        "control_plane_taint": taint and "{}={}:{}".format(*taint),
+        "operations": dict(layout.operations),
+    }
+    if source:
+        jump = [_build_login(layout, machine, port) for machine in layout.jump_hosts]
+        disabled = sorted(part.value for part in source.disabled)
+        document |= {
+            "parts": sorted(part.value for part in layout.parts & LISTED_PARTS),
+            "admin_node": layout.entry_node,
+            "ssh": _drop_empty({**_CLIENT_FILES, "jump": jump}),
+            "rke2": _drop_empty({"profile": layout.cis_profile and "cis", "disabled": disabled}),
+            "nodes": [
+                _build_node_entry(machine) | _build_node_details(layout, machine, node)
+                for machine, node in zip(layout.nodes, source.nodes, strict=True)
+            ],
+        }
+    return _drop_empty(document)
+
+
+def _build_versions(layout: Layout, source: Cluster | None) -> dict[str, str]:
+    """Return the versions that the lab runs, of the components for which the file states one."""
+    versions = {
+        "rke2": layout.rke2_version,
+        "etcd": ETCD_VERSION,
+        "cilium": CILIUM_VERSION,
+        "ceph-csi-rbd": CEPH_CSI_VERSION,
+        "kubernetes": layout.rke2_version.partition("+")[0],
+        **TOOL_VERSIONS,
+        "argocd": ARGOCD_VERSION,
+    }
+    if source is None or layout.has(Part.RUNBOOK_SITE):
+        return versions
+    return {name: version for name, version in versions.items() if name in source.versions}
+
+
+def _build_network(layout: Layout, source: Cluster | None) -> dict[str, Any]:
+    """Build the inventory's `network` table."""
+    vip = source.network.vip if source else layout.vip
+    network = {
+        "vip": vip and f"{vip}/{layout.vip_prefix_length}",
+        "node_lan": layout.node_lan,
+        "pods": ",".join(filter(None, (layout.pod_cidr, layout.pod_cidr_v6))),
+        "services": ",".join(filter(None, (layout.service_cidr, layout.service_cidr_v6))),
+        "ceph": layout.has(Part.CEPH) and layout.gateway and str(ceph_lan.CEPH_NETWORK),
+        "tls_san": list(map(str, source.network.tls_san if source else layout.tls_san)),
+        "api_port": API_PORT,
+        "supervisor_port": SUPERVISOR_PORT,
+    }
+    if source:
+        endpoint = layout.endpoint and str(layout.endpoint)
+        network |= {"endpoint": endpoint, "cni": layout.cni.value, "domain": layout.domain}
+    return _drop_empty(network)
+
+
+def _build_part_tables(world: World) -> dict[str, Any]:
+    """Build the tables for the site, Ceph, Argo CD and Proxmox, which have the lab's own values."""
+    layout = world.layout
+    tables: dict[str, Any] = {}
+    names = {}
+    if layout.has(Part.RUNBOOK_SITE):
+        infrastructure = checkouts.build_infrastructure_history(layout)
+        names["etcd_snapshot"] = "pre-addons-fase6"
+        tables["controller"] = {
             "infrastructure": workstation.INFRASTRUCTURE_DIR,
             "docs": workstation.DOCS_DIR,
             "ansible_playbook": workstation.ANSIBLE_PLAYBOOK_PATH,
             "node_token": workstation.NODE_TOKEN_PATH,
             "hosts_json": workstation.HOSTS_JSON_PATH,
             "tmp": workstation.TMP_DIR,
-        },
-        "commits": {
-            "infrastructure": checkouts.build_infrastructure_history().required_commit[:12],
+        }
+        tables["commits"] = {
+            "infrastructure": infrastructure.required_commit[:12],
             "docs": checkouts.build_docs_history().required_commit[:12],
-        },
-        "operations": {
-            "infrastructure": "~/wetopi-infrastructure",
-            "ansible_playbook": "~/wetopi-infrastructure/.venv/bin/ansible-playbook",
-            "hosts_json": "~/wetopi-infrastructure/ansible/inventories/prod/hosts.json",
-            "bin": "~/bin",
-            "kubeconfig": "~/secrets/rke2-admin-kubeconfig",
-            "snapshots": "~/rke2-snapshots",
-        },
-        "images": {
-            "dns_check": "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7",
-            "sched_check": "registry.k8s.io/e2e-test-images/busybox:1.36.1-1",
-            "dns_utils": "busybox:1.36",
-            "netpol_web": "nginx:1.27",
-            "netpol_probe": "busybox:1.36",
-            "ceph_writer": "nginx:alpine",
-        },
-        "names": {
-            "proxmox_snapshot": proxmox.SNAPSHOT_NAME,
-            "etcd_snapshot": "pre-addons-fase6",
-            "ceph_secret": storage.CSI_SECRET[1],
-            "rbd_host": bastion.name,
-            **gitops.INVENTORY_VALUES,
-        },
-        "ceph": {
+        }
+        tables["images"] = _IMAGES
+        tables["group_vars"] = checkouts.GROUP_VAR_NAMES
+    if layout.has(Part.PROXMOX):
+        names["proxmox_snapshot"] = proxmox.SNAPSHOT_NAME
+        tables["proxmox"] = {
+            hypervisor.name: {"address": hypervisor.address, "user": hypervisor.user}
+            for hypervisor in layout.hypervisors
+            if hypervisor.name not in world.proxmox.nodes_without_access
+        }
+    if layout.has(Part.CEPH):
+        names |= {"ceph_secret": storage.CSI_SECRET[1], "rbd_host": layout.admin_host.name}
+    if layout.has(Part.CEPH) and layout.gateway:
+        tables["ceph"] = {
             "monitors": [ceph_lan.MONITOR_ADDRESS],
             "ports": [*ceph_lan.MONITOR_PORTS],
             "gateway_interface": ceph_lan.CEPH_INTERFACE,
             "pool": storage.CEPH_POOL,
             "storage_class": storage.STORAGE_CLASS,
-        },
-        "tofu": tofu_plan.INVENTORY_VALUES,
-        **(
-            {
-                "proxmox": {
-                    hypervisor.name: {"address": hypervisor.address}
-                    for hypervisor in accessible_hypervisors
-                }
-            }
-            if accessible_hypervisors
-            else {}
-        ),
-        "group_vars": checkouts.GROUP_VAR_NAMES,
-        "health": {"accept": world.faults.waivers},
-    }
+        }
+        tables["tofu"] = layout.has(Part.RUNBOOK_SITE) and tofu_plan.INVENTORY_VALUES
+    if layout.has(Part.ARGOCD):
+        names |= gitops.INVENTORY_VALUES
+    return _drop_empty(tables | {"names": names})
+
+
+def _build_login(layout: Layout, machine: Machine, front_door_port: int) -> dict[str, Any]:
+    """Return the address, port and user with which the suite logs in to the machine."""
+    address, port = get_ssh_target(layout, machine, front_door_port)
+    return {"address": address, "port": port, "user": machine.user}
+
+
+def _build_bastion_entry(layout: Layout, bastion: Machine, port: int) -> dict[str, Any]:
+    """Build the inventory entry for the bastion."""
+    entry = {"name": bastion.name, **_build_login(layout, bastion, port), **_CLIENT_FILES}
+    return entry | {"lan_address": bastion.address, **_build_vm_fields(bastion)}
 
 
 def _build_node_entry(machine: Machine) -> dict[str, Any]:
     """Build the inventory entry for one control-plane or worker node."""
-    role = "control-plane" if machine.role is MachineRole.CONTROL_PLANE else "worker"
-    node: dict[str, Any] = {"name": machine.name, "address": machine.address, "role": role}
-    if machine.priority is not None:
-        node["vip_priority"] = machine.priority
-    return node | _build_vm_fields(machine)
+    node = {"name": machine.name, "address": machine.address, "role": machine.role.value}
+    return _drop_empty(node | {"vip_priority": machine.priority}) | _build_vm_fields(machine)
+
+
+def _build_node_details(layout: Layout, machine: Machine, node: Node) -> dict[str, Any]:
+    """Return the keys of a node that the default lab does not need. An alias is left behind."""
+    # A node that the file reaches directly is behind the bastion if that is the front door.
+    via = machine.via or (layout.bastion and layout.bastion.name)
+    login = {"address": machine.ssh_address, "port": machine.port, "user": machine.user, "via": via}
+    details = {
+        "address": str(node.address),
+        "other_addresses": list(map(str, node.other_addresses)),
+        "machine_id": node.machine_id,
+        "ssh": _drop_empty(login) | {"sudo": machine.sudo},
+        "rke2": node.paths and asdict(node.paths),
+    }
+    roles = {"etcd": node.has_etcd, "api_server": node.has_api_server}
+    return _drop_empty(details) | {role: False for role, is_on in roles.items() if not is_on}
 
 
 def _build_vm_fields(machine: Machine) -> dict[str, Any]:
-    """Return the inventory fields for the machine's Proxmox node and VM ID."""
-    return {"proxmox_node": machine.proxmox_node, "vm_id": machine.vm_id}
+    """Return the inventory fields for the machine's Proxmox node and VM ID, if it has them."""
+    return {"proxmox_node": machine.proxmox_node, "vm_id": machine.vm_id} if machine.vm_id else {}
 
 
-def _format_known_hosts(world: World, port: int) -> str:
-    """Return the text of an SSH known_hosts file for the simulated hosts."""
-    return "".join(
-        (f"[127.0.0.1]:{port}," if host is world.bastion else "")
-        + f"{host.machine.address} {derive_ssh_key_pair(world.seed, host.name)[1]}\n"
-        for host in world.hosts.values()
-        if host.key_known
-    )
+def _drop_empty(table: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the table without the keys that have no value. An empty list of parts is a value."""
+    return {key: value for key, value in table.items() if value or key == "parts"}
 
 
 def write_private_file(path: Path, text: str) -> Path:

@@ -1,5 +1,7 @@
 """The `--lab` option, which starts the embedded lab and applies phases as an operator would."""
 
+import os
+
 import pytest
 
 from rke2_acceptance.lab.child_process import LabProcess
@@ -28,20 +30,27 @@ def pytest_configure(config: pytest.Config) -> None:
 
     arguments = [
         f"--reports={option.reports}",
-        f"--nodes={6 if option.lab_nodes is None else option.lab_nodes}",
         f"--rtt={option.lab_rtt or '0ms'}",
         *(f"--scenario={path}" for path in option.scenario),
     ]
+    if option.lab_inventory is not None and option.lab_nodes is not None:
+        raise pytest.UsageError("--lab-nodes cannot be combined with --lab-inventory")
+    if option.lab_nodes is not None:
+        arguments.append(f"--nodes={option.lab_nodes}")
+    if option.lab_inventory:
+        arguments.append(f"--lab-inventory={os.path.expanduser(option.lab_inventory)}")  # noqa: PTH111 it never raises
     try:
         if option.plan:
             # --plan connects to nothing, so it needs only the inventory.
-            option.inventory = str(LabProcess.write_inventory_only(arguments))
-            return
-        child = LabProcess.start(arguments)
+            inventory = LabProcess.write_inventory_only(arguments)
+        else:
+            config.stash[_LAB_PROCESS_KEY] = LabProcess.start(arguments)
+            inventory = config.stash[_LAB_PROCESS_KEY].inventory
     except LabProcessError as error:
         pytest.exit(f"the lab did not start: {error}", returncode=_USAGE_EXIT_CODE)
-    config.stash[_LAB_PROCESS_KEY] = child
-    option.inventory = str(child.inventory)
+    option.inventory = str(inventory)
+    # Whatever `--ssh` names, this file leads to the lab and nowhere else.
+    option.ssh_config = str(inventory.with_name("ssh_config"))
 
 
 # pytest looks for implementations only under names that begin with `pytest_`; `specname` says

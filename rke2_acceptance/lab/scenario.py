@@ -84,7 +84,7 @@ def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:
     for key, verdict in located.as_mapping().items():
         check = find_check(key)
         gate = check.id if check else key
-        if not check and not re.fullmatch(r"(P\d|[A-Z0-9]+[.-][\w.-]+)(\[[\w-]+\])?", gate):
+        if not check and not re.fullmatch(r"(P\d|[A-Z0-9]+[.-][\w.-]+)(\[[\w.-]+\])?", gate):
             raise verdict.build_error(
                 f"`{gate}` is not a gate such as C.1 or C.3[rke-cp01], or a health check"
             )

@@ -12,16 +12,19 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from rke2_acceptance.inventory.cluster import Cluster
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.tls_server import ApiTlsServer
 from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.components.preconditions import workstation
-from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.from_cluster import build_layout
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import SSH_PORT, World
 from rke2_acceptance.lab.scenario import Scenario
+from rke2_acceptance.lab.ssh.client_files import KNOWN_HOSTS_FILE, format_known_hosts
 from rke2_acceptance.lab.ssh.servers import SshServers
 
 # How many directories of finished labs are kept as evidence.
@@ -30,13 +33,17 @@ _MAX_RETAINED_RUNS = 20
 
 @dataclass(frozen=True, slots=True)
 class LabSettings:
-    """The options of a lab. Without a `phase`, it resumes at the last one applied in `reports`."""
+    """The options of a lab. Without a `phase`, it resumes at the last one applied in `reports`.
+
+    Without a `cluster` it simulates the runbook's, with this many `nodes`.
+    """
 
     reports: Path
     scenarios: tuple[Scenario, ...] = ()
     nodes: int = 6
     phase: Phase | None = None
     rtt: float = 0.0
+    cluster: Cluster | None = None
 
 
 class Lab:
@@ -44,15 +51,20 @@ class Lab:
 
     def __init__(self, settings: LabSettings) -> None:
         self.settings = settings
-        self.state_directory = settings.reports / ".lab"
+        cluster = settings.cluster
+        self.layout = build_layout(cluster) if cluster else Layout.from_node_count(settings.nodes)
+        # Each simulated cluster has its own identity and its own progress in the runbook.
+        self.state_directory = settings.reports / f".{self.layout.name}"
         self.state_directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.state_directory.chmod(0o700)
         self.seed = Seed.load_or_create(self.state_directory)
-        self.layout = Layout.from_node_count(settings.nodes)
         self.run_directory = self._create_run_directory()
         self._fixed_phase = next(
             (scenario.phase for scenario in settings.scenarios if scenario.phase), settings.phase
         )
+        if not self.layout.has(Part.RUNBOOK_SITE):
+            # The cluster has never had the runbook's bring-up, so it is always complete.
+            self._fixed_phase = Phase.G
         self.world = self._build_world(self._fixed_phase or self._read_applied_phase())
         self.port = 0
         self._ssh_servers: SshServers | None = None
@@ -79,9 +91,11 @@ class Lab:
         """Write the workstation's files and the inventory, and return the inventory's path."""
         scenarios, rtt = self.settings.scenarios, self.settings.rtt
         files = (file for scenario in scenarios for file in scenario.files)
-        workstation.create_workstation(self.run_directory, self.world, port, files)
+        world, cluster, directory = self.world, self.settings.cluster, self.run_directory
+        if self.layout.has(Part.RUNBOOK_SITE):
+            workstation.create_workstation(directory, world, port, files)
         return inventory.write_inventory_files(
-            self.world, self.run_directory, port, has_scenario=bool(scenarios), rtt=rtt
+            world, cluster, directory, port, has_scenario=bool(scenarios), rtt=rtt
         )
 
     async def stop(self) -> None:
@@ -110,8 +124,17 @@ class Lab:
             self.world.phase = applied
         elif applied is not self.world.phase:
             world = self._build_world(applied)
-            world.bastion.files.copy_missing_from(self.world.bastion.files, layout.SSH_USER_HOME)
+            world.bastion.files.copy_missing_from(
+                self.world.bastion.files, self.layout.admin_host.home
+            )
             self._activate_world(world)
+
+    def apply_scenario(self, scenario: Scenario) -> None:
+        """Inject a scenario's faults into the running cluster, and update known_hosts."""
+        scenario.apply(self.world)
+        self.world.timeline.notify_watchers()
+        known_hosts = format_known_hosts(self.world, self.port)
+        inventory.write_private_file(self.run_directory / KNOWN_HOSTS_FILE, known_hosts)
 
     def reset_world(self) -> None:
         """Rebuild the simulated cluster in its current phase, as if it was repaired by hand."""

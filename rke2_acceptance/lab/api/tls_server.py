@@ -21,7 +21,6 @@ from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity, parse_client_identity
 from rke2_acceptance.lab.model.world import WorldProvider
 from rke2_acceptance.lab.shell.interpreter import Shell
-from rke2_acceptance.lab.tools.curl import list_default_certificate_names
 
 # X509_V_FLAG_NO_CHECK_TIME. kube-apiserver accepts any client certificate in the handshake and
 # responds 401 to an expired one, whereas OpenSSL would abort the handshake.
@@ -168,7 +167,7 @@ class ApiTlsServer:
         """Return a cached TLS context that has the host's API server certificate."""
         world = self._world_provider.world
         host = world.hosts[host_name]
-        names = host.certificate_names or list_default_certificate_names(host)
+        names = host.certificate_names
         key = (host_name, names, host.has_foreign_certificate)
         if key not in self._contexts:
             certificate = world.pki.issue_serving_certificate(

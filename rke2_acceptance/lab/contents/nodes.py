@@ -5,6 +5,7 @@ from datetime import datetime
 
 from rke2_acceptance.lab.api import builders
 from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.model.configs import get_rke2_settings
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Layout, Machine, MachineRole
 from rke2_acceptance.lab.model.world import World
@@ -127,22 +128,11 @@ def _build_annotations(
     return annotations
 
 
-def _get_rke2_settings(layout: Layout, machine: Machine) -> dict[str, object]:
-    """Return the machine's RKE2 settings other than the token."""
-    settings: dict[str, object] = {}
-    if machine is not layout.control_planes[0]:
-        settings["server"] = f"https://{layout.join_endpoint}"
-    if machine.role is MachineRole.CONTROL_PLANE:
-        settings |= {"tls-san": layout.tls_san, "cluster-cidr": layout.pod_cidr}
-        settings |= {"service-cidr": layout.service_cidr, "cni": "none"}
-    return settings
-
-
 def _format_node_args(layout: Layout, machine: Machine) -> str:
     """Return the machine's RKE2 settings as the JSON list of flags that RKE2 publishes."""
     role = "server" if machine.role is MachineRole.CONTROL_PLANE else "agent"
     arguments = [role, "--token", "********"]
-    for key, setting in _get_rke2_settings(layout, machine).items():
+    for key, setting in get_rke2_settings(layout, machine).items():
         for value in setting if isinstance(setting, list | tuple) else [setting]:
             arguments += [f"--{key}", json.dumps(value) if isinstance(value, bool) else str(value)]
     return json.dumps(arguments, separators=(",", ":"))

@@ -1,6 +1,5 @@
 """Faults in access to hosts: SSH, sudo, missing commands and clock skew."""
 
-from rke2_acceptance.lab.components.preconditions import bastion as operations
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
 from rke2_acceptance.lab.model.host import LinkState, SshdState
 from rke2_acceptance.lab.model.world import World
@@ -16,9 +15,9 @@ def _register_host_fault(name: str, summary: str, **attributes: object) -> None:
 
 
 _register_host_fault(
-    "ssh-silent", "the host's port 22 accepts connections but never responds", ssh=SshdState.SILENT
+    "ssh-silent", "the host's SSH port accepts connections but never responds", ssh=SshdState.SILENT
 )
-_register_host_fault("ssh-refused", "nothing listens on the host's port 22", ssh=SshdState.REFUSED)
+_register_host_fault("ssh-refused", "nothing listens on the host's SSH port", ssh=SshdState.REFUSED)
 _register_host_fault(
     "ssh-auth-denied", "the host rejects the operator's SSH key", ssh=SshdState.NO_KEY_ACCEPTED
 )
@@ -31,7 +30,7 @@ _register_host_fault(
 )
 _register_host_fault("host-key-unknown", "known_hosts has no key of the host", key_known=False)
 _register_host_fault(
-    "sudo-denied", "ubuntu may not use sudo without a password on the host", sudo=False
+    "sudo-denied", "the user may not use sudo without a password on the host", sudo=False
 )
 
 
@@ -52,13 +51,7 @@ def bastion_down(world: World) -> None:
 def tool_missing(world: World, host: str, tool: str) -> None:
     """Remove a command from the host, so that it exits with status 127, or 1 under sudo."""
     files = require_host(world, host).files
-    directories = ["/usr/bin", "/usr/sbin", "/var/lib/rancher/rke2/bin", "/usr/local/bin"]
-    directories += [operations.BIN_DIR, operations.ANSIBLE_PLAYBOOK_PATH.rpartition("/")[0]]
-    paths = [
-        f"{directory}/{tool}"
-        for directory in directories
-        if tool in files.list_directory(directory)
-    ]
+    paths = [path for path in files.walk("/") if path.endswith((f"/bin/{tool}", f"/sbin/{tool}"))]
     if not paths and world.etcd:
         raise FaultError(f"the lab's {host} never had `{tool}`")
     for path in paths:

@@ -8,11 +8,9 @@ from typing import Any
 from rke2_acceptance.lab.api.responses import ApiResponse
 from rke2_acceptance.lab.api.rules import ApiFaultRule
 from rke2_acceptance.lab.faults.registry import FaultError, compile_command_pattern, fault
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.world import World
 
 _OBJECT_REQUEST_PATTERN = "/apis?/"
-_BASTION_KUBECONFIG_PATH = f"{layout.SSH_USER_HOME}/secrets/rke2-admin-kubeconfig"
 
 
 def _add_api_rule(world: World, request: str, **rule_fields: Any) -> None:
@@ -79,8 +77,8 @@ def ops_kubeconfig_mode(world: World, mode: str = "644") -> None:
     """Set the mode of the bastion's kubeconfig, by default to a world-readable one."""
     if not re.fullmatch("[0-7]{3,4}", mode):
         raise FaultError(f"`mode` is octal digits such as 644, not `{mode}`")
-    if world.bastion.files.exists(_BASTION_KUBECONFIG_PATH):
-        world.bastion.files.update_entry(_BASTION_KUBECONFIG_PATH, mode=int(mode, 8))
+    if world.bastion.files.exists(_require_kubeconfig_path(world)):
+        world.bastion.files.update_entry(_require_kubeconfig_path(world), mode=int(mode, 8))
 
 
 @fault("ops-kubeconfig-server", "the kubeconfig on ops01 points to this URL")
@@ -107,16 +105,23 @@ def ops_kubeconfig_expired(world: World) -> None:
 @fault("ops-kubeconfig-missing", "there is no kubeconfig on ops01")
 def ops_kubeconfig_missing(world: World) -> None:
     """Remove the kubeconfig from the bastion."""
-    world.bastion.files.remove(_BASTION_KUBECONFIG_PATH)
+    world.bastion.files.remove(_require_kubeconfig_path(world))
+
+
+def _require_kubeconfig_path(world: World) -> str:
+    """Return the path of the admin host's kubeconfig, or raise `FaultError` if it has none."""
+    if path := world.layout.get_operations_path("kubeconfig"):
+        return path
+    raise FaultError("this fault needs `operations.kubeconfig`, which the inventory does not have")
 
 
 def _rewrite_kubeconfig(world: World, **fields: str) -> None:
     """Replace fields in the bastion's kubeconfig, if it exists."""
     files = world.bastion.files
-    if not files.exists(_BASTION_KUBECONFIG_PATH):
+    if not files.exists(_require_kubeconfig_path(world)):
         # The kubeconfig is not copied to the bastion until phase E.
         return
-    text = files.read(_BASTION_KUBECONFIG_PATH).decode()
+    text = files.read(_require_kubeconfig_path(world)).decode()
     for key, value in fields.items():
         text = re.sub(rf"(?m)^( *{key}: ).*$", rf"\g<1>{value}", text)
-    files.update_entry(_BASTION_KUBECONFIG_PATH, content=text.encode())
+    files.update_entry(_require_kubeconfig_path(world), content=text.encode())

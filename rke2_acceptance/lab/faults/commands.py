@@ -12,7 +12,6 @@ from rke2_acceptance.lab.faults.registry import (
     parse_cut_location,
     require_host,
 )
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import FILLER_BLOCK, LOCALE_WARNING, CannedReply, StderrNoise
 
@@ -95,9 +94,8 @@ def login_prints_banner(world: World, host: str = "*", text: str = "Welcome") ->
     """Print a banner from `~/.bashrc`, which bash also reads for commands over SSH."""
     script = f"echo {shlex.quote(text)}; echo\n".encode()
     for name in fnmatch.filter(world.hosts, host):
-        world.hosts[name].files.add_file(
-            f"{layout.SSH_USER_HOME}/.bashrc", script, 0o644, layout.SSH_USER
-        )
+        machine = world.hosts[name].machine
+        world.hosts[name].files.add_file(f"{machine.home}/.bashrc", script, 0o644, machine.user)
 
 
 @fault("speaks-spanish", "the sessions of the hosts (a glob) get LANG=es_ES.UTF-8")

@@ -1,6 +1,7 @@
 """Faults that take effect during drills: in a failover, an outage, an undo or the flag files."""
 
 import json
+import posixpath
 from dataclasses import fields, replace
 
 from rke2_acceptance.lab.faults.registry import (
@@ -10,12 +11,10 @@ from rke2_acceptance.lab.faults.registry import (
     parse_cut_location,
     require_host,
 )
-from rke2_acceptance.lab.model import layout, transient_units
+from rke2_acceptance.lab.model import transient_units
 from rke2_acceptance.lab.model.jobs import TransientService
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import PendingLinkCut
-
-_FLAGS_DIRECTORY = f"{layout.SSH_USER_HOME}/.rke2-acceptance"
 
 
 @fault("limit", "the named limit in the inventory has this value")
@@ -173,17 +172,21 @@ def cleanup_stop_set(world: World, gate: str, uid: str = "0c5d7f5e-1111-4222-833
 @fault("flags-unreadable", "the flags directory on the bastion cannot be read")
 def flags_unreadable(world: World) -> None:
     """Make the flags directory unreadable, so the state of the latch is unknown."""
-    world.bastion.files.add_directory(f"{_FLAGS_DIRECTORY}/lab", 0o000)
+    world.bastion.files.add_directory(_get_flags_directory(world), 0o000)
+
+
+def _get_flags_directory(world: World) -> str:
+    """Return the directory on the admin host in which the suite keeps this cluster's flags."""
+    if world.layout.bastion is None:
+        return "/var/lib/rke2-acceptance"
+    return f"{world.bastion.machine.home}/.rke2-acceptance/{world.layout.name}"
 
 
 def _write_flag_file(world: World, name: str, text: str) -> None:
-    """Write a drill state file, such as a lock file, on the simulated bastion."""
-    files = world.bastion.files
-    directories = [
-        _FLAGS_DIRECTORY,
-        f"{_FLAGS_DIRECTORY}/lab",
-        *([f"{_FLAGS_DIRECTORY}/lab/lock"] if "/" in name else []),
-    ]
-    for directory in directories:
-        files.add_directory(directory, 0o700, layout.SSH_USER)
-    files.add_file(f"{_FLAGS_DIRECTORY}/lab/{name}", text.encode(), 0o600, layout.SSH_USER)
+    """Write a drill state file, such as a lock file, on the admin host."""
+    files, flags = world.bastion.files, _get_flags_directory(world)
+    user = world.layout.bastion.user if world.layout.bastion else "root"
+    for directory in (posixpath.dirname(flags), flags, posixpath.dirname(f"{flags}/{name}")):
+        if not files.exists(directory):
+            files.add_directory(directory, 0o700, user)
+    files.add_file(f"{flags}/{name}", text.encode(), 0o600, user)

@@ -7,6 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.lab.faults.requirements import find_missing_part
 from rke2_acceptance.lab.replies import CutLocation
 
 if TYPE_CHECKING:
@@ -17,6 +18,12 @@ if TYPE_CHECKING:
 
 
 FAULTS: dict[str, Fault] = {}
+# Faults name these machines by default. Other layouts use the machine in the same place.
+_RUNBOOK_MACHINES = {
+    "wetopi-ops01": ("", 0),
+    **{f"rke-cp0{index + 1}": ("control_planes", index) for index in range(3)},
+    **{f"rke-platform0{index + 1}": ("workers", index) for index in range(3)},
+}
 _PARAMETER_TYPES = {
     "str": ((str,), "text"),
     "int": ((int,), "a whole number"),
@@ -53,6 +60,8 @@ class Fault:
 
         `arguments` is None, a mapping, or the value of the first parameter.
         """
+        if missing := find_missing_part(world.layout, self.name):
+            raise FaultError(f"`{self.name}` does not apply: this cluster has no {missing}")
         parameters = self._get_parameters()
         if not isinstance(arguments, dict):
             if arguments is not None and not parameters:
@@ -69,7 +78,17 @@ class Fault:
                     raise FaultError(f"`{self.name}`: `{key}` must be {description}, not `{value}`")
             elif parameter.default is parameter.empty:
                 raise FaultError(f"`{self.name}` needs `{key}`: {self.parameter_usage}")
+            elif key in ("node", "host") and parameter.default in _RUNBOOK_MACHINES:
+                arguments = arguments | {key: self._find_counterpart(world, parameter.default)}
         self.function(world, **arguments)
+
+    def _find_counterpart(self, world: World, name: str) -> str:
+        """Return the machine that has the place of one of the default lab's machines."""
+        layout, (role, index) = world.layout, _RUNBOOK_MACHINES[name]
+        machines = getattr(layout, role) if role else (layout.admin_host,)
+        if not machines:
+            raise FaultError(f"`{self.name}` needs a `node`, because this cluster has no agents")
+        return str(machines[min(index, len(machines) - 1)].name)
 
     def _get_parameters(self) -> dict[str, inspect.Parameter]:
         """Return the parameters of the fault's function by name, except the first one."""

@@ -25,7 +25,7 @@ def start_unit(world: World, host: Host, name: str) -> None:
     if name == KEEPALIVED_UNIT:
         host.has_stale_vip = False
     elif name == SERVER_UNIT:
-        host.processes |= servers.UNIT_PROCESSES | servers.STATIC_POD_PROCESSES
+        host.processes |= servers.UNIT_PROCESSES | servers.get_static_pod_processes(host)
     elif name == AGENT_UNIT:
         host.processes |= servers.AGENT_PROCESSES
     world.timeline.notify_watchers()
@@ -50,14 +50,18 @@ def fail_unit(world: World, host: Host, name: str) -> None:
     host.units[name] = host.units[name].as_failed("exit-code")
 
 
-def run_rke2_killall(world: World, host: Host) -> None:
-    """Stop the RKE2 units and their containers, as `rke2-killall.sh` does."""
+def run_rke2_killall(world: World, host: Host, data_dir: str | None = None) -> None:
+    """Stop the RKE2 units and their containers, as `rke2-killall.sh` does.
+
+    The script finds containers by their shim's path, so a wrong `data_dir` leaves them running.
+    """
     if host.name in world.faults.killall_ignored_nodes:
         return
     for name in (SERVER_UNIT, AGENT_UNIT):
         if name in host.units:
             stop_unit(world, host, name)
-    host.processes -= servers.STATIC_POD_PROCESSES
+    if data_dir in (None, host.data_dir):
+        host.processes -= servers.STATIC_POD_PROCESSES
     world.timeline.notify_watchers()
 
 

@@ -85,7 +85,7 @@ class VrrpSettings:
 
 @dataclass(frozen=True, slots=True)
 class InterfaceAddress:
-    """An IPv4 address on a network interface."""
+    """An IP address on a network interface."""
 
     address: str
     prefix: int
@@ -125,8 +125,8 @@ class Host:
     key_generation: int = 0
     key_known: bool = True
     api_hangs: bool = False
-    # Overrides the names and addresses in the API's serving certificate.
-    certificate_names: tuple[str, ...] | None = None
+    # The names and addresses in the API's serving certificate.
+    certificate_names: tuple[str, ...] = ()
     has_foreign_certificate: bool = False
     jobs: BackgroundJobs = field(default_factory=BackgroundJobs)
     journal: list[JournalEntry] = field(default_factory=list)
@@ -153,6 +153,21 @@ class Host:
     def name(self) -> str:
         """Return the host name."""
         return self.machine.name
+
+    @property
+    def data_dir(self) -> str:
+        """Return RKE2's data directory."""
+        return self.machine.paths.data_dir
+
+    @property
+    def db_dir(self) -> str:
+        """Return the directory that has a server's etcd database."""
+        return f"{self.data_dir}/server/db"
+
+    @property
+    def snapshots_dir(self) -> str:
+        """Return the directory that has a server's etcd snapshots."""
+        return f"{self.db_dir}/snapshots"
 
     def is_unit_active(self, unit: str) -> bool:
         """Return whether the unit exists and is active."""

@@ -23,7 +23,7 @@ _STARTUP_ENTRIES = (
         49,
         RKE2_SERVER_JOURNAL_UNIT,
         "rke2",
-        'level=info msg="Starting rke2 v1.36.3+rke2r1 (c4f306e6)"',
+        'level=info msg="Starting rke2 {version} (c4f306e6)"',
     ),
     (93, RKE2_SERVER_JOURNAL_UNIT, "rke2", 'level=info msg="rke2 is up and running"'),
     (
@@ -38,11 +38,15 @@ _STARTUP_ENTRIES = (
 def write_startup_journal(world: World, host: Host, since: datetime) -> None:
     """Write the journal entries of a control-plane node's first start, beginning at `since`."""
     for seconds, unit, program, message in _STARTUP_ENTRIES:
+        if unit not in host.units:
+            continue
         timestamp = since + timedelta(seconds=seconds)
         pid = 1 if program == "systemd" else host.units[unit].pid
         text = f'time="{timestamp:%Y-%m-%dT%H:%M:%SZ}" {message}' if program == "rke2" else message
+        text = text.format(version=world.layout.rke2_version)
         host.journal.append(JournalEntry(timestamp, unit, program, pid, text))
-    write_etcd_log(world, host, '{"level":"info","msg":"ready to serve client requests"}')
+    if host.machine.has_etcd:
+        write_etcd_log(world, host, '{"level":"info","msg":"ready to serve client requests"}')
 
 
 def write_journal_entry(

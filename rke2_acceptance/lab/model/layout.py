@@ -4,12 +4,23 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import StrEnum
-from ipaddress import IPv4Address, ip_network
+from functools import cached_property
+from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 
 from rke2_acceptance.inventory.access import Endpoint, Rke2Paths
+from rke2_acceptance.inventory.cluster import Keepalived
 from rke2_acceptance.inventory.parts import Cni, Part
 
 MAX_NODES = 300
+RUNBOOK_KEEPALIVED = Keepalived(51, "eth0", 1, "/etc/keepalived/check_rke2_api.sh", 2, 3, 2)
+RUNBOOK_OPERATIONS = {
+    "infrastructure": "~/wetopi-infrastructure",
+    "ansible_playbook": "~/wetopi-infrastructure/.venv/bin/ansible-playbook",
+    "hosts_json": "~/wetopi-infrastructure/ansible/inventories/prod/hosts.json",
+    "bin": "~/bin",
+    "kubeconfig": "~/secrets/rke2-admin-kubeconfig",
+    "snapshots": "~/rke2-snapshots",
+}
 
 VIP = "10.72.0.20"
 VIP_PREFIX_LENGTH = 23
@@ -38,6 +49,7 @@ class MachineRole(StrEnum):
     WORKER = "worker"
     HYPERVISOR = "hypervisor"
     JUMP_HOST = "jump-host"
+    LOAD_BALANCER = "load-balancer"
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +72,7 @@ class Machine:
         port: The port of its SSH server.
         sudo: Whether the sudo program is installed.
         machine_id: The contents of /etc/machine-id, or None to derive them from the seed.
+        via: The machine through which the operator reaches it, or None for the usual way.
     """
 
     name: str
@@ -77,6 +90,7 @@ class Machine:
     port: int = 22
     sudo: bool = True
     machine_id: str | None = None
+    via: str | None = None
 
     @property
     def runs_etcd(self) -> bool:
@@ -94,12 +108,24 @@ class Machine:
         return (self.address, *self.other_addresses)
 
     @property
+    def ssh_address(self) -> str:
+        """Return the name or address at which the operator reaches the machine."""
+        return self.ssh_addresses[-1] if self.ssh_addresses else self.address
+
+    @property
+    def unit_directory(self) -> str:
+        """Return the directory in which RKE2's installer puts its systemd units."""
+        prefix = self.paths.prefix
+        is_standard = prefix in ("/usr", "/usr/local")
+        return f"{prefix}/lib/systemd/system" if is_standard else "/etc/systemd/system"
+
+    @property
     def home(self) -> str:
         """Return the home directory of the user that can log in."""
         return "/root" if self.user == "root" else f"/home/{self.user}"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Layout:
     """Everything about the simulated cluster that does not change while the lab runs.
 
@@ -110,6 +136,7 @@ class Layout:
         gateway: The NAT gateway, if there is one.
         nodes: The nodes of the cluster.
         jump_hosts: The SSH servers in front of the bastion or the nodes, outermost first.
+        load_balancer: The machine that serves the endpoint, unless the VIP or a node does.
         entry_node: The node that stands in for a missing bastion; by default the first server.
         name: The name of the cluster in the inventory that the lab writes.
         parts: All parts that the cluster has, including the derived ones.
@@ -129,12 +156,15 @@ class Layout:
         rke2_version: The version of RKE2.
         worker_label: The key and value of the label that every worker has, if any.
         server_taint: The key, value and effect of the taint that every server has, if any.
+        keepalived: The settings of keepalived, or None if they are not the runbook's kind.
+        operations: The named paths on the admin host, as an inventory states them.
     """
 
     bastion: Machine | None
     gateway: Machine | None
     nodes: tuple[Machine, ...]
     jump_hosts: tuple[Machine, ...] = ()
+    load_balancer: Machine | None = None
     entry_node: str | None = None
     name: str = "lab"
     parts: frozenset[Part] = frozenset(Part) - {Part.KUBE_VIP}
@@ -158,6 +188,8 @@ class Layout:
         "true",
         "NoSchedule",
     )
+    keepalived: Keepalived | None = RUNBOOK_KEEPALIVED
+    operations: dict[str, str] = field(default_factory=RUNBOOK_OPERATIONS.copy, hash=False)
 
     def has(self, part: Part) -> bool:
         """Return whether the cluster has the part."""
@@ -190,6 +222,21 @@ class Layout:
         return self.bastion or next(entry, self.control_planes[0])
 
     @property
+    def bootstrap_server(self) -> Machine:
+        """Return the server that started the cluster, and therefore joined no other."""
+        return (self.etcd_nodes or self.control_planes)[0]
+
+    @property
+    def front_door(self) -> Machine:
+        """Return the machine whose SSH server is on loopback. All others are behind it."""
+        return self.jump_hosts[0] if self.jump_hosts else self.admin_host
+
+    @property
+    def interface(self) -> str:
+        """Return the name of the nodes' network interface."""
+        return self.keepalived.interface if self.keepalived else "eth0"
+
+    @property
     def machines(self) -> tuple[Machine, ...]:
         """Return the bastion and the gateway, if they exist, and the nodes."""
         return tuple(machine for machine in (self.bastion, self.gateway, *self.nodes) if machine)
@@ -198,11 +245,47 @@ class Layout:
     def hypervisors(self) -> tuple[Machine, ...]:
         """Return the Proxmox nodes that host the VMs. They are outside the node LAN."""
         names = dict.fromkeys(machine.proxmox_node for machine in self.machines if machine.vm_id)
-        first = IPv4Address("203.0.113.11")
+        # The addresses of an inventory can be documentation addresses too.
+        first = IPv4Address("203.0.113.11" if self.name == "lab" else "198.19.0.11")
         return tuple(
-            Machine(name, str(first + number), MachineRole.HYPERVISOR, name, 0)
-            for number, name in enumerate(names)
+            Machine(name, str(first + n), MachineRole.HYPERVISOR, name, user=self.admin_host.user)
+            for n, name in enumerate(names)
         )
+
+    @cached_property
+    def all_machines(self) -> tuple[Machine, ...]:
+        """Return every simulated machine, whether or not it belongs to the cluster."""
+        load_balancers = (self.load_balancer,) if self.load_balancer else ()
+        return (*self.machines, *self.hypervisors, *self.jump_hosts, *load_balancers)
+
+    @cached_property
+    def address_by_name(self) -> dict[str, str]:
+        """Map each host name, DNS name and external address to the address that it leads to."""
+        addresses = {"localhost": "127.0.0.1"}
+        for machine in self.all_machines:
+            addresses |= dict.fromkeys((machine.name, *machine.ssh_addresses), machine.address)
+        if self.endpoint and self.endpoint_address:
+            addresses[self.endpoint.host] = self.endpoint_address
+        return {name.lower(): address for name, address in addresses.items()}
+
+    def get_subnet(self, address: str) -> IPv4Network | IPv6Network:
+        """Return the node LAN if it contains the address, or else the /24 or /64 around it."""
+        if self.node_lan and ip_address(address) in ip_network(self.node_lan):
+            return ip_network(self.node_lan)
+        return ip_network(f"{address}/{64 if ':' in address else 24}", strict=False)
+
+    def get_operations_path(self, key: str) -> str | None:
+        """Return the absolute path of an entry of `operations`, or None if there is none."""
+        path = self.operations.get(key)
+        return self.admin_host.home + path[1:] if path and path.startswith("~") else path
+
+    def list_certificate_names(self, machine: Machine) -> tuple[str, ...]:
+        """Return the names in a server's API certificate: `tls-san` and RKE2's defaults."""
+        service = "kubernetes.default.svc"
+        addresses = ("127.0.0.1", self.kubernetes_service_ip, *machine.ip_addresses)
+        names = ("localhost", "kubernetes", "kubernetes.default", service)
+        defaults = (*addresses, machine.name, *names, f"{service}.{self.domain}")
+        return tuple(dict.fromkeys((*self.tls_san, *defaults)))
 
     @property
     def api_endpoint(self) -> Endpoint:
@@ -212,7 +295,7 @@ class Layout:
     @property
     def join_endpoint(self) -> Endpoint:
         """Return the supervisor through which the nodes join, which is RKE2's `server` setting."""
-        host = self.endpoint.host if self.endpoint else self.control_planes[0].address
+        host = self.endpoint.host if self.endpoint else self.bootstrap_server.address
         return Endpoint(host, 9345)
 
     @property

@@ -1,26 +1,24 @@
-"""Installs each machine's files: the base system and those from the runbook's roles."""
+"""Installs each machine's files: the base system, keepalived and RKE2."""
 
+import posixpath
 from base64 import b64encode
 from collections.abc import Callable
 from functools import partial
 
+from rke2_acceptance.inventory.access import Endpoint
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.components.ceph.kernel import render_proc_netstat
 from rke2_acceptance.lab.components.preconditions import bastion as operations
-from rke2_acceptance.lab.model import configs, layout
+from rke2_acceptance.lab.model import configs
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.model.pki import IssuedCertificate
+from rke2_acceptance.lab.model.pki import IssuedCertificate, Pki
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools import UBUNTU_PROGRAM_PATHS
 
-RKE2_DATA_DIR = "/var/lib/rancher/rke2"
-SERVER_TLS_DIR = f"{RKE2_DATA_DIR}/server/tls"
-CHECK_SCRIPT_PATH = "/etc/keepalived/check_rke2_api.sh"
 KEEPALIVED_CONF_PATH = "/etc/keepalived/keepalived.conf"
 RKE2_CONFIG_PATH = "/etc/rancher/rke2/config.yaml"
-RKE2_KUBECONFIG_PATH = "/etc/rancher/rke2/rke2.yaml"
-KUBECTL_PATH = f"{RKE2_DATA_DIR}/bin/kubectl"
 
 _ETC_PASSWD = """\
 root:x:0:0:root:/root:/bin/bash
@@ -28,7 +26,6 @@ daemon:x:1:1:daemon:/usr/sbin:/usr/sbin/nologin
 nobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin
 systemd-network:x:998:998:systemd Network Management:/:/usr/sbin/nologin
 sshd:x:107:65534::/run/sshd:/usr/sbin/nologin
-ubuntu:x:1000:1000:Ubuntu:/home/ubuntu:/bin/bash
 """
 _BASE_MOUNTS = (
     "sysfs /sys sysfs rw,nosuid,nodev,noexec,relatime 0 0",
@@ -38,7 +35,7 @@ _BASE_MOUNTS = (
 )
 _CONTAINER_OVERLAY_MOUNT = (
     "overlay /run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io/etcd/rootfs overlay "
-    "rw,relatime,lowerdir=/var/lib/rancher/rke2/agent/containerd/1/fs 0 0"
+    "rw,relatime,lowerdir={}/agent/containerd/1/fs 0 0"
 )
 _OS_RELEASE = """\
 PRETTY_NAME="Ubuntu 24.04.3 LTS"
@@ -53,33 +50,39 @@ ID_LIKE=debian
 
 def provision_base_system(host: Host) -> None:
     """Install the files of a fresh Ubuntu system on the host."""
-    files = host.files
+    files, user, home = host.files, host.machine.user, host.machine.home
     for program, path in UBUNTU_PROGRAM_PATHS.items():
-        files.add_binary(path, program)
+        if program != "sudo" or host.machine.sudo:
+            files.add_binary(path, program)
     for link in ("/bin", "/sbin", "/lib"):
         files.put(link, FileEntry(FileType.LINK, 0o777, target="usr" + link))
     files.put("/usr/bin/sh", FileEntry(FileType.LINK, 0o777, target="dash"))
     files.put("/usr/bin/nc", FileEntry(FileType.LINK, 0o777, target="nc.openbsd"))
     files.put("/dev/null", FileEntry(FileType.DEVICE, 0o666))
     files.add_file("/proc/mounts", lambda: _render_proc_mounts(host), 0o444)
-    files.add_file("/etc/passwd", _ETC_PASSWD.encode())
-    files.add_file("/etc/group", b"root:x:0:\nsudo:x:27:ubuntu\nnogroup:x:65534:\nubuntu:x:1000:\n")
+    accounts, groups = _ETC_PASSWD, f"root:x:0:\nsudo:x:27:{user}\nnogroup:x:65534:\n"
+    if user != "root":
+        accounts += f"{user}:x:1000:1000:{user.title()}:{home}:/bin/bash\n"
+        groups += f"{user}:x:1000:\n"
+    files.add_file("/etc/passwd", accounts.encode())
+    files.add_file("/etc/group", groups.encode())
     files.add_file("/etc/hostname", f"{host.name}\n".encode())
     files.add_file("/etc/machine-id", f"{host.machine_id}\n".encode(), 0o444)
     files.add_file("/proc/sys/kernel/random/boot_id", lambda: host.boot_id.encode() + b"\n", 0o444)
     files.add_file("/etc/os-release", _OS_RELEASE.encode())
     files.add_file("/etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {host.name}\n".encode())
     files.add_directory("/run/systemd/system", 0o755)
-    files.add_directory("/root", 0o700)
     files.add_directory("/tmp", 0o1777)  # noqa: S108 a path on a host of the lab
-    files.add_directory("/home/ubuntu", 0o750, "ubuntu")
-    files.add_directory("/home/ubuntu/.ssh", 0o700, "ubuntu")
-    files.add_file("/home/ubuntu/.bashrc", b"", owner="ubuntu")
+    files.add_directory(home, 0o750, user)
+    files.add_directory("/root", 0o700)
+    files.add_directory(f"{home}/.ssh", 0o700, user)
+    files.add_file(f"{home}/.bashrc", b"", owner=user)
 
 
 def _render_proc_mounts(host: Host) -> bytes:
     """Return the contents of /proc/mounts for the simulated host."""
-    overlay = [_CONTAINER_OVERLAY_MOUNT] if host.processes & {"containerd", "etcd"} else []
+    has_containers = host.processes & {"containerd", "etcd"}
+    overlay = [_CONTAINER_OVERLAY_MOUNT.format(host.data_dir)] if has_containers else []
     return "".join(f"{line}\n" for line in [*_BASE_MOUNTS, *overlay, *host.mounts]).encode()
 
 
@@ -95,60 +98,66 @@ def provision_netstat_counters(world: World) -> None:
         host.files.add_file("/proc/net/netstat", partial(render_proc_netstat, world, host), 0o444)
 
 
-def provision_control_plane(world: World, host: Host, *, bootstrap: bool) -> None:
-    """Install the files of the keepalived and rke2-server roles on a control-plane node."""
+def provision_control_plane(world: World, host: Host, pki: Pki | None = None) -> None:
+    """Install the files of an RKE2 server. Another `pki` makes it a server of another cluster."""
 
     def pair(name: str, issue: Callable[[], IssuedCertificate]) -> None:
-        files.add_file(f"{SERVER_TLS_DIR}/{name}.crt", lambda: issue().certificate)
-        files.add_file(f"{SERVER_TLS_DIR}/{name}.key", lambda: issue().key, 0o600)
+        files.add_file(f"{tls_dir}/{name}.crt", lambda: issue().certificate)
+        files.add_file(f"{tls_dir}/{name}.key", lambda: issue().key, 0o600)
 
-    files, pki = host.files, world.pki
-    _install_keepalived(world, host)
-    _install_rke2(host, configs.render_server_config(_get_server_token(world), bootstrap=bootstrap))
-    for directory in ("", "/tls", "/tls/etcd", "/db", "/db/etcd", "/db/snapshots"):
-        files.add_directory(f"{RKE2_DATA_DIR}/server{directory}", 0o700)
-    files.add_file(
-        RKE2_KUBECONFIG_PATH, partial(_render_admin_kubeconfig, world, "127.0.0.1"), 0o600
-    )
-    files.add_file(f"{RKE2_DATA_DIR}/server/token", f"{_get_server_token(world)}\n".encode(), 0o600)
+    files, issuer, server_dir = host.files, pki or world.pki, f"{host.data_dir}/server"
+    tls_dir = f"{server_dir}/tls"
+    _install_rke2(world, host, issuer, "server")
+    database = ("/db", "/db/etcd", "/db/snapshots") if host.machine.has_etcd else ()
+    for directory in ("", "/tls", "/tls/etcd", *database):
+        files.add_directory(f"{server_dir}{directory}", 0o700)
+    kubeconfig = partial(_render_admin_kubeconfig, world, issuer, Endpoint("127.0.0.1"))
+    files.add_file(host.machine.paths.kubeconfig, kubeconfig, 0o600)
+    files.add_file(f"{server_dir}/token", f"{_get_server_token(world)}\n".encode(), 0o600)
     files.put(
-        f"{RKE2_DATA_DIR}/server/node-token",
-        FileEntry(FileType.LINK, 0o777, target=f"{RKE2_DATA_DIR}/server/token"),
+        f"{server_dir}/node-token", FileEntry(FileType.LINK, 0o777, target=f"{server_dir}/token")
     )
-    pair("server-ca", lambda: pki.server_ca)
-    pair("client-kube-apiserver", pki.issue_apiserver_client_certificate)
-    pair("client-admin", pki.issue_admin_certificate)
+    pair("server-ca", lambda: issuer.server_ca)
+    pair("client-kube-apiserver", issuer.issue_apiserver_client_certificate)
+    pair("client-admin", issuer.issue_admin_certificate)
     for name in ("client", "server-client", "peer-server-client"):
-        pair(f"etcd/{name}", partial(pki.issue_etcd_client_certificate, name))
+        pair(f"etcd/{name}", partial(issuer.issue_etcd_client_certificate, name))
     for name in ("client-ca", "request-header-ca"):
-        files.add_file(f"{SERVER_TLS_DIR}/{name}.crt", lambda: pki.client_ca.certificate)
+        files.add_file(f"{tls_dir}/{name}.crt", lambda: issuer.client_ca.certificate)
     for name in ("server-ca", "peer-ca"):
-        files.add_file(f"{SERVER_TLS_DIR}/etcd/{name}.crt", lambda: pki.etcd_ca.certificate)
+        files.add_file(f"{tls_dir}/etcd/{name}.crt", lambda: issuer.etcd_ca.certificate)
+    files.add_file("/etc/rancher/rke2/rke2-pss.yaml", configs.render_pss(world.layout), 0o600)
 
 
 def provision_worker(world: World, host: Host) -> None:
-    """Install the files of the rke2-agent role on a worker."""
-    _install_rke2(host, configs.render_agent_config(_get_server_token(world)))
+    """Install the files of an RKE2 agent."""
+    _install_rke2(world, host, world.pki, "agent")
     host.files.add_file(
-        f"{RKE2_DATA_DIR}/agent/kubelet.kubeconfig", b"apiVersion: v1\nkind: Config\n", 0o600
+        f"{host.data_dir}/agent/kubelet.kubeconfig", b"apiVersion: v1\nkind: Config\n", 0o600
     )
 
 
 def provision_bastion(world: World) -> None:
-    """Install the bastion's kubeconfig and tools from phase E on (runbook, 0 item 9 and E)."""
-    if world.phase.has_reached(Phase.E):
-        files, content = world.bastion.files, partial(_render_admin_kubeconfig, world, layout.VIP)
-        files.add_directory("/home/ubuntu/secrets", 0o700, "ubuntu")
-        files.add_file("/home/ubuntu/secrets/rke2-admin-kubeconfig", content, 0o600, "ubuntu")
-        operations.provision_bastion(world)
+    """Install the admin host's kubeconfig and tools from phase E on (runbook, 0 item 9 and E)."""
+    if not world.phase.has_reached(Phase.E):
+        return
+    layout, files, user = world.layout, world.bastion.files, world.bastion.machine.user
+    if (path := layout.get_operations_path("kubeconfig")) and not files.exists(path):
+        if not files.exists(directory := posixpath.dirname(path)):
+            files.add_directory(directory, 0o700, user)
+        content = partial(_render_admin_kubeconfig, world, world.pki, layout.api_endpoint)
+        files.add_file(path, content, 0o600, user)
+    operations.install_tools(world)
+    if layout.has(Part.RUNBOOK_SITE):
+        operations.provision_checkout(world)
 
 
-def _render_admin_kubeconfig(world: World, address: str) -> bytes:
-    """Return the contents of an admin kubeconfig for the API server at the address."""
-    admin = world.pki.issue_admin_certificate(expired=world.admin_expired)
-    pems = (world.pki.server_ca.certificate, admin.certificate, admin.key)
+def _render_admin_kubeconfig(world: World, pki: Pki, endpoint: Endpoint) -> bytes:
+    """Return the contents of an admin kubeconfig for the API at the endpoint."""
+    admin = pki.issue_admin_certificate(expired=world.admin_expired)
+    pems = (pki.server_ca.certificate, admin.certificate, admin.key)
     data = (b64encode(pem).decode() for pem in pems)
-    return configs.render_kubeconfig(f"https://{address}:6443", *data).encode()
+    return configs.render_kubeconfig(f"https://{endpoint}", *data).encode()
 
 
 def get_join_secret(world: World) -> str:
@@ -162,33 +171,37 @@ def _get_server_token(world: World) -> str:
     return f"K10{authority}::server:{get_join_secret(world)}"
 
 
-def _install_keepalived(world: World, host: Host) -> None:
+def provision_keepalived(world: World, host: Host) -> None:
     """Add keepalived's binary, configuration, check script and unit file to the host."""
-    files = host.files
-    peers = [
-        machine.address for machine in world.layout.control_planes if machine is not host.machine
-    ]
-    conf = configs.render_keepalived_conf(host.machine, peers)
+    files, layout = host.files, world.layout
+    conf = configs.render_keepalived_conf(layout, host.machine)
     files.add_file(KEEPALIVED_CONF_PATH, conf.encode())
-    files.add_file(CHECK_SCRIPT_PATH, configs.CHECK_SCRIPT_TEXT.encode(), 0o755)
+    script = configs.render_check_script(layout, host.machine)
+    files.add_file(configs.get_check_script_path(layout), script.encode(), 0o755)
     files.add_binary("/usr/sbin/keepalived", "keepalived")
     files.add_file(
         "/usr/lib/systemd/system/keepalived.service", configs.KEEPALIVED_UNIT_FILE.encode()
     )
 
 
-def _install_rke2(host: Host, config: str) -> None:
+def list_installed_roles(host: Host, role: str) -> tuple[str, ...]:
+    """Return the roles whose units a node has. The tarball has both, but each RPM only one."""
+    return (role,) if host.machine.paths.prefix == "/usr" else ("server", "agent")
+
+
+def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     """Add RKE2's binaries, configuration file and unit files to the simulated host."""
-    files = host.files
+    files, machine, prefix = host.files, host.machine, host.machine.paths.prefix
     files.add_directory("/etc/rancher/rke2", 0o750)
+    config = configs.render_rke2_config(world.layout, machine, _get_server_token(world))
     files.add_file(RKE2_CONFIG_PATH, config.encode(), 0o600)
-    files.add_binary(KUBECTL_PATH, "kubectl", size=58_720_256)
+    files.add_binary(f"{host.data_dir}/bin/kubectl", "kubectl", size=58_720_256)
     for name in ("crictl", "ctr", "containerd", "kubelet"):
-        files.add_binary(f"{RKE2_DATA_DIR}/bin/{name}", name)
-    files.add_binary("/usr/local/bin/rke2", "rke2", size=104_857_600)
-    files.add_binary("/usr/local/bin/rke2-killall.sh", "rke2-killall.sh", size=5_120)
-    for part in ("server", "agent"):
-        files.add_file(
-            f"/usr/local/lib/systemd/system/rke2-{part}.service",
-            configs.render_rke2_unit(part).encode(),
-        )
+        files.add_binary(f"{host.data_dir}/bin/{name}", name)
+    files.add_file(f"{host.data_dir}/agent/server-ca.crt", lambda: pki.server_ca.certificate, 0o600)
+    files.add_file(f"{host.data_dir}/agent/client-ca.crt", lambda: pki.client_ca.certificate, 0o600)
+    files.add_binary(f"{prefix}/bin/rke2", "rke2", size=104_857_600)
+    files.add_binary(f"{prefix}/bin/rke2-killall.sh", "rke2-killall.sh", size=5_120)
+    for installed in list_installed_roles(host, role):
+        unit = configs.render_rke2_unit(installed, prefix)
+        files.add_file(f"{machine.unit_directory}/rke2-{installed}.service", unit.encode())

@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.cluster.kubelet.containers import ContainerRuntime
 from rke2_acceptance.lab.components.argocd.state import ArgoCdState
 from rke2_acceptance.lab.components.ceph.network import CephLan, is_ceph_address, is_gateway
@@ -23,8 +24,8 @@ from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
 from rke2_acceptance.lab.components.preconditions.bastion_state import BastionState
 from rke2_acceptance.lab.components.preconditions.proxmox import ProxmoxState
 from rke2_acceptance.lab.components.vip.election import VipElection
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.delays import Delays
+from rke2_acceptance.lab.model.from_cluster import normalize_ip_address
 from rke2_acceptance.lab.model.host import Host, LinkState, SshdState
 from rke2_acceptance.lab.model.injected_faults import InjectedFaults
 from rke2_acceptance.lab.model.timeline import Timeline
@@ -73,10 +74,12 @@ class TcpOutcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ConnectionAttempt:
-    """The result of a connection attempt. `host` is the machine at the address, if any."""
+    """The result of a connection attempt. `host` is the machine that it reaches, if any."""
 
     outcome: TcpOutcome
     host: Host | None = None
+    # The port on that machine, which a load balancer may have translated.
+    port: int = 0
 
 
 class ClusterControllers(Protocol):
@@ -170,8 +173,13 @@ class World:
 
     @property
     def bastion(self) -> Host:
-        """Return the bastion host."""
-        return self.hosts[self.layout.bastion.name]
+        """Return the bastion, or the node that stands in for it."""
+        return self.hosts[self.layout.admin_host.name]
+
+    @property
+    def front_door(self) -> Host:
+        """Return the host whose SSH server is on loopback."""
+        return self.hosts[self.layout.front_door.name]
 
     @property
     def control_planes(self) -> list[Host]:
@@ -199,6 +207,12 @@ class World:
                 return self.refresh_live_members(cluster)
         return None
 
+    def _get_datastore(self, host: Host) -> EtcdCluster | None:
+        """Return the etcd cluster that the server uses, which is remote if it has no member."""
+        if host.machine.has_etcd or not self.etcd:
+            return self.get_etcd_cluster(host)
+        return self.refresh_live_members(self.etcd[0])
+
     def refresh_live_members(self, cluster: EtcdCluster) -> EtcdCluster:
         """Update which members of the etcd cluster are running, and return the cluster."""
         cluster.alive_nodes = frozenset(
@@ -217,7 +231,7 @@ class World:
 
     def get_host_store(self, host: Host) -> ObjectStore:
         """Return the object store that the host's API server reads from its etcd member."""
-        cluster = self.get_etcd_cluster(host)
+        cluster = self._get_datastore(host)
         return self.objects if cluster is None else self.get_cluster_store(cluster)
 
     def is_api_ready(self, host: Host) -> bool:
@@ -229,8 +243,12 @@ class World:
         )
 
     def is_etcd_available(self, host: Host) -> bool:
-        """Return whether the host's etcd member is running and can commit writes."""
-        cluster = self.get_etcd_cluster(host) if "etcd" in host.processes else None
+        """Return whether the etcd that the server uses is running and can commit writes."""
+        if not self.layout.has(Part.ETCD):
+            return True  # The datastore is outside the cluster, and the lab has no faults for it.
+        if host.machine.has_etcd and "etcd" not in host.processes:
+            return False
+        cluster = self._get_datastore(host)
         return cluster is not None and cluster.has_quorum and not cluster.leaderless
 
     def is_vip_check_passing(self, host: Host) -> bool:
@@ -248,30 +266,59 @@ class World:
         """Return whether the VIP is on one of the host's interfaces."""
         return any(holder is host for holder in self.list_vip_holders())
 
+    def resolve(self, name: str) -> str | None:
+        """Return the simulated IP address for a name or address, or None for an unknown name."""
+        return self.layout.address_by_name.get(name.lower()) or normalize_ip_address(name)
+
     def find_host_by_address(self, address: str, source: Host) -> Host | None:
         """Return the host that responds to ARP requests from `source` for an address, or None."""
-        if address == layout.VIP:
+        if address == "::1" or address.startswith("127."):
+            return source
+        if address == self.layout.vip:
             holders = [host for host in self.list_vip_holders() if host.link is LinkState.UP]
             return source if source in holders else next(iter(holders), None)
         for host in self.hosts.values():
-            if address in (host.machine.address, *(extra.address for extra in host.addresses)):
+            if address in (*host.machine.ip_addresses, *(item.address for item in host.addresses)):
                 return host
         return None
 
-    def connect(self, source: Host, address: str, port: int) -> ConnectionAttempt:
-        """Simulate a TCP connection from `source` and return the result."""
-        local = address.startswith("127.")
-        if not local and is_ceph_address(address):
+    def connect(self, source: Host, name: str, port: int) -> ConnectionAttempt:
+        """Simulate a TCP connection from `source` to a name or address, and return the result."""
+        layout, address = self.layout, self.resolve(name)
+        host = self.find_host_by_address(address, source) if address else None
+        if host is None and address and self.is_on_ceph_network(address):
             return self._connect_to_ceph_monitor(source, address, port)
-        host = source if local else self.find_host_by_address(address, source)
         if host is None or (host.link is LinkState.DOWN and host is not source):
             return ConnectionAttempt(TcpOutcome.NO_ROUTE)
         drops = host.link is LinkState.DROPPED or (host.name, port) in self.cilium.dropped_ports
         if drops and host is not source:
             return ConnectionAttempt(TcpOutcome.DROPPED, host)
-        return ConnectionAttempt(
-            TcpOutcome.OPEN if self.is_listening(host, port) else TcpOutcome.REFUSED, host
-        )
+        if (address, port) == (layout.endpoint_address, layout.api_endpoint.port):
+            port = API_PORT
+        if host.machine is layout.load_balancer:
+            return self._connect_to_backend(port)
+        outcome = TcpOutcome.OPEN if self.is_listening(host, port) else TcpOutcome.REFUSED
+        return ConnectionAttempt(outcome, host, port)
+
+    def is_on_ceph_network(self, address: str) -> bool:
+        """Return whether the cluster has Ceph and the address is in its network."""
+        return self.layout.has(Part.CEPH) and ":" not in address and is_ceph_address(address)
+
+    def _connect_to_backend(self, port: int) -> ConnectionAttempt:
+        """Pass a connection on to the first server that passes the load balancer's health check.
+
+        If none does, use one that still accepts connections, as load balancers that fail open do.
+        """
+        backends = [
+            host
+            for host in self.control_planes
+            if port in (API_PORT, SUPERVISOR_PORT)
+            and host.link is LinkState.UP
+            and self.is_listening(host, port)
+        ]
+        if not backends:
+            return ConnectionAttempt(TcpOutcome.REFUSED)
+        return ConnectionAttempt(TcpOutcome.OPEN, max(backends, key=self.is_api_ready), port)
 
     def _connect_to_ceph_monitor(self, source: Host, address: str, port: int) -> ConnectionAttempt:
         """Simulate a TCP connection from the host to a Ceph monitor and return the outcome."""
@@ -283,7 +330,7 @@ class World:
 
     def is_listening(self, host: Host, port: int) -> bool:
         """Return whether a process on the host listens on this port."""
-        if port == SSH_PORT:
+        if port == host.machine.port:
             return host.ssh is not SshdState.REFUSED
         if port == HUBBLE_PORT:
             return is_hubble_serving(self, host)

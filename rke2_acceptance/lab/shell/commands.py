@@ -10,7 +10,6 @@ from rke2_acceptance.inventory.preamble import (
     EXIT_STATUS_MARKER,
 )
 from rke2_acceptance.lab.command_log import CommandLog
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import CannedReply
@@ -53,7 +52,7 @@ async def run_ssh_command(
     """
     rc: int | None = None
     unsupported: list[str] = []
-    fresh, shell = shell is None, shell or Shell.login(world, host, layout.SSH_USER)
+    fresh, shell = shell is None, shell or Shell.login(world, host, host.machine.user)
     try:
         # Scenarios and the log refer to the command without its preamble.
         sent, line = line, line.removeprefix(COMMAND_PREAMBLE)
@@ -104,7 +103,7 @@ async def run_ssh_command_batch(
         async for chunk in run_ssh_command(world, host, line, log, stdin):
             yield chunk
         return
-    shell, streams = Shell.login(world, host, layout.SSH_USER), Streams()
+    shell, streams = Shell.login(world, host, host.machine.user), Streams()
     for chunk in await _run_login_scripts(shell, line):
         yield chunk
     for command in line.split(BUNDLED_COMMAND_SUFFIX)[:-1]:
@@ -122,7 +121,7 @@ async def run_ssh_command_batch(
 async def _run_login_scripts(shell: Shell, command_line: str) -> list[OutputChunk]:
     """Run the simulated shell's startup files and command preamble; return their output."""
     streams, files = Streams(), shell.host.files
-    for path in filter(files.exists, ("/etc/default/locale", f"{layout.SSH_USER_HOME}/.bashrc")):
+    for path in filter(files.exists, ("/etc/default/locale", f"{shell.host.machine.home}/.bashrc")):
         await shell.run_line(files.read(path).decode(errors="replace"), streams)
     if command_line.startswith(COMMAND_PREAMBLE):
         await shell.run_line(COMMAND_PREAMBLE, streams)

@@ -1,7 +1,7 @@
-"""The lab's machines over SSH: the bastion on a loopback port, the nodes behind it.
+"""The lab's machines over SSH: the front door on a loopback port, and all others behind it.
 
-The bastion accepts `direct-tcpip` channels to LAN addresses; port 22 of a node is that node's own
-SSH server on a socket inside this process, port 6443 a control plane's API.
+Every host accepts `direct-tcpip` channels, which lead only to other simulated hosts: their SSH
+servers and API servers run on sockets inside this process. No name is ever looked up for real.
 """
 
 from __future__ import annotations
@@ -11,9 +11,8 @@ import contextlib
 import socket
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import LinkState, SshdState
-from rke2_acceptance.lab.model.world import API_PORT, SSH_PORT, TcpOutcome, WorldProvider
+from rke2_acceptance.lab.model.world import API_PORT, TcpOutcome, WorldProvider
 from rke2_acceptance.lab.replies import CutLocation
 from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ssh_command_batch
 from rke2_acceptance.lab.shell.streams import Stdin
@@ -63,8 +62,8 @@ class _HostSshServer(asyncssh.SSHServer):
 
     def validate_public_key(self, username: str, key: asyncssh.SSHKey) -> bool:
         """Return whether the simulated host accepts this user name and public key."""
-        world = self._servers.world_provider.world
-        if username != layout.SSH_USER or world.hosts[self._name].ssh is SshdState.NO_KEY_ACCEPTED:
+        host = self._servers.world_provider.world.hosts[self._name]
+        if username != host.machine.user or host.ssh is SshdState.NO_KEY_ACCEPTED:
             return False
         return key.public_data == self._servers.user_key.public_data
 
@@ -144,13 +143,13 @@ class SshServers:
         )
         self._tasks: set[asyncio.Task[None]] = set()
         self._options: dict[tuple[str, int], asyncssh.SSHServerConnectionOptions] = {}
-        self._api_pipes: dict[ChannelPipe, tuple[str, str, str]] = {}
+        self._api_pipes: dict[ChannelPipe, tuple[str, str, int, str]] = {}
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=128)
 
     async def listen(self) -> int:
-        """Start serving the bastion on a loopback port, and return the port."""
+        """Start serving the front door on a loopback port, and return the port."""
         self._listener.setblocking(False)
-        await self._get_server_options(self.world_provider.world.bastion)
+        await self._get_server_options(self.world_provider.world.front_door)
         self._start_task(self._accept_connections())
         return int(self._listener.getsockname()[1])
 
@@ -165,17 +164,17 @@ class SshServers:
         self.log.close()
 
     async def _accept_connections(self) -> None:
-        """Accept TCP connections forever and serve each one as the simulated bastion."""
+        """Accept TCP connections forever and serve each one as the front door."""
         while True:
             client, _ = await asyncio.get_running_loop().sock_accept(self._listener)
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._start_task(self._serve_bastion(client))
+            self._start_task(self._serve_front_door(client))
 
-    async def _serve_bastion(self, client: socket.socket) -> None:
-        """Serve a connection to the bastion, or reset or ignore it if a fault requires that."""
-        world, bastion = self.world_provider.world, self.world_provider.world.bastion
-        reset = bastion.link is LinkState.DOWN or bastion.ssh is SshdState.REFUSED
-        silent = bastion.link is LinkState.DROPPED or bastion.ssh is SshdState.SILENT
+    async def _serve_front_door(self, client: socket.socket) -> None:
+        """Serve a connection to the front door, or reset or ignore it if a fault says so."""
+        world, door = self.world_provider.world, self.world_provider.world.front_door
+        reset = door.link is LinkState.DOWN or door.ssh is SshdState.REFUSED
+        silent = door.link is LinkState.DROPPED or door.ssh is SshdState.SILENT
         if world.bastion_connections_remaining is not None:
             if world.bastion_connections_remaining <= 0:
                 reset, silent = world.bastion_resets, True
@@ -194,9 +193,9 @@ class SshServers:
             relay_socket.setblocking(False)
             self._start_task(relay_with_delay(client, relay_socket, self._rtt / 2))
             self._start_task(relay_with_delay(relay_socket, client, self._rtt / 2))
-            await self._serve(bastion, inner)
+            await self._serve(door, inner)
         else:
-            await self._serve(bastion, client)
+            await self._serve(door, client)
 
     async def _serve(self, host: Host, sock: socket.socket) -> None:
         """Run the simulated host's SSH server on a connected socket."""
@@ -231,6 +230,8 @@ class SshServers:
     ) -> asyncssh.SSHTCPSession[bytes]:
         """Open a direct-tcpip channel from the host `source`, or fail as the network would."""
         world = self.world_provider.world
+        if world.resolve(address) is None:
+            raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, "Name or service not known")
         attempt = world.connect(world.hosts[source], address, port)
         if attempt.outcome is TcpOutcome.DROPPED:
             await asyncio.get_running_loop().create_future()
@@ -242,14 +243,18 @@ class SshServers:
             )
             raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, reason)
         host = attempt.host
-        if port == SSH_PORT and host.ssh is not SshdState.SILENT:
+        if attempt.port == host.machine.port and host.ssh is not SshdState.SILENT:
             pipe, far = await open_channel_pipe()
             self._start_task(self._serve(host, far))
             return pipe
-        if port == API_PORT and not host.api_hangs:
+        if attempt.port == API_PORT and not host.api_hangs:
             pipe, far = await open_channel_pipe()
             await self._api_server.serve(host.name, far)
-            self._api_pipes[pipe] = source, address, host.name
+            balancer = world.layout.load_balancer
+            if balancer and world.resolve(address) == balancer.address:
+                # A load balancer leaves an open connection with the server that it chose.
+                address, port = host.machine.address, API_PORT
+            self._api_pipes[pipe] = source, address, port, host.name
             return pipe
         # The port accepts the connection but never responds.
         return asyncssh.SSHTCPSession()
@@ -263,8 +268,8 @@ class SshServers:
         self._api_pipes = {
             pipe: route for pipe, route in self._api_pipes.items() if not pipe.is_closed
         }
-        for pipe, (source, address, name) in self._api_pipes.items():
-            attempt = world.connect(world.hosts[source], address, API_PORT)
+        for pipe, (source, address, port, name) in self._api_pipes.items():
+            attempt = world.connect(world.hosts[source], address, port)
             if attempt.host is None or attempt.outcome is TcpOutcome.DROPPED:
                 pipe.suspend()
             elif attempt.outcome is TcpOutcome.OPEN and attempt.host.name == name:

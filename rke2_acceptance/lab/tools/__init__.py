@@ -24,7 +24,7 @@ _UBUNTU_PROGRAMS = {
     "tools.listing": ("[", "find", "ls", "readlink", "stat", "test"),
     "tools.network": ("nc.openbsd", "ping"),
     "tools.processes": ("pgrep", "ss"),
-    "tools.shells": ("bash", "dash", "env", "false", "flock", "sudo", "true", "xargs"),
+    "tools.shells": ("bash", "dash", "env", "false", "flock", "runuser", "sudo", "true", "xargs"),
     "tools.storage": ("dd", "df", "findmnt"),
     "tools.text": ("cut", "echo", "grep", "printf", "sed", "sort", "tr", "uniq"),
 }

@@ -8,7 +8,6 @@ from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.responses import ApiResponse, build_failure_response
 from rke2_acceptance.lab.components.health.tools import render_etcd_health, render_etcd_metrics
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import parse_client_identity
@@ -86,7 +85,7 @@ async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiRespo
         call, options.get("--cert"), options.get("--key"), 58, _CLIENT_CERT_ERROR_TEMPLATE
     )
     ca_certificate = _read_pem(call, options.get("--cacert"), None, 77, _CA_FILE_ERROR_TEMPLATE)
-    host = await _connect(call, address, port, timeout)
+    host, port = await _connect(call, address, port, timeout)
     if parsed.scheme != "https":
         raise _CurlError(52, "Empty reply from server")
     if port == API_PORT and host.api_hangs:
@@ -121,11 +120,13 @@ async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiRespo
     return response
 
 
-async def _connect(call: Invocation, address: str, port: int, timeout: float) -> Host:
-    """Return the simulated host at the address and port, or raise curl's connection error."""
+async def _connect(call: Invocation, address: str, port: int, timeout: float) -> tuple[Host, int]:
+    """Return the simulated host and port that a connection reaches, or raise curl's error."""
+    if call.world.resolve(address) is None:
+        raise _CurlError(6, f"Could not resolve host: {address}")
     attempt = call.world.connect(call.host, address, port)
     if attempt.outcome is TcpOutcome.OPEN and attempt.host is not None:
-        return attempt.host
+        return attempt.host, attempt.port
     if attempt.outcome is TcpOutcome.DROPPED:
         await asyncio.sleep(timeout)
         raise _CurlError(28, f"Connection timed out after {int(timeout * 1000)} milliseconds")
@@ -156,13 +157,6 @@ def _verify_server_certificate(
     """Raise curl error 60 unless the host's certificate matches the CA and the address."""
     if ca_certificate != call.world.pki.server_ca.certificate or host.has_foreign_certificate:
         raise _CurlError(60, "SSL certificate problem: unable to get local issuer certificate")
-    if address not in (host.certificate_names or list_default_certificate_names(host)):
+    if address not in host.certificate_names:
         text = f"no alternative certificate subject name matches target host name '{address}'"
         raise _CurlError(60, f"SSL: {text}")
-
-
-def list_default_certificate_names(host: Host) -> tuple[str, ...]:
-    """Return the names in a node's API certificate: the tls-san entries and RKE2's defaults."""
-    service = "kubernetes.default.svc"
-    names = ("localhost", "kubernetes", "kubernetes.default", service, f"{service}.cluster.local")
-    return (*layout.TLS_SAN, "127.0.0.1", "10.68.0.1", host.name, *names)

@@ -3,7 +3,7 @@
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, gnu_quote
 from rke2_acceptance.lab.tools.ip import list_host_addresses
 
-_USER_IDS = {"root": 0, "ubuntu": 1000, "nobody": 65534, "keepalived_script": 997}
+_USER_IDS = {"root": 0, "nobody": 65534, "keepalived_script": 997}
 # A package counts as installed if its program exists.
 _PROGRAM_BY_PACKAGE = {
     "coreutils": "cat",
@@ -22,11 +22,12 @@ async def id(call: Invocation) -> None:  # noqa: A001
     """Emulate `id [-u|-g|-G] [-n] [USER]`."""
     options = call.parse_options("-u|-g -n -G")
     user = options.positional[0] if options.positional else call.user
-    if user not in _USER_IDS:
+    user_ids = {call.host.machine.user: 1000} | _USER_IDS
+    if user not in user_ids:
         call.fail(f"id: {gnu_quote(user)}: no such user")
         return
-    groups = {user: str(_USER_IDS[user])}
-    if user == "ubuntu" and "-u" not in options:
+    groups = {user: str(user_ids[user])}
+    if user_ids[user] == 1000 and "-u" not in options:
         groups["sudo"] = "27"
     if options.values:
         call.print_lines(" ".join(groups if "-n" in options else groups.values()))
@@ -71,6 +72,8 @@ async def getent(call: Invocation) -> None:
         call.print_error(f"Unknown database: {database}")
         raise UsageError("Try `getent --help' or `getent --usage' for more information.")
     lines = call.files.read(f"/etc/{database}").decode().splitlines()
+    if database == "hosts":
+        lines += [f"{ip:<15} {name}" for name, ip in call.world.layout.address_by_name.items()]
     names = {line: line.split() if database == "hosts" else line.split(":")[:3:2] for line in lines}
     for matches in [[line for line in lines if key in names[line]] for key in keys] or [lines]:
         call.print_lines(*matches)

@@ -3,9 +3,9 @@
 from ipaddress import ip_interface
 from typing import Any
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import Host, InterfaceAddress
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
@@ -23,13 +23,16 @@ _INTERFACES = {
 
 
 def list_host_addresses(world: World, host: Host) -> list[InterfaceAddress]:
-    """Return all IPv4 addresses of the host, starting with loopback and its primary address."""
-    addresses = [
-        InterfaceAddress("127.0.0.1", 8, "lo"),
-        InterfaceAddress(host.machine.address, layout.VIP_PREFIX_LENGTH),
+    """Return all addresses of the host, starting with loopback and its primary address."""
+    layout, addresses = world.layout, [InterfaceAddress("127.0.0.1", 8, "lo")]
+    addresses += [
+        InterfaceAddress(address, layout.get_subnet(address).prefixlen)
+        for address in host.machine.ip_addresses
     ]
-    if world.has_vip(host):
-        addresses.append(InterfaceAddress(layout.VIP, layout.VIP_PREFIX_LENGTH))
+    if layout.vip and world.has_vip(host):
+        # kube-vip adds the VIP as a host address.
+        prefix = 32 if layout.has(Part.KUBE_VIP) else layout.vip_prefix_length
+        addresses.append(InterfaceAddress(layout.vip, prefix))
     addresses += host.addresses
     if ceph_lan.is_gateway(host):
         addresses.append(InterfaceAddress("203.0.113.31", 24, ceph_lan.WAN_INTERFACE))
@@ -37,7 +40,7 @@ def list_host_addresses(world: World, host: Host) -> list[InterfaceAddress]:
             addresses.append(
                 InterfaceAddress(world.ceph_lan.gateway_address, 20, ceph_lan.CEPH_INTERFACE)
             )
-    if world.phase.has_reached(Phase.E) and host.processes:
+    if layout.has(Part.CILIUM) and world.phase.has_reached(Phase.E) and host.processes:
         node = world.objects.get("Node", "", host.name)
         if node:
             network = node["spec"]["podCIDR"].partition("/")[0]
@@ -51,11 +54,11 @@ async def ip(call: Invocation) -> None:
     """Emulate `ip addr show`, `ip route show` and `ip route get`, as text or JSON."""
     error_template = 'Option "{flag}" is unknown, try "ip -help".'
     options = call.parse_options(
-        "-4 -j|-json -o|-oneline -br|-brief -d -s -p", "", error_template, 255
+        "-4 -6 -j|-json -o|-oneline -br|-brief -d -s -p", "", error_template, 255
     )
     family, *words = options.positional or [""]
     if family and "address".startswith(family):
-        entries, format_entry = _list_interfaces(call, words), _format_interface
+        entries, format_entry = _list_interfaces(call, words, options), _format_interface
     elif family and "route".startswith(family):
         entries, format_entry = _list_routes(call, words), _format_route
     else:
@@ -66,39 +69,47 @@ async def ip(call: Invocation) -> None:
         call.print_lines(*(line for entry in entries for line in format_entry(entry, options)))
 
 
-def _list_interfaces(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
+def _list_interfaces(
+    call: Invocation, arguments: list[str], options: ParsedOptions
+) -> list[dict[str, Any]]:
     """Return the network interfaces that `ip addr` lists for these arguments."""
     requested_name = next(
         (word for word in arguments if word not in ("show", "list", "ls", "s", "dev")), None
     )
     interfaces, addresses = [], list_host_addresses(call.world, call.host)
-    for name, row in _INTERFACES.items():
+    addresses = [
+        item for item in addresses if ("-4" if ":" in item.address else "-6") not in options
+    ]
+    is_node = call.host.machine in call.world.layout.nodes
+    for key, row in _INTERFACES.items():
         index, flags, mtu, qdisc, state = row
-        if name == ceph_lan.CEPH_INTERFACE and call.world.ceph_lan.unplugged:
+        name = call.world.layout.interface if is_node and key == "eth0" else key
+        if key == ceph_lan.CEPH_INTERFACE and call.world.ceph_lan.unplugged:
             flags, state = "NO-CARRIER,BROADCAST,MULTICAST,UP", "DOWN"
-        link_addresses = [address for address in addresses if address.interface == name]
+        link_addresses = [address for address in addresses if address.interface == key]
         if link_addresses and requested_name in (None, name):
             link = {"ifindex": index, "ifname": name, "flags": flags.split(","), "mtu": mtu}
             link |= {"qdisc": qdisc, "operstate": state, "group": "default", "txqlen": 1000}
-            interfaces.append(link | {"addr_info": _build_address_info(link_addresses)})
-    if not interfaces:
+            interfaces.append(link | {"addr_info": _build_address_info(name, link_addresses)})
+    if requested_name and not interfaces:
         call.fail(f'Device "{requested_name}" does not exist.')
     return interfaces
 
 
-def _build_address_info(addresses: list[InterfaceAddress]) -> list[dict[str, Any]]:
+def _build_address_info(label: str, addresses: list[InterfaceAddress]) -> list[dict[str, Any]]:
     """Return the `addr_info` entries. Later addresses in the same network are secondary."""
     entries, networks = [], set()
     for address in addresses:
         network = ip_interface(f"{address.address}/{address.prefix}").network
-        info = {"family": "inet", "local": address.address, "prefixlen": address.prefix}
+        family = "inet" if network.version == 4 else "inet6"
+        info = {"family": family, "local": address.address, "prefixlen": address.prefix}
         if address.prefix < 32 and network not in networks and address.interface == "eth0":
-            info["broadcast"] = layout.LAN_BROADCAST
+            info["broadcast"] = str(network.broadcast_address)
         info["scope"] = "host" if address.interface == "lo" else "global"
         if address.prefix < 32 and network in networks:
             info["secondary"] = True
         networks.add(network)
-        entries.append({**info, "label": address.interface, **_INFINITE_LIFETIMES})
+        entries.append({**info, "label": label, **_INFINITE_LIFETIMES})
     return entries
 
 
@@ -115,7 +126,8 @@ def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[s
         broadcast = f" brd {address['broadcast']}" if "broadcast" in address else ""
         scope = address["scope"] + (" secondary" if "secondary" in address else "")
         lines.append(
-            f"    inet {address['local']}/{address['prefixlen']}{broadcast} scope {scope} {name}\n"
+            f"    {address['family']} {address['local']}/{address['prefixlen']}{broadcast} "
+            f"scope {scope} {name}\n"
             "       valid_lft forever preferred_lft forever"
         )
     head = f"{link['ifindex']}: {name}"

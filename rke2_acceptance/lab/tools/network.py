@@ -1,10 +1,7 @@
 """ping and nc on the simulated network (captures: net.out)."""
 
 import asyncio
-import re
 
-from rke2_acceptance.lab.components.ceph.network import is_ceph_address
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, UsageError
@@ -21,35 +18,35 @@ CONNECT_ERROR_MESSAGES = {
 async def ping(call: Invocation) -> int:
     """Emulate `ping -c N [OPTIONS] ADDRESS`, without waiting between packets."""
     usage = INVALID_OPTION_TEMPLATE + "\nUsage\n  ping [options] <destination>\n"
-    options = call.parse_options("-n -q -4 -O", "-c -W -w -i -s -M -I", usage, 2)
+    options = call.parse_options("-n -q -4 -6 -O", "-c -W -w -i -s -M -I", usage, 2)
     if len(options.positional) != 1:
         raise UsageError("ping: usage error: Destination address required")
-    world, target = call.world, options.positional[0]
-    if not re.fullmatch(r"[0-9.]+", target):
-        return call.fail(f"ping: {target}: Name or service not known", 2)
+    world, name = call.world, options.positional[0]
+    if (target := world.resolve(name)) is None:
+        return call.fail(f"ping: {name}: Name or service not known", 2)
     count, size = int(options.get("-c") or 1), int(options.get("-s") or 56)
 
     def statistics(received: int, last: str = "", *, errors: bool = False) -> int:
-        call.print_lines("", f"--- {target} ping statistics ---")
+        call.print_lines("", f"--- {name} ping statistics ---")
         call.write(f"{count} packets transmitted, {received} received, ")
         call.write(f"+{count} errors, " if errors else "")
         share = 100 * (count - received) / count
         call.print_lines(f"{share:.6g}% packet loss, time {1001 * (count - 1)}ms", last)
         return 0 if received else 1
 
-    call.print_lines(f"PING {target} ({target}) {size}({size + 28}) bytes of data.")
+    call.print_lines(f"PING {name} ({target}) {size}({size + 28}) bytes of data.")
     if options.get("-M") == "do" and size > 1472:
         call.print_error("\n".join(["ping: local error: message too long, mtu=1500"] * count))
         return statistics(0, errors=True)
-    host = call.host if target.startswith("127.") else world.find_host_by_address(target, call.host)
+    host = world.find_host_by_address(target, call.host)
     alive = host is not None and (host is call.host or host.link is LinkState.UP)
     # The host itself reports an unreachable target on its own link, and the gateway reports one
     # beyond it.
     reporter, absent, ttl = call.host.machine, host is None, 64
-    if is_ceph_address(target):
+    if host is None and world.is_on_ceph_network(target):
         alive = world.ceph_lan.can_reach_monitor(world, call.host, target)
         reporter, absent, ttl = (
-            world.layout.gateway,
+            world.layout.gateway or reporter,
             world.ceph_lan.is_monitor_powered_off(target),
             63,
         )
@@ -59,7 +56,7 @@ async def ping(call: Invocation) -> int:
                 f"From {reporter.address} icmp_seq={index} Destination Host Unreachable"
             )
         return statistics(0, "pipe 3", errors=True)
-    lost = world.lost_ping_count if target == layout.VIP else 0
+    lost = world.lost_ping_count if target == world.layout.vip else 0
     if not alive or lost >= count:
         return statistics(0)
     times = [0.31 + 0.05 * (index % 3) for index in range(count - lost)]

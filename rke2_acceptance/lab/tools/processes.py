@@ -6,19 +6,19 @@ from rke2_acceptance.lab.model.world import AGENT_UNIT, KEEPALIVED_UNIT, PROCESS
 from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, UsageError
 
 _PID_AND_COMMAND_BY_PROCESS = {
-    "etcd": (3011, "etcd --config-file=/var/lib/rancher/rke2/server/db/etcd/config"),
+    "etcd": (3011, "etcd --config-file={paths.data_dir}/server/db/etcd/config"),
     "kube-apiserver": (3102, "kube-apiserver --advertise-address={address} --anonymous-auth=false"),
     "kube-controller-manager": (3160, "kube-controller-manager --allocate-node-cidrs=true"),
     "kube-scheduler": (3187, "kube-scheduler --bind-address=127.0.0.1"),
     "kubelet": (2960, "kubelet --node-ip={address} --read-only-port=0"),
-    "containerd": (2931, "containerd -c /var/lib/rancher/rke2/agent/etc/containerd/config.toml"),
-    "supervisor": (2877, "/usr/local/bin/rke2 server"),
-    "kube-proxy": (3240, "kube-proxy --cluster-cidr=10.64.0.0/14"),
+    "containerd": (2931, "containerd -c {paths.data_dir}/agent/etc/containerd/config.toml"),
+    "supervisor": (2877, "{paths.prefix}/bin/rke2 server"),
+    "kube-proxy": (3240, "kube-proxy --cluster-cidr={pods}"),
 }
 _COMMAND_BY_UNIT = {
     "ssh.service": "/usr/sbin/sshd -D",
     KEEPALIVED_UNIT: "/usr/sbin/keepalived --dont-fork",
-    AGENT_UNIT: "/usr/local/bin/rke2 agent",
+    AGENT_UNIT: "{paths.prefix}/bin/rke2 agent",
 }
 
 
@@ -35,7 +35,7 @@ async def ss(call: Invocation) -> None:
     if "-H" not in options:
         call.print_lines("State  Recv-Q Send-Q Local Address:Port Peer Address:PortProcess")
     for port in [
-        22,
+        call.host.machine.port,
         *sorted(port for port in PROCESS_BY_PORT if PROCESS_BY_PORT[port] in call.host.processes),
     ]:
         if not port_filter or f":{port}" in port_filter.split():
@@ -62,7 +62,8 @@ async def pgrep(call: Invocation) -> int:
     for pid, command in sorted(
         running + [(unit.pid, _COMMAND_BY_UNIT[unit.name]) for unit in units]
     ):
-        line = command.format(address=call.host.machine.address)
+        machine, pods = call.host.machine, call.world.layout.pod_cidr
+        line = command.format(address=machine.address, paths=machine.paths, pods=pods)
         name = line.split()[0].rpartition("/")[2][:15]
         if matches(options.positional[0], line if "-f" in options else name):
             suffix = f" {line}" if "-a" in options else f" {name}" if "-l" in options else ""

@@ -73,7 +73,7 @@ def _pop_assignments(arguments: list[str]) -> dict[str, str]:
 async def sudo(call: Invocation) -> int:
     """Emulate sudo 1.9's `sudo [-n] [-u USER] COMMAND …`.
 
-    The user ubuntu needs no password unless a fault requires one.
+    The login user needs no password unless a fault requires one.
     """
     flags, usage = "-n|--non-interactive -E -H -i -l -v|-k", "\nusage: sudo -h | -K | -k | -V"
     options = call.parse_options(
@@ -103,6 +103,17 @@ async def sudo(call: Invocation) -> int:
     if arguments and (path := shell.find_executable(arguments[0])):
         return await shell.execute_path(path, arguments, call.streams)
     return call.fail(f"sudo: {arguments[0]}: command not found") if arguments else 1
+
+
+async def runuser(call: Invocation) -> int:
+    """Emulate `runuser -u USER -- COMMAND …`, which only root may use."""
+    options = call.parse_options("", "-u|--user", stop_at_first=True)
+    user = options.get("-u") or "root"
+    if call.user != "root":
+        return call.fail("runuser: may not be used by non-root users")
+    if f"\n{user}:" not in "\n" + call.files.read("/etc/passwd").decode():
+        return call.fail(f"runuser: user {user} does not exist")
+    return await call.shell.fork(user=user).execute(options.positional, call.streams)
 
 
 async def xargs(call: Invocation) -> None:

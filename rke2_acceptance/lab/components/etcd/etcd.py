@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from rke2_acceptance.inventory.access import Endpoint
 from rke2_acceptance.lab.api.objects import ObjectStore
 from rke2_acceptance.lab.model.layout import Machine
 from rke2_acceptance.lab.model.seed import Seed
@@ -23,12 +24,12 @@ class EtcdMember:
     @property
     def peer_url(self) -> str:
         """Return the URL at which other members reach this member."""
-        return f"https://{self.address}:2380"
+        return f"https://{Endpoint(self.address, 2380)}"
 
     @property
     def client_url(self) -> str:
         """Return the URL at which clients reach this member."""
-        return f"https://{self.address}:2379"
+        return f"https://{Endpoint(self.address, 2379)}"
 
 
 @dataclass(slots=True)

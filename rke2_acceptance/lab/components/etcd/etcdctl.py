@@ -9,12 +9,9 @@ from rke2_acceptance.lab.components.pods.in_container import container_not_found
 from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
 
-_TLS_DIR = "/var/lib/rancher/rke2/server/tls/etcd"
 # RKE2's static pod mounts these files. client.crt is on the host but not in the container (handbook
 # 3.2).
-_MOUNTED_FILE_PATTERN = re.compile(
-    rf"{_TLS_DIR}/((server|peer)-ca\.crt|(peer-)?server-client\.(crt|key))"
-)
+_MOUNTED_FILE_PATTERN = re.compile(r"((server|peer)-ca\.crt|(peer-)?server-client\.(crt|key))")
 _VALUE_OPTIONS = "--endpoints --cacert --cert --key -w|--write-out --command-timeout --dial-timeout"
 _DEADLINE_EXCEEDED = "context deadline exceeded"
 _QUOTA_BYTES = 2**31
@@ -32,7 +29,9 @@ async def etcdctl(call: Invocation) -> int:
     flags = "--cluster --print-value-only --hex"
     options = parse_go_flags("etcdctl", call.arguments, flags, f"{_VALUE_OPTIONS} --consistency")
     for path in map(options.get, ("--cert", "--key", "--cacert")):
-        if path is not None and not _MOUNTED_FILE_PATTERN.fullmatch(path):
+        directory, _, name = (path or "").rpartition("/")
+        is_mounted = directory == f"{call.host.data_dir}/server/tls/etcd"
+        if path is not None and not (is_mounted and _MOUNTED_FILE_PATTERN.fullmatch(name)):
             return call.fail(f"Error: open {path}: no such file or directory", 128)
     output_format = options.get("-w") or "simple"
     if output_format not in ("simple", "json"):

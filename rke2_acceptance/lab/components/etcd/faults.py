@@ -12,10 +12,11 @@ def inject_etcd_member_down(world: World, node: str) -> None:
     actions.stop_processes(require_host(world, node), "etcd")
 
 
-@fault("etcd-quorum-lost", "etcd is down on these nodes, by default on two of the three")
+@fault("etcd-quorum-lost", "etcd is down on these nodes, by default on all but the first")
 def inject_etcd_quorum_lost(world: World, nodes: list[str] | None = None) -> None:
     """Stop etcd on these nodes, so that lists and writes time out."""
-    for name in nodes or [machine.name for machine in world.layout.control_planes[1:]]:
+    members = world.layout.etcd_nodes
+    for name in nodes or [machine.name for machine in members[1:] or members]:
         actions.stop_processes(require_host(world, name), "etcd")
 
 
@@ -72,7 +73,7 @@ def inject_etcd_split_brain(world: World, nodes: list[str]) -> None:
     """
     if world.etcd:
         _move_to_new_cluster(world, nodes, "old")
-        old = world.etcd[-1] = build_etcd_cluster(world.seed, "old", world.layout.control_planes)
+        old = world.etcd[-1] = build_etcd_cluster(world.seed, "old", world.layout.etcd_nodes)
         # A member of the old cluster on a node that left it is dead there, yet listed as started.
         for node in {member.node for member in old.members}.difference(nodes):
             old.detach_node(node)

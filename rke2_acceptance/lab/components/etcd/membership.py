@@ -8,7 +8,7 @@ from rke2_acceptance.lab.components.etcd import databases
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.contents.populate import populate_new_cluster
-from rke2_acceptance.lab.model import journal, layout
+from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome
 from rke2_acceptance.lab.model.world import SERVER_UNIT, SUPERVISOR_PORT, TcpOutcome, World
@@ -100,8 +100,8 @@ def _run_member_on_host(world: World, host: Host, member: EtcdMember) -> None:
 
 
 async def _join_cluster(world: World, host: Host, mode: RejoinOutcome) -> bool:
-    """Join the cluster behind the VIP, first as a learner, and return whether it worked."""
-    log, url = partial(journal.write_rke2_journal_entry, world, host), f"{layout.VIP}:9345"
+    """Join the cluster behind the endpoint, first as a learner, and return whether it worked."""
+    log, url = partial(journal.write_rke2_journal_entry, world, host), world.layout.join_endpoint
     if _find_joinable_cluster(world, host) is None or mode is RejoinOutcome.NO_SERVER_FOUND:
         reason = f"dial tcp {url}: connect: connection refused"
         log("error", f'Failed to get CA certs: Get "https://{url}/cacerts": {reason}')
@@ -123,8 +123,8 @@ async def _join_cluster(world: World, host: Host, mode: RejoinOutcome) -> bool:
 
 
 def _find_joinable_cluster(world: World, host: Host) -> EtcdCluster | None:
-    """Return the cluster behind the VIP if it is ready and has no learner, or else None."""
-    connection = world.connect(host, layout.VIP, SUPERVISOR_PORT)
+    """Return the cluster behind the endpoint if it is ready and has no learner, or else None."""
+    connection = world.connect(host, world.layout.join_endpoint.host, SUPERVISOR_PORT)
     if (
         connection.outcome is not TcpOutcome.OPEN
         or connection.host is None

@@ -1,10 +1,11 @@
 """A simulation of the rke2 binary and its scripts. Subcommands have their own modules."""
 
+from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.lab.components.health.tools import run_certificate_check
 from rke2_acceptance.lab.components.restore.etcd_snapshot import run_etcd_snapshot
 from rke2_acceptance.lab.components.restore.reset import ClusterReset
 from rke2_acceptance.lab.components.secrets.encryption import run_secrets_encrypt
-from rke2_acceptance.lab.model import actions, journal, layout
+from rke2_acceptance.lab.model import actions, journal
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
@@ -13,15 +14,17 @@ _RESTORE_PATH_OPTION = "--cluster-reset-restore-path"
 
 async def rke2(call: Invocation) -> int:
     """Simulate `rke2 --version|certificate check|etcd-snapshot|secrets-encrypt|server`."""
-    data_dir = "/var/lib/rancher/rke2"
-    if call.arguments[-2:-1] == ("--data-dir",):
-        data_dir, call.arguments = call.arguments[-1], call.arguments[:-2]
+    data_dir = _pop_data_dir(call)
     command, *arguments = call.arguments or ("",)
     if command in ("--version", "-v"):
-        call.print_lines(f"rke2 version {layout.RKE2_VERSION} (c4f306e6)", "go version go1.26.8")
+        version = call.world.layout.rke2_version
+        call.print_lines(f"rke2 version {version} (c4f306e6)", "go version go1.26.8")
         return 0
     if call.arguments == ("certificate", "check", "--output", "json"):
-        return run_certificate_check(call, data_dir)
+        if call.files.exists(data_dir):
+            return run_certificate_check(call, data_dir)
+        call.print_lines('{"Certificates": []}')
+        return 0
     if command == "server":
         return await _run_server_command(call, arguments)
     if command not in ("etcd-snapshot", "secrets-encrypt"):
@@ -34,6 +37,25 @@ async def rke2(call: Invocation) -> int:
     return await (run_etcd_snapshot if command == "etcd-snapshot" else run_secrets_encrypt)(
         call, arguments
     )
+
+
+def _pop_data_dir(call: Invocation) -> str:
+    """Remove `--data-dir` from the arguments and return the directory that the command uses.
+
+    Of the subcommands, only `server` and `etcd-snapshot` read it from config.yaml.
+    """
+    reads_config = call.arguments[:1] in (("server",), ("etcd-snapshot",))
+    data_dir = call.host.data_dir if reads_config else Rke2Paths().data_dir
+    data_dir = call.shell.variables.get("RKE2_DATA_DIR", data_dir)
+    remaining, arguments = [], iter(call.arguments)
+    for argument in arguments:
+        flag, _, value = argument.partition("=")
+        if flag in ("--data-dir", "-d"):
+            data_dir = value or next(arguments, "")
+        else:
+            remaining.append(argument)
+    call.arguments = tuple(remaining)
+    return data_dir
 
 
 async def _run_server_command(call: Invocation, arguments: list[str]) -> int:
@@ -58,5 +80,6 @@ async def rke2_killall(call: Invocation) -> int:
     """Simulate `rke2-killall.sh`, which kills every RKE2 process on the host."""
     if call.user != "root":
         return call.fail("rke2-killall.sh: must be run as root")
-    actions.run_rke2_killall(call.world, call.host)
+    data_dir = call.shell.variables.get("RKE2_DATA_DIR", Rke2Paths().data_dir)
+    actions.run_rke2_killall(call.world, call.host, data_dir)
     return 0

@@ -14,8 +14,8 @@ from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT, SERVER_UNIT, World
 @fault("applied-control-planes", "only the first `count` servers have been applied")
 def inject_partial_rollout(world: World, count: int) -> None:
     """Rebuild the simulated cluster as if phase C had stopped after `count` servers."""
-    if not 0 <= count <= 3:
-        raise FaultError(f"`count` is 0 to 3, not {count}")
+    if not 0 <= count <= len(world.control_planes):
+        raise FaultError(f"`count` is 0 to {len(world.control_planes)}, not {count}")
     fresh = build.build_world(world.seed, world.layout, world.phase, count)
     for field in fields(World):
         setattr(world, field.name, getattr(fresh, field.name))

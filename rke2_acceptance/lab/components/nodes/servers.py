@@ -7,7 +7,7 @@ from functools import partial
 
 from rke2_acceptance.lab.components.etcd import databases, membership
 from rke2_acceptance.lab.components.nodes.drop_ins import run_start_preconditions
-from rke2_acceptance.lab.model import journal, layout
+from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome, RepeatedLogLine
 from rke2_acceptance.lab.model.world import SERVER_UNIT, World
@@ -20,6 +20,15 @@ API_PROCESSES = frozenset(
 )
 STATIC_POD_PROCESSES = API_PROCESSES | {"etcd", "kube-proxy"}
 AGENT_PROCESSES = frozenset({"kubelet", "containerd", "kube-proxy"})
+
+
+def get_static_pod_processes(host: Host) -> frozenset[str]:
+    """Return the static pods of a server, which depend on its roles."""
+    # Only the cloud controller manager also runs on a server without an API server.
+    disabled = (
+        set() if host.machine.has_api_server else API_PROCESSES - {"cloud-controller-manager"}
+    )
+    return STATIC_POD_PROCESSES - disabled - (set() if host.machine.has_etcd else {"etcd"})
 
 
 def start_rke2_server(world: World, host: Host) -> asyncio.Task[int]:
@@ -74,9 +83,10 @@ async def _start_once(world: World, host: Host) -> bool:
         world.timeline,
         partial(journal.write_rke2_journal_entry, world, host),
     )
-    log("info", f"Starting rke2 {layout.RKE2_VERSION} (c4f306e6)")
+    log("info", f"Starting rke2 {world.layout.rke2_version} (c4f306e6)")
     await timeline.sleep(delays.supervisor_start)
-    if databases.read_database(host) is None:
+    has_etcd = host.machine.has_etcd
+    if has_etcd and databases.read_database(host) is None:
         # Without a database, RKE2 assumes a rejoin and stops the static pods first.
         host.processes -= STATIC_POD_PROCESSES
     host.processes |= UNIT_PROCESSES
@@ -85,14 +95,14 @@ async def _start_once(world: World, host: Host) -> bool:
     if host.name in world.faults.start_failure_nodes:
         log("fatal", "starting kubernetes: preparing server: failed to start")
         return False
-    if not await membership.start_etcd_member(world, host):
+    if has_etcd and not await membership.start_etcd_member(world, host):
         return False
     log("info", "Connection to etcd is ready")
     log("info", "ETCD server is now running")
     while not world.is_etcd_available(host) or membership.is_learner(world, host):
         await timeline.sleep(delays.join_retry)
     await timeline.sleep(delays.api_start)
-    host.processes |= STATIC_POD_PROCESSES
+    host.processes |= get_static_pod_processes(host)
     log("info", "Kube API server is now running")
     if world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.NEVER_READY:
         await timeline.sleep(math.inf)
@@ -101,7 +111,7 @@ async def _start_once(world: World, host: Host) -> bool:
     _log_systemd_message(world, host, "Started {}.")
     host.units[SERVER_UNIT] = replace(host.units[SERVER_UNIT], active="active", sub="running")
     timeline.call_later(
-        delays.reset_flag_removal, lambda: host.files.remove(databases.RESET_FLAG_PATH)
+        delays.reset_flag_removal, lambda: host.files.remove(databases.get_reset_flag_path(host))
     )
     for line in world.faults.repeated_log_lines.get(host.name, ()):
         timeline.start_task(_repeat_log_line(world, host, line))

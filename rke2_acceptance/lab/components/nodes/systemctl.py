@@ -11,7 +11,7 @@ from rke2_acceptance.lab.components.nodes.unit_changes import MUTATING_VERBS, ch
 from rke2_acceptance.lab.components.program_helpers import format_table
 from rke2_acceptance.lab.components.workers.power import reboot_host
 from rke2_acceptance.lab.model.filesystem import FileError
-from rke2_acceptance.lab.model.host import SystemdUnit
+from rke2_acceptance.lab.model.host import Host, SystemdUnit
 from rke2_acceptance.lab.tools.call import (
     UNRECOGNIZED_OPTION_TEMPLATE,
     Invocation,
@@ -73,13 +73,15 @@ def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptio
         "ExecMainPID": str(unit.pid),
         "ExecMainStatus": str(unit.status),
         "MainPID": str(unit.pid),
+        "ExecStart": "",
+        "EnvironmentFiles": "",
         "Id": name,
         "Names": name,
         "Description": unit.description,
         "LoadState": "masked" if unit.masked else unit.load,
         "ActiveState": unit.active,
         "SubState": unit.sub,
-        "FragmentPath": _get_fragment_path(unit),
+        "FragmentPath": _get_fragment_path(call.host, unit),
         "DropInPaths": " ".join(list_drop_in_paths(call.host, name)),
         "UnitFileState": "masked" if unit.masked else unit.file_state,
         "Job": "471" if unit.sub == "start" else "",
@@ -92,9 +94,32 @@ def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptio
     for unknown in requested - values.keys():
         call.record_unsupported(f"systemctl property {unknown}")
     template = "{1}\n" if "--value" in options else "{0}={1}\n"
+    lists = _list_exec_properties(call.host, unit)
     return "".join(
-        template.format(key, values[key]) for key in values if not requested or key in requested
+        template.format(key, value)
+        for key in values
+        if not requested or key in requested
+        for value in lists.get(key, [values[key]])
     )
+
+
+def _list_exec_properties(host: Host, unit: SystemdUnit) -> dict[str, list[str]]:
+    """Return the properties that take one line for each value, and no line without any."""
+    path = _get_fragment_path(host, unit)
+    text = host.files.read(path).decode() if path and host.files.exists(path) else ""
+    started = _format_start_time(unit) if unit.pid else "n/a"
+    return {
+        "ExecStart": [
+            f"{{ path={line.split()[0]} ; argv[]={line} ; ignore_errors=no ; "
+            f"start_time=[{started}] ; stop_time=[n/a] ; pid={unit.pid} ; code=(null) ; "
+            "status=0/0 }"
+            for line in re.findall(r"(?m)^ExecStart=(.+)", text)
+        ],
+        "EnvironmentFiles": [
+            f"{file.replace('%N', unit.name.removesuffix('.service'))} (ignore_errors=yes)"
+            for file in re.findall(r"(?m)^EnvironmentFile=-(.+)", text)
+        ],
+    }
 
 
 def _format_start_time(unit: SystemdUnit) -> str:
@@ -102,7 +127,7 @@ def _format_start_time(unit: SystemdUnit) -> str:
     return f"{unit.started:%a %Y-%m-%d %H:%M:%S UTC}" if unit.started else ""
 
 
-def _get_fragment_path(unit: SystemdUnit) -> str:
+def _get_fragment_path(host: Host, unit: SystemdUnit) -> str:
     """Return the path of the systemd unit file, or an empty string if there is none."""
     if unit.load == "not-found":
         return ""
@@ -110,8 +135,9 @@ def _get_fragment_path(unit: SystemdUnit) -> str:
         return f"/etc/systemd/system/{unit.name}"
     if unit.is_transient:
         return f"/run/systemd/transient/{unit.name}"
-    directory = "/usr/local/lib" if unit.name in _RKE2_UNITS else "/usr/lib"
-    return f"{directory}/systemd/system/{unit.name}"
+    if unit.name in _RKE2_UNITS:
+        return f"{host.machine.unit_directory}/{unit.name}"
+    return f"/usr/lib/systemd/system/{unit.name}"
 
 
 def _run_state_query(call: Invocation, verb: str, unit: SystemdUnit, options: ParsedOptions) -> int:
@@ -136,9 +162,8 @@ def _print_unit_status(call: Invocation, unit: SystemdUnit) -> None:
     detail = {"active": unit.sub, "inactive": "dead"}.get(unit.active, f"Result: {unit.result}")
     since = f" since {_format_start_time(unit)}" if unit.started else ""
     call.print_lines(f"{dot} {unit.name} - {unit.description}")
-    call.print_lines(
-        f"     Loaded: loaded ({_get_fragment_path(unit)}; {unit.file_state}; preset: enabled)"
-    )
+    path = _get_fragment_path(call.host, unit)
+    call.print_lines(f"     Loaded: loaded ({path}; {unit.file_state}; preset: enabled)")
     call.print_lines(f"     Active: {unit.active} ({detail}){since}")
     if unit.pid:
         call.print_lines(f"   Main PID: {unit.pid}")
@@ -166,7 +191,7 @@ def _print_unit_files(call: Invocation, unit: SystemdUnit) -> None:
     if unit.masked:
         call.print_lines(f"# Unit {unit.name} is masked.")
         return
-    paths = _get_fragment_path(unit), *list_drop_in_paths(call.host, unit.name)
+    paths = _get_fragment_path(call.host, unit), *list_drop_in_paths(call.host, unit.name)
     try:
         call.write("\n".join(f"# {path}\n{call.read_file(path).decode()}" for path in paths))
     except FileError:

@@ -66,6 +66,8 @@ async def _apply_verb(call: Invocation, verb: str, name: str, options: ParsedOpt
         case "kill":
             is_sigkill = (options.get("-s") or "").upper() in ("SIGKILL", "KILL", "9")
             (actions.kill_unit if is_sigkill else actions.stop_unit)(call.world, call.host, name)
+        case "mask" if not unit.masked and call.files.exists(link):
+            return call.fail(f"Failed to mask unit: File {link} already exists.")
         case "mask" if not unit.masked:
             call.files.put(link, FileEntry(FileType.LINK, 0o777, target="/dev/null"))
             call.print_error(f"Created symlink {link} \u2192 /dev/null.")

@@ -5,40 +5,60 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.components.ceph import tofu_plan
 from rke2_acceptance.lab.components.preconditions import checkouts
 from rke2_acceptance.lab.components.preconditions.bastion_state import GitRepository
 from rke2_acceptance.lab.contents.charts import list_installed_releases
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.phase import Phase
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
 
 
-CHECKOUT_DIR = f"{layout.SSH_USER_HOME}/wetopi-infrastructure"
-HOSTS_JSON_PATH = f"{CHECKOUT_DIR}/ansible/inventories/prod/hosts.json"
-ANSIBLE_PLAYBOOK_PATH = f"{CHECKOUT_DIR}/.venv/bin/ansible-playbook"
-BIN_DIR = f"{layout.SSH_USER_HOME}/bin"
+CHECKOUT_DIR = "/home/ubuntu/wetopi-infrastructure"
 
 
-def provision_bastion(world: World) -> None:
-    """Create everything that the runbook provisions on the bastion, except the kubeconfig."""
-    files, user = world.bastion.files, layout.SSH_USER
-    files.add_directory(CHECKOUT_DIR, 0o755, user)
-    files.add_directory(f"{CHECKOUT_DIR}/.git", 0o755, user)
-    files.add_file(f"{CHECKOUT_DIR}/requirements-dev.txt", b"ansible-core==2.21.3\n", owner=user)
+def get_checkout_dir(world: World) -> str:
+    """Return the directory of the infrastructure checkout on the bastion."""
+    return f"{world.bastion.machine.home}/wetopi-infrastructure"
+
+
+def get_hosts_json_path(world: World) -> str:
+    """Return the path of the rendered Ansible inventory on the bastion."""
+    return f"{get_checkout_dir(world)}/ansible/inventories/prod/hosts.json"
+
+
+def install_tools(world: World) -> None:
+    """Install the command-line tools of the cluster's parts on the admin host."""
+    layout = world.layout
+    directory = layout.get_operations_path("bin") or "/usr/local/bin"
+    is_installed = {
+        "cilium": layout.has(Part.CILIUM_CLI),
+        "helm": layout.has(Part.RUNBOOK_SITE),
+        "hubble": layout.has(Part.HUBBLE),
+        "kubectl": "bin" in layout.operations or "kubeconfig" in layout.operations,
+        "tofu": layout.has(Part.RUNBOOK_SITE),
+    }
+    for program in filter(is_installed.get, is_installed):
+        world.bastion.files.add_binary(f"{directory}/{program}", program)
+
+
+def provision_checkout(world: World) -> None:
+    """Create the runbook's checkout on the bastion, with its inventory and virtual environment."""
+    files, user, checkout = world.bastion.files, world.bastion.machine.user, get_checkout_dir(world)
+    files.add_directory(checkout, 0o755, user)
+    files.add_directory(f"{checkout}/.git", 0o755, user)
+    files.add_file(f"{checkout}/requirements-dev.txt", b"ansible-core==2.21.3\n", owner=user)
     hosts = {machine.name: {"ansible_host": machine.address} for machine in world.layout.machines}
-    files.add_file(HOSTS_JSON_PATH, format_hosts_json(hosts).encode(), 0o600, user)
-    files.add_binary(ANSIBLE_PLAYBOOK_PATH, "ansible-playbook")
-    for program in ("cilium", "helm", "hubble", "kubectl", "tofu"):
-        files.add_binary(f"{BIN_DIR}/{program}", program)
-    commits = checkouts.build_infrastructure_history().commits
+    files.add_file(get_hosts_json_path(world), format_hosts_json(hosts).encode(), 0o600, user)
+    files.add_binary(f"{checkout}/.venv/bin/ansible-playbook", "ansible-playbook")
+    commits = checkouts.build_infrastructure_history(world.layout).commits
     clone = GitRepository(
         dict(zip(commits, [None, *commits], strict=False)), commits[-1], commits[-1]
     )
-    world.operations.repositories[world.bastion.name, CHECKOUT_DIR] = clone
-    if world.phase.has_reached(Phase.F):
+    world.operations.repositories[world.bastion.name, checkout] = clone
+    if world.phase.has_reached(Phase.F) and world.layout.has(Part.CEPH):
         files.add_file(tofu_plan.PLAN_PATH, tofu_plan.build_plan_file(world), 0o600, user)
     world.operations.releases = list_installed_releases(world.layout, world.phase)
 

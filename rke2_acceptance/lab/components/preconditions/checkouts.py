@@ -8,7 +8,7 @@ from rke2_acceptance.lab.components.argocd.manifest import (
 )
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
 from rke2_acceptance.lab.components.preconditions.git_writer import GitHistory
-from rke2_acceptance.lab.model import layout
+from rke2_acceptance.lab.model.layout import Layout
 
 _GITIGNORE = ".venv/\nansible/files/rke2/node-token\nansible/inventories/prod/hosts.json\n"
 GROUP_VARS_PATH = "ansible/inventories/prod/group_vars/all.yml"
@@ -23,19 +23,23 @@ GROUP_VAR_NAMES = {
 
 All names but the last are made up.
 """
-_TLS_SAN_LINES = "".join(f"  - {address}\n" for address in layout.TLS_SAN)
-_GROUP_VARS_YAML = f"""\
-# What all plays of the cluster share.
-rke2_api_vip: {layout.VIP}
-rke2_server_url: "https://{layout.VIP}:9345"
-rke2_cluster_cidr: {layout.POD_CIDR}
-rke2_service_cidr: {layout.SERVICE_CIDR}
-rke2_tls_san:
-{_TLS_SAN_LINES}natgw_ceph_routing_enabled: false
-natgw_ceph_address: ""
-"""
 _CONFIG_TASK = "- name: Create the configuration\n  ansible.builtin.template:\n"
 _DIRECTORY_TASK = "- name: Create the folder\n  ansible.builtin.file:\n    mode: '0750'\n"
+
+
+def _render_group_vars(layout: Layout) -> str:
+    """Return the Ansible group variables that describe the cluster."""
+    names = "".join(f"  - {name}\n" for name in layout.tls_san)
+    return f"""\
+# What all plays of the cluster share.
+rke2_api_vip: {layout.vip}
+rke2_server_url: "https://{layout.join_endpoint}"
+rke2_cluster_cidr: {layout.pod_cidr}
+rke2_service_cidr: {layout.service_cidr}
+rke2_tls_san:
+{names}natgw_ceph_routing_enabled: false
+natgw_ceph_address: ""
+"""
 
 
 def _build_role_files(content: str) -> dict[str, str]:
@@ -59,12 +63,12 @@ def _build_ceph_csi_files(cluster_id: str, monitor: str) -> dict[str, str]:
 
 
 @cache
-def build_infrastructure_history() -> GitHistory:
+def build_infrastructure_history(layout: Layout | None = None) -> GitHistory:
     """Return the history of the infrastructure repository (runbook, STEP 0; handbook 2.1)."""
     first = {
         ".gitignore": _GITIGNORE,
         "ansible/playbooks/cilium.yml": "---\n",
-        GROUP_VARS_PATH: _GROUP_VARS_YAML,
+        GROUP_VARS_PATH: _render_group_vars(layout or Layout.from_node_count(3)),
     }
     commits = {
         "Add the Cilium addon": first,

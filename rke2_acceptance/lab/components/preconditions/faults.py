@@ -3,14 +3,16 @@
 from datetime import timedelta
 
 from rke2_acceptance.lab.components.fault_helpers import require_choice
-from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR, HOSTS_JSON_PATH
+from rke2_acceptance.lab.components.preconditions.bastion import (
+    get_checkout_dir,
+    get_hosts_json_path,
+)
 from rke2_acceptance.lab.components.preconditions.proxmox import (
     SNAPSHOT_NAME,
     Vm,
     get_first_server_start_time,
 )
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.layout import MachineRole
 from rke2_acceptance.lab.model.world import World
 
@@ -29,12 +31,12 @@ _CHECKOUT_STATES = (
 def inject_bastion_checkout_state(world: World, how: str) -> None:
     """Put the checkout on ops01 into a state that the runbook does not allow."""
     require_choice("how", how, _CHECKOUT_STATES)
-    repository = world.operations.repositories.get((world.bastion.name, CHECKOUT_DIR))
+    repository = world.operations.repositories.get((world.bastion.name, get_checkout_dir(world)))
     if repository is None:
         # The checkout does not exist before phase E.
         return
     if how == "absent":
-        world.bastion.files.remove(CHECKOUT_DIR)
+        world.bastion.files.remove(get_checkout_dir(world))
     elif how == "changed":
         repository.changes = [" M ansible/playbooks/cilium.yml", "?? notes.txt"]
     elif how == "hidden":
@@ -54,7 +56,7 @@ def inject_bastion_checkout_state(world: World, how: str) -> None:
 @fault("ops-hosts-json-missing", "the rendered Ansible inventory is not on ops01")
 def inject_ops_hosts_json_missing(world: World) -> None:
     """Remove hosts.json from ops01, as if it had been neither rendered nor copied there."""
-    world.bastion.files.remove(HOSTS_JSON_PATH)
+    world.bastion.files.remove(get_hosts_json_path(world))
 
 
 @fault("ops-tool-version", "a program on ops01 reports a different version")
@@ -70,8 +72,8 @@ def inject_leftover_tmp_file(
     world: World, name: str = "rke2-admin-kubeconfig", host: str = "rke-cp01"
 ) -> None:
     """Leave a file in /tmp, as if a temporary copy had not been removed after a transfer."""
-    files = require_host(world, host).files
-    files.add_file(f"/tmp/{name}", b"apiVersion: v1\n", 0o600, layout.SSH_USER)  # noqa: S108 simulated path
+    target = require_host(world, host)
+    target.files.add_file(f"/tmp/{name}", b"apiVersion: v1\n", 0o600, target.machine.user)  # noqa: S108 simulated path
 
 
 @fault(
@@ -131,4 +133,6 @@ def _get_vm(world: World, name: str) -> Vm:
     machine = require_host(world, name).machine
     if machine.role is MachineRole.HYPERVISOR:
         raise FaultError(f"`{name}` is a Proxmox node, not a VM")
+    if not machine.vm_id:
+        raise FaultError(f"the inventory names no VM for `{name}`")
     return world.proxmox.vms[machine.vm_id]

@@ -32,7 +32,7 @@ class ProxmoxState:
 def build_proxmox_state(seed: Seed, layout: Layout) -> ProxmoxState:
     """Return every VM on its node from the runbook, with a snapshot from before phase B."""
     proxmox, first = ProxmoxState(), seed.created_at - timedelta(minutes=110)
-    for order, machine in enumerate(layout.machines):
+    for order, machine in enumerate(machine for machine in layout.machines if machine.vm_id):
         proxmox.vms[machine.vm_id] = Vm(machine.proxmox_node, first + timedelta(seconds=7 * order))
     return proxmox
 

@@ -9,10 +9,10 @@ from pathlib import Path
 from rke2_acceptance.lab.components.preconditions import checkouts
 from rke2_acceptance.lab.components.preconditions.bastion import format_hosts_json
 from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERSIONS
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.provision import get_join_secret
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.scenario import WorkstationFile
+from rke2_acceptance.lab.ssh.client_files import get_ssh_target
 
 TMP_DIR = "tmp"
 """The stand-in for the workstation's /tmp, so that files in the real /tmp have no effect."""
@@ -42,7 +42,7 @@ def create_workstation(
     files = tuple(files)
     states = {file.path: file.git for file in files if file.git}
     for name, history in (
-        (INFRASTRUCTURE_DIR, checkouts.build_infrastructure_history()),
+        (INFRASTRUCTURE_DIR, checkouts.build_infrastructure_history(world.layout)),
         (DOCS_DIR, checkouts.build_docs_history()),
     ):
         history.check_out(folder / name, states.get(name, ""))
@@ -71,14 +71,19 @@ def create_workstation(
 
 def _render_hosts_json(world: World, bastion_port: int) -> str:
     """Return the Ansible inventory, in which each VM is reached through the bastion."""
-    jump = f"-o ProxyJump={layout.SSH_USER}@127.0.0.1:{bastion_port}"
-    login = {"ansible_user": layout.SSH_USER, "ansible_ssh_common_args": jump}
-    hosts = {
-        machine.name: {"ansible_host": machine.address, **login}
+    bastion = world.bastion.machine
+    address, port = get_ssh_target(world.layout, bastion, bastion_port)
+    jump = f"-o ProxyJump={bastion.user}@{address}:{port}"
+    hosts: dict[str, dict[str, object]] = {
+        machine.name: {
+            "ansible_host": machine.address,
+            "ansible_user": machine.user,
+            "ansible_ssh_common_args": jump,
+        }
         for machine in world.layout.machines
     }
-    bastion = {"ansible_host": "127.0.0.1", "ansible_port": bastion_port}
-    return format_hosts_json({**hosts, world.bastion.name: bastion})
+    hosts[bastion.name] = {"ansible_host": address, "ansible_port": port}
+    return format_hosts_json(hosts)
 
 
 def _write_file(path: Path, content: str, mode: int = 0o600) -> None:

@@ -8,13 +8,11 @@ import yaml
 
 from rke2_acceptance.lab.api.builders import format_timestamp
 from rke2_acceptance.lab.api.objects import KubeObject
-from rke2_acceptance.lab.components.etcd.databases import SNAPSHOTS_DIR
 from rke2_acceptance.lab.components.program_helpers import format_table
 from rke2_acceptance.lab.components.restore import snapshots
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileError, FileType
 from rke2_acceptance.lab.model.injected_faults import SnapshotSaveOutcome
-from rke2_acceptance.lab.model.layout import SSH_USER, SSH_USER_HOME
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_arguments
 
 # The subcommand accepts these keys. All other keys in config.yaml are only for the server.
@@ -51,8 +49,8 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
     if verb == "save":
         return _save_snapshot(call, options.get("--name") or "on-demand")
     for name in names:
-        if name in call.files.list_directory(SNAPSHOTS_DIR):
-            call.files.remove(f"{SNAPSHOTS_DIR}/{name}")
+        if name in call.files.list_directory(call.host.snapshots_dir):
+            call.files.remove(f"{call.host.snapshots_dir}/{name}")
             journal.print_logrus_line(call, "info", f"Snapshot {name} deleted.")
         else:
             journal.print_logrus_line(call, "warning", f"Snapshot {name} not found.")
@@ -80,7 +78,7 @@ def _save_snapshot(call: Invocation, name_prefix: str) -> int:
     name_prefix = "etcd-snapshot" if outcome is SnapshotSaveOutcome.OTHER_NAME else name_prefix
     suffix = ".zip" if outcome is SnapshotSaveOutcome.COMPRESSED else ""
     name = f"{name_prefix}-{host.name}-{int(world.now(host).timestamp())}{suffix}"
-    path = f"{SNAPSHOTS_DIR}/{name}"
+    path = f"{call.host.snapshots_dir}/{name}"
     content = (
         b"" if outcome is SnapshotSaveOutcome.EMPTY else snapshots.build_snapshot(world, cluster)
     )
@@ -94,10 +92,9 @@ def _save_snapshot(call: Invocation, name_prefix: str) -> int:
     host.files.add_file(path, content, 0o600)
     for other in world.faults.snapshot_name_clash_hosts:
         # This copy from an earlier run differs from the new snapshot only in its content.
-        world.hosts[other].files.add_directory(f"{SSH_USER_HOME}/rke2-snapshots", 0o700, SSH_USER)
-        world.hosts[other].files.add_file(
-            f"{SSH_USER_HOME}/rke2-snapshots/{name}", content[::-1], 0o600, SSH_USER
-        )
+        files, machine = world.hosts[other].files, world.hosts[other].machine
+        files.add_directory(f"{machine.home}/rke2-snapshots", 0o700, machine.user)
+        files.add_file(f"{machine.home}/rke2-snapshots/{name}", content[::-1], 0o600, machine.user)
     journal.write_rke2_journal_entry(world, host, "info", f"Saving etcd snapshot to {path}")
     if outcome is SnapshotSaveOutcome.TIMEOUT:
         reason = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
@@ -111,10 +108,13 @@ def _save_snapshot(call: Invocation, name_prefix: str) -> int:
 
 def _get_save_error(call: Invocation) -> str:
     """Return the error that the server logs if a save cannot start, or an empty string."""
-    if not call.shell.exists(SNAPSHOTS_DIR):
-        return f"failed to get etcd-snapshot-dir: stat {SNAPSHOTS_DIR}: no such file or directory"
-    if call.files.get_entry(SNAPSHOTS_DIR).kind is not FileType.DIRECTORY:
-        return f"failed to get etcd-snapshot-dir: {SNAPSHOTS_DIR} is not a directory"
+    directory = call.host.snapshots_dir
+    if not call.host.machine.has_etcd:
+        return "etcd datastore disabled"
+    if not call.shell.exists(directory):
+        return f"failed to get etcd-snapshot-dir: stat {directory}: no such file or directory"
+    if call.files.get_entry(directory).kind is not FileType.DIRECTORY:
+        return f"failed to get etcd-snapshot-dir: {directory} is not a directory"
     if not call.world.is_etcd_available(call.host):
         return "failed to get etcd status: context deadline exceeded"
     busy = call.world.faults.save_outcome is SnapshotSaveOutcome.IN_PROGRESS
@@ -123,17 +123,18 @@ def _get_save_error(call: Invocation) -> str:
 
 def _print_snapshot_list(call: Invocation, *, as_json: bool) -> None:
     """Print every file in the snapshot directory, including partial ones, oldest first."""
+    directory = call.host.snapshots_dir
     default_time = call.world.seed.created_at.timestamp()
     files = {
-        name: call.files.get_entry(f"{SNAPSHOTS_DIR}/{name}")
-        for name in call.files.list_directory(SNAPSHOTS_DIR)
+        name: call.files.get_entry(f"{directory}/{name}")
+        for name in call.files.list_directory(call.host.snapshots_dir)
     }
     rows = [("Name", "Location", "Size", "Created")]
     for seconds, name in sorted(
         (entry.modified or default_time, name) for name, entry in files.items()
     ):
         created = format_timestamp(datetime.fromtimestamp(seconds, UTC))
-        rows.append((name, f"file://{SNAPSHOTS_DIR}/{name}", str(files[name].length), created))
+        rows.append((name, f"file://{directory}/{name}", str(files[name].length), created))
     if as_json:
         items = [_build_snapshot_file_object(call.host.name, *row) for row in rows[1:]]
         document = {"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}

@@ -10,7 +10,6 @@ from rke2_acceptance.lab.model.injected_faults import (
     RepeatedLogLine,
     SnapshotSaveOutcome,
 )
-from rke2_acceptance.lab.model.provision import RKE2_DATA_DIR
 from rke2_acceptance.lab.model.world import World
 
 
@@ -90,16 +89,17 @@ def inject_server_log_line(
 @fault("token-differs", "the token on the node differs from the one on the workstation")
 def inject_token_differs(world: World, node: str = "rke-cp01") -> None:
     """Replace the node's token. A reset would fail with `encrypted with different token`."""
-    files = require_host(world, node).files
-    files.add_file(
-        f"{RKE2_DATA_DIR}/server/token", f"K10{'0' * 64}::server:{'1' * 32}\n".encode(), 0o600
+    host = require_host(world, node)
+    host.files.add_file(
+        f"{host.data_dir}/server/token", f"K10{'0' * 64}::server:{'1' * 32}\n".encode(), 0o600
     )
 
 
 @fault("token-missing", "the node has no token file")
 def inject_token_missing(world: World, node: str = "rke-cp01") -> None:
     """Remove the node's token file, without which a reset does not start."""
-    require_host(world, node).files.remove(f"{RKE2_DATA_DIR}/server/token")
+    host = require_host(world, node)
+    host.files.remove(f"{host.data_dir}/server/token")
 
 
 @fault("encryption", "secrets-encrypt reports this status, stage and hash on the node")

@@ -28,7 +28,6 @@ _RESET_SUCCESS_MESSAGE = (
 _DATABASE_ERROR_PREFIX = (
     "Error: starting kubernetes: failed to start cluster: start managed database: "
 )
-_TOKEN_PATH = "/var/lib/rancher/rke2/server/token"
 _ETCD_UNREACHABLE_MESSAGE = (
     "Failed to test etcd connection: failed to get etcd status: rpc error: code = Unavailable desc "
     '= connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:2379: connect: '
@@ -69,16 +68,16 @@ class ClusterReset:
         if not is_bootstrap_server(host):
             reason = "while server URL is set - remove server from configuration before resetting"
             raise _FatalError(f"Error: cannot perform cluster-reset {reason}")
-        if not host.files.exists(_TOKEN_PATH):
+        if not host.files.exists(token_path := f"{host.data_dir}/server/token"):
             reason = "does not exist, please pass --token to complete the restoration"
-            raise _FatalError(f"Error: {_TOKEN_PATH} {reason}")
+            raise _FatalError(f"Error: {token_path} {reason}")
         if self._fault is ClusterResetOutcome.FLAG_IGNORED:
             log("info", "Running kube-apiserver --advertise-port=6443 --allow-privileged=true")
             await self._pause(math.inf)
         if "supervisor" in host.processes:
             if not world.is_etcd_available(host):
                 # On a real cluster, this hung for 577 s without an error, and the flag was written.
-                host.files.add_file(databases.RESET_FLAG_PATH, b"", 0o600)
+                host.files.add_file(databases.get_reset_flag_path(host), b"", 0o600)
                 await self._pause(math.inf)
             reason = "listen tcp 127.0.0.1:6444: bind: address already in use"
             log("warning", f"Error starting load balancer: {reason}")
@@ -95,13 +94,13 @@ class ClusterReset:
             if self._fault is ClusterResetOutcome.HANGS
             else world.delays.cluster_reset_failure
         )
-        if not self._snapshot_path and host.files.exists(databases.RESET_FLAG_PATH):
+        if not self._snapshot_path and host.files.exists(databases.get_reset_flag_path(host)):
             raise _FatalError(
                 f"{_DATABASE_ERROR_PREFIX}Managed etcd cluster membership was previously "
                 f"reset, please remove "
                 "the cluster-reset flag and start rke2 normally. If you need to perform another "
                 f"cluster reset, you must first manually delete the file at "
-                f"{databases.RESET_FLAG_PATH}"
+                f"{databases.get_reset_flag_path(host)}"
             )
 
     def _restore_snapshot(self, path: str) -> ObjectStore:
@@ -111,14 +110,14 @@ class ClusterReset:
         """
         host, content = self._call.host, self._read_snapshot(path)
         stamp = int(self._call.world.now(host).timestamp())
-        while host.files.exists(target := f"{databases.DB_DIR}/etcd-old-{stamp}"):
+        while host.files.exists(target := f"{host.db_dir}/etcd-old-{stamp}"):
             stamp += 1
-        if not host.files.exists(databases.ETCD_DIR):
+        if not host.files.exists(databases.get_etcd_dir(host)):
             raise _FatalError(
-                f"{_DATABASE_ERROR_PREFIX}rename {databases.ETCD_DIR} {target}: no such "
+                f"{_DATABASE_ERROR_PREFIX}rename {databases.get_etcd_dir(host)} {target}: no such "
                 f"file or directory"
             )
-        host.files.move(databases.ETCD_DIR, target)
+        host.files.move(databases.get_etcd_dir(host), target)
         self._log("info", f"Pre-restore etcd database moved to {target}")
         try:
             store = snapshots.load_snapshot(path, content)
@@ -200,7 +199,7 @@ class ClusterReset:
             log("info", "Waiting for etcd server to become available")
             await self._pause(self._call.world.delays.cluster_reset_failure)
         log("info", _ETCD_UNREACHABLE_MESSAGE)
-        self._call.files.add_file(databases.RESET_FLAG_PATH, b"", 0o600)
+        self._call.files.add_file(databases.get_reset_flag_path(self._call.host), b"", 0o600)
         await self._pause(self._call.world.delays.cluster_reset)
         if outcome is ClusterResetOutcome.DIES_LATE:
             raise _FatalError("context canceled")

@@ -1,4 +1,4 @@
-"""A simulation of keepalived's election of the VIP holder, including its delays."""
+"""A simulation of how keepalived and kube-vip elect the VIP's holder, including their delays."""
 
 from __future__ import annotations
 
@@ -129,3 +129,18 @@ class VipElection:
         """Record the current result of the host's keepalived check and clear its timer."""
         self._check_timers.pop(host.name, None)
         self._check_results[host.name] = world.is_vip_check_passing(host)
+
+
+class KubeVipElection(VipElection):
+    """kube-vip's leader election. The leader holds the VIP until it cannot renew its Lease."""
+
+    def get_effective_priority(self, world: World, host: Host) -> int:
+        """Return 1 if kube-vip on the host can use the local API server, or else 0."""
+        return int(host.link is LinkState.UP and world.is_api_ready(host))
+
+    def _compute_masters(self, world: World) -> tuple[str, ...]:
+        """Return the current leader, or else the first server that can acquire the Lease."""
+        candidates = (
+            host.name for host in world.control_planes if self.get_effective_priority(world, host)
+        )
+        return self._masters or tuple(candidates)[:1]

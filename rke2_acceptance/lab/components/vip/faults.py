@@ -6,9 +6,9 @@ from typing import Any
 
 from rke2_acceptance.lab.components.fault_helpers import require_choice
 from rke2_acceptance.lab.faults.registry import fault, require_host
-from rke2_acceptance.lab.model import actions, configs, layout
+from rke2_acceptance.lab.model import actions, configs
 from rke2_acceptance.lab.model.host import InterfaceAddress, VrrpSettings
-from rke2_acceptance.lab.model.provision import CHECK_SCRIPT_PATH, KEEPALIVED_CONF_PATH
+from rke2_acceptance.lab.model.provision import KEEPALIVED_CONF_PATH
 from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT, World
 
 
@@ -36,7 +36,7 @@ def inject_decoy_address(
 def inject_vip_prefix(world: World, prefix: int = 32) -> None:
     """Give the holder the correct VIP with the wrong prefix length."""
     for host in world.list_vip_holders():
-        host.addresses.append(InterfaceAddress(layout.VIP, prefix))
+        host.addresses.append(InterfaceAddress(str(world.layout.vip), prefix))
     world.vip_override = ()
 
 
@@ -83,12 +83,7 @@ def _rewrite_keepalived_conf(
     """Rewrite the node's keepalived.conf with the given peers and changed settings."""
     host = require_host(world, node)
     if host.vrrp:
-        others = [
-            machine.address
-            for machine in world.layout.control_planes
-            if machine is not host.machine
-        ]
-        text = configs.render_keepalived_conf(host.machine, list(peers or others), **changes)
+        text = configs.render_keepalived_conf(world.layout, host.machine, peers, **changes)
         host.files.update_entry(KEEPALIVED_CONF_PATH, content=text.encode())
         if changes.keys() & {"priority", "weight"}:
             host.vrrp = VrrpSettings(**{"priority": host.vrrp.priority, **changes})
@@ -97,7 +92,7 @@ def _rewrite_keepalived_conf(
 def _change_check_script(world: World, node: str, **changes: Any) -> None:
     """Change the content or attributes of the node's keepalived check script."""
     if (host := require_host(world, node)).vrrp:
-        host.files.update_entry(CHECK_SCRIPT_PATH, **changes)
+        host.files.update_entry(configs.get_check_script_path(world.layout), **changes)
 
 
 @fault("keepalived-vrid", "the node uses another virtual router id")
@@ -245,7 +240,7 @@ def inject_check_script_content(world: World, node: str, content: str) -> None:
 @fault("check-script-missing", "the check script is missing")
 def inject_check_script_missing(world: World, node: str) -> None:
     """Remove the check script. Keepalived ignores a script that it cannot find."""
-    require_host(world, node).files.remove(CHECK_SCRIPT_PATH)
+    require_host(world, node).files.remove(configs.get_check_script_path(world.layout))
 
 
 @fault("keepalived-conf-missing", "keepalived.conf is missing")

@@ -31,6 +31,8 @@ class HostCommand:
             stored as evidence.
         stdin: The input of the command, at most a few kilobytes, or None for empty input. It is
             never shown or stored as evidence.
+        is_literal: Whether the command is sent as it is. Otherwise the transport adapts RKE2's
+            default paths and `sudo -n` to the host.
     """
 
     host: str
@@ -38,17 +40,18 @@ class HostCommand:
     limit: float
     secret: bool = False
     stdin: bytes | None = field(default=None, repr=False)
+    is_literal: bool = field(default=False, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
 class ApiGet:
-    """A GET request to the Kubernetes API at an address that the bastion can reach.
+    """A GET request to the Kubernetes API at an address that the admin host can reach.
 
-    It uses the admin certificate of the first control-plane node, and verifies the server's TLS
-    certificate for that address.
+    It uses the admin certificate in a server's rke2.yaml, and verifies the server's TLS
+    certificate against the cluster's CA.
 
     Attributes:
-        address: The IPv4 address of the VIP or of a control-plane node.
+        address: The IP address or DNS name of the shared endpoint or of an API server.
         path: The absolute path, such as `/readyz`.
         limit: The timeout in seconds for the connection, TLS and the response together.
     """
@@ -60,7 +63,7 @@ class ApiGet:
 
 @dataclass(frozen=True, slots=True)
 class TcpProbe:
-    """A request to open a TCP connection from the bastion within `limit` seconds."""
+    """A request to open a TCP connection from the admin host within `limit` seconds."""
 
     address: str
     port: int
@@ -74,8 +77,8 @@ Headers: TypeAlias = tuple[tuple[str, str], ...]
 class KubeGet:
     """A request for one object or one complete list from the Kubernetes API.
 
-    It is available from phase E on. It goes through the VIP and uses the admin kubeconfig on the
-    bastion (runbook 0 item 9). The pages of a list are joined.
+    It goes to the cluster's API endpoint, with the kubeconfig that the inventory names or else a
+    server's rke2.yaml. The pages of a list are joined.
 
     Attributes:
         path: The absolute path and query, such as `/api/v1/pods?labelSelector=k8s-app%3Dcilium`.
@@ -118,7 +121,7 @@ class KubeChange:
 class KubeExec:
     """A request to run a command in a container, without stdin or a terminal.
 
-    It uses the admin kubeconfig on the bastion.
+    It uses the same endpoint and credential as a `KubeGet`.
 
     Attributes:
         namespace: The namespace of the pod.

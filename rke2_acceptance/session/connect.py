@@ -1,4 +1,4 @@
-"""Creates the client of a run, which uses one bastion connection and shows its progress."""
+"""Creates the client of a run, which uses one connection per host and shows its progress."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The `kubernetes` package's `ApiClient` for custom checks, connected through the bastion."""
+"""The `kubernetes` package's `ApiClient` for custom checks, connected through SSH tunnels."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from kubernetes.client import ApiClient, Configuration
 from urllib3 import HTTPHeaderDict, HTTPResponse
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.seconds import Seconds, format_timeout
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
@@ -47,10 +48,15 @@ _HINTS_BY_STATUS: Final = {
     ),
     429: "the API is busy: try again",
 }
+_GENERAL_HINTS_BY_STATUS: Final = _HINTS_BY_STATUS | {
+    401: Diagnose("the kubeconfig is not accepted: is it this cluster's?"),
+    403: Diagnose("the kubeconfig lacks permission: is it the administrator's?"),
+}
+_GENERAL_HINT: Final = Diagnose("is it ready? The `health` command shows that")
 
 
 class BastionApiClient(ApiClient):
-    """Sends requests to the VIP with the bastion's kubeconfig, which is read on first use.
+    """Sends requests to the API endpoint with the suite's credential, which is read on first use.
 
     Args:
         client: Sends the requests and records them as evidence.
@@ -65,15 +71,16 @@ class BastionApiClient(ApiClient):
         may_change: Callable[[], bool],
         register_secret: Callable[[str], object],
     ) -> None:
+        self._bypassed = "the bastion" if client.cluster.bastion else "the suite's connections"
         super().__init__(Configuration(host=bastion_kubeconfig.get_api_server_url(client.cluster)))
         self.rest_client.pool_manager = cast(
             "Any", _PoolManager(client, may_change, register_secret)
         )
 
     def __setattr__(self, name: str, value: Any) -> None:
-        # `kubernetes.stream` puts its own socket in this place, which would bypass the bastion.
+        # `kubernetes.stream` puts its own socket in this place, which would bypass the tunnels.
         if name == "call_api" and getattr(value, "__self__", None) is not self:
-            observed = "refused: kubernetes.stream would bypass the bastion"
+            observed = f"refused: kubernetes.stream would bypass {self._bypassed}"
             raise InconclusiveError(
                 Finding(observed, hint=Fix("run kubectl with `host.run` on a control-plane node"))
             )
@@ -105,7 +112,7 @@ class _PoolManager:
         timeout: Timeout | None = None,
         **_: object,
     ) -> HTTPResponse:
-        """Send one request through the bastion and return the response in urllib3's form."""
+        """Send one request through a tunnel and return the response in urllib3's form."""
         request_headers = HTTPHeaderDict(
             [(name, _to_text(value)) for name, value in headers.items()]
         )
@@ -120,6 +127,8 @@ class _PoolManager:
         if _is_inconclusive(response, impersonating="Impersonate-User" in request_headers):
             observed = f"the Kubernetes API returned HTTP {response.status}"
             hint = _HINTS_BY_STATUS.get(response.status, Diagnose("is it ready (gate C.2)?"))
+            if not self.client.cluster.has(Part.RUNBOOK_SITE):
+                hint = _GENERAL_HINTS_BY_STATUS.get(response.status, _GENERAL_HINT)
             details = format_kube_request(request), get_api_error_message(response)
             self._raise_inconclusive(request, Finding(observed, details=details, hint=hint))
         if request.secret:

@@ -1,4 +1,4 @@
-"""A testinfra backend that runs commands over the bastion connection."""
+"""A testinfra backend that runs commands over the suite's own connections."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from testinfra.backend import base as testinfra_base
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.transport.adaptation import adapt_command
 from rke2_acceptance.transport.errors import (
     READ_CAP_DESCRIPTION,
     RUN_MANUALLY_HINT,
@@ -36,7 +37,7 @@ _NOT_FOUND_MESSAGE: Final = re.compile(
 # These look a command up without running it; in dash they exit with 127 to say "no".
 _COMMAND_LOOKUP_PATTERN: Final = re.compile(r"(^|[;&|!(])\s*(command -[vV]|type|hash) ")
 _SUDO_ERROR: Final = re.compile(
-    r"sudo(-rs)?: |Sorry, user |\S+ is not (in the sudoers|allowed to run sudo)"
+    r"sudo(-rs)?: |runuser: |Sorry, user |\S+ is not (in the sudoers|allowed to run sudo)"
 )
 _SUDO_DENIAL: Final = re.compile(r"password|authentication|sudoers|not allowed|I'm afraid")
 # These Ansible modules run on the workstation and do not connect to the host.
@@ -90,10 +91,13 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
         return line
 
     def get_sudo_command(self, command: str, sudo_user: str | None) -> str:
-        """Return the command under sudo, which never asks for a password."""
-        if sudo_user in {None, "root"}:
-            return str(self.quote("sudo -n /bin/sh -c %s", command))
-        return str(self.quote("sudo -n -u %s /bin/sh -c %s", sudo_user, command))
+        """Return the command under sudo, which never asks for a password.
+
+        Only that prefix is adapted to the host: a check that names a path means that very path.
+        """
+        as_user = "" if sudo_user in {None, "root"} else self.quote("-u %s ", sudo_user)
+        shell = adapt_command(self.client.cluster, self.hostname, f"sudo -n {as_user}/bin/sh -c")
+        return f"{shell} {self.quote('%s', command)}"
 
     def run(
         self, command: str, *args: str, expected: Collection[int] = (), **_kwargs: object
@@ -113,7 +117,9 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
 
     def _send(self, line: str) -> CommandResult:
         """Run the command line, and raise `InconclusiveError` unless its output is complete."""
-        request = HostCommand(self.hostname, line, self.client.cluster.limits.command)
+        request = HostCommand(
+            self.hostname, line, self.client.cluster.limits.command, is_literal=True
+        )
         result = self.client.send_uncached(request)
         self.client.record_evidence(result)
         if isinstance(result, NoResponse):
@@ -159,7 +165,7 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
         if error is None:
             return None
         hint: str = RUN_MANUALLY_HINT
-        if "unknown user" in error:
+        if "unknown user" in error or "does not exist" in error:
             hint = Fix("name an account that exists there, in host.sudo() or testinfra_hosts")
         elif _SUDO_DENIAL.search(error):
             # If switching accounts works, the test itself asked whether that account may use sudo.
@@ -177,7 +183,8 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
     def run_ansible(self, module_name: str, module_args: str | None = None, **options: Any) -> Any:
         """Run an Ansible module that does not connect to the host, for `host.ansible()`."""
         if module_name.removeprefix("ansible.builtin.") not in _LOCAL_ANSIBLE_MODULES:
-            observed = f"refused: the Ansible module {module_name} would bypass the bastion"
+            bypassed = "the bastion" if self.client.cluster.bastion else "the suite's connections"
+            observed = f"refused: the Ansible module {module_name} would bypass {bypassed}"
             supported = f"only {', '.join(_LOCAL_ANSIBLE_MODULES)} are supported"
             reason = Finding(
                 observed, expected=supported, hint=Fix("use host.run or host.system_info")

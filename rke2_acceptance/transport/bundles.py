@@ -26,9 +26,11 @@ def can_bundle(request: HostCommand) -> bool:
 
 
 def bundle_commands(requests: Sequence[HostCommand]) -> HostCommand:
-    """Return one command that runs the requests in order, with twice their longest timeout."""
+    """Return one command that runs adapted requests in order, with twice their longest timeout."""
     command = "".join(request.command + BUNDLED_COMMAND_SUFFIX for request in requests)
-    return HostCommand(requests[0].host, command, 2 * max(request.limit for request in requests))
+    return HostCommand(
+        requests[0].host, command, 2 * max(request.limit for request in requests), is_literal=True
+    )
 
 
 def split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dict[Request, Result]:

@@ -52,6 +52,10 @@ class AuthenticationError(TransportError):
     """The host key or the credentials were rejected, so retrying in this run cannot help."""
 
 
+class ForwardingRefusedError(TransportError):
+    """A host's sshd does not allow TCP forwarding, or not to that destination."""
+
+
 class ResponseTooLargeError(TransportError):
     """A response exceeded the size limit."""
 
@@ -86,7 +90,7 @@ class UntrustedCertificateError(EndpointError):
 
 
 class ChannelRefusedError(EndpointError):
-    """The bastion cannot connect to the address. The message is its reason.
+    """The origin of a tunnel cannot connect to the address. The message is its reason.
 
     An example is `No route to host`.
     """

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.transport.adaptation import adapt_request
 from rke2_acceptance.transport.deadline import Deadline
 from rke2_acceptance.transport.errors import (
     ConnectFailedError,
@@ -137,8 +138,9 @@ class FileTransfer:
 
     def _transfer(self, offset: int) -> None:
         """Stream the source file from `offset` on, and append it to the partial file."""
-        read_request = self._copy.build_read_request(offset)
-        append_request = self._copy.build_append_request()
+        cluster = self._copier.bastion.cluster
+        read_request = adapt_request(cluster, self._copy.build_read_request(offset))
+        append_request = adapt_request(cluster, self._copy.build_append_request())
         last_report_at = 0.0
         with (
             self._open_session(read_request) as source,

@@ -16,6 +16,7 @@ from testinfra.utils import ansible_runner
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.names import expand_host_name
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.transport.routes import list_logins
 from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
@@ -63,7 +64,13 @@ class HostResolver:
         ]
         self.names = [machine.name for machine in machines]
         self._by_address = {str(machine.address): machine.name for machine in machines}
-        self._by_address[str(cluster.bastion.lan_address)] = cluster.admin_host
+        self._logins = list_logins(cluster)
+        for node in cluster.nodes:
+            login = node.login
+            for other in (*node.other_addresses, login.address or login.alias or node.address):
+                self._by_address.setdefault(str(other), node.name)
+        if cluster.bastion and cluster.bastion.lan_address:
+            self._by_address[str(cluster.bastion.lan_address)] = cluster.admin_host
         self._groups = {"all": [node.name for node in cluster.nodes]} | {
             group: [node.name for node in cluster.nodes if node.role is role]
             for role, groups in _ROLE_GROUPS.items()
@@ -90,14 +97,16 @@ class HostResolver:
             targets = self._resolve_with_ansible(address.name or "all", options)
         if not targets:
             names = self._find_host_names(address.name or "all", use_groups=use_groups)
-            targets = [HostTarget(name, self._get_sudo_user(address.user)) for name in names]
+            targets = [HostTarget(name, self._get_sudo_user(name, address.user)) for name in names]
         return [self._with_sudo(target, options) for target in targets]
 
     def _with_sudo(self, target: HostTarget, options: Mapping[str, Any]) -> HostTarget:
         """Return the target with the account that the `sudo` and `sudo_user` options select."""
         if not options.get("sudo"):
             return target
-        return replace(target, user=self._get_sudo_user(options.get("sudo_user") or "root"))
+        return replace(
+            target, user=self._get_sudo_user(target.name, options.get("sudo_user") or "root")
+        )
 
     def as_ansible_inventory(self) -> dict[str, Any]:
         """Return the nodes in the format of `ansible-inventory --list`."""
@@ -171,7 +180,7 @@ class HostResolver:
             if str(variables.get("ansible_become")).lower() in {"true", "yes", "1"}:
                 user = variables.get("ansible_become_user") or "root"
             targets.append(
-                HostTarget(name, self._get_sudo_user(user), alias, runner.inventory_file)
+                HostTarget(name, self._get_sudo_user(name, user), alias, runner.inventory_file)
             )
         return targets
 
@@ -202,9 +211,9 @@ class HostResolver:
         ]
         return matches[0] if len(matches) == 1 else None
 
-    def _get_sudo_user(self, user: object) -> str | None:
+    def _get_sudo_user(self, host: str, user: object) -> str | None:
         """Return the account to switch to, or None if it is unset or is the login user."""
-        return str(user) if user and user != self._cluster.bastion.user else None
+        return str(user) if user and user != self._logins[host].user else None
 
     def _build_unknown_host_error(self, name: str) -> UnknownHostError:
         """Return the error for a host that is not in the inventory, listing the valid names."""

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.clock import CLOCK_COMMAND, parse_skew
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, get_hint_label
-from rke2_acceptance.queries.requests import Client, CommandResult, HostCommand, NoResponse, Result
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse, Result
+from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.transport.text import to_printable_line
 
@@ -14,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.transport.remote_client import RemoteClient
 
 _PING_COMMANDS = (CLOCK_COMMAND, "sudo -n true", "hostname")
 
@@ -25,42 +29,57 @@ class Reachability(NamedTuple):
     line: str
 
 
-def ping_hosts(cluster: Cluster, client: Client) -> Iterator[Reachability]:
+def ping_hosts(cluster: Cluster, client: RemoteClient) -> Iterator[Reachability]:
     """Check the bastion and all nodes in parallel, and yield the results in inventory order."""
-    bastion, timeout = cluster.bastion, cluster.limits.command
-    hosts = {bastion.name: bastion.address} | {
-        node.name: str(node.address) for node in cluster.nodes
-    }
+    timeout = cluster.limits.command
+    hosts = [host for host in (cluster.bastion, *cluster.nodes) if host]
     results = client.refresh(
-        [HostCommand(name, command, timeout) for name in hosts for command in _PING_COMMANDS]
+        [HostCommand(host.name, command, timeout) for host in hosts for command in _PING_COMMANDS]
     )
-    for name, address in hosts.items():
+    for host in hosts:
+        name, login, user = host.name, str(host.address), ""
+        with suppress(TransportError):
+            peer = client.bastion.get_peer(name)
+            login, user = f"{peer.address}, as {peer.user}", peer.user
         clock, sudo, hostname = (
             results[HostCommand(name, command, timeout)] for command in _PING_COMMANDS
         )
-        findings = list(map(Finding, _check_host(cluster, name, clock, sudo, hostname)))
+        # Only the runbook runs privileged commands on a bastion.
+        needs_root = host is not cluster.bastion or cluster.has(Part.RUNBOOK_SITE)
+        uses_sudo = needs_root and host.login.sudo
+        findings = list(
+            map(Finding, _check_host(cluster, name, user, clock, sudo if uses_sudo else None))
+        )
+        if needs_root and not uses_sudo and user not in {"", "root"}:
+            hint = Fix(f"log in to {name} as root, or remove `sudo: false` from the inventory")
+            findings.append(Finding(f"{user} is not root, and sudo is not used", hint=hint))
+        # Only the runbook requires it: RKE2's `node-name` can give a node any other name.
+        renamed = list(_check_hostname(name, hostname)) if needs_root else []
+        if cluster.has(Part.RUNBOOK_SITE):
+            findings, renamed = findings + renamed, []
         summary = [
             ", ".join(filter(None, (finding.observed, finding.expected))) for finding in findings
         ]
-        summary = summary or ["reachable, sudo works"]
+        summary = summary or ["reachable, sudo works" if uses_sudo else "reachable"]
         if skew := parse_skew(clock):
             summary.append(f"clock {skew.ahead:+.2f} s ±{skew.within:.2f} s")
-        lines = [f"{name} ({address}, as {bastion.user}): {'; '.join(summary)}"]
+        lines = [f"{name} ({login}): {'; '.join(summary)}"]
         lines += [f"  observed  {detail}" for finding in findings for detail in finding.details]
         lines += [
             f"  {get_hint_label(finding.hint):<8}  {step}"
             for finding in findings
             for step in finding.hint.splitlines()
         ]
+        lines += [f"  warning   {finding.observed}" for finding in renamed]
         if isinstance(clock, CommandResult) and clock.login_noise:
             lines.append(f"  warning   {LOGIN_NOISE_WARNING}")
         yield Reachability(not findings, "\n".join(lines))
 
 
 def _check_host(
-    cluster: Cluster, name: str, clock: Result, sudo: Result, hostname: Result
+    cluster: Cluster, name: str, user: str, clock: Result, sudo: Result | None
 ) -> Iterator[str]:
-    """Yield a finding for each problem with the host's login, clock, sudo or hostname."""
+    """Yield a finding for each problem with the host's login, clock or sudo."""
     if isinstance(clock, NoResponse):
         yield clock.reason
         return
@@ -73,14 +92,18 @@ def _check_host(
         yield sudo.reason
     elif isinstance(sudo, CommandResult) and sudo.rc != 0:
         reason = to_printable_line(sudo.stderr_text) or f"exit code {sudo.rc}"
-        hint = Fix(f"restore the NOPASSWD rule for {cluster.bastion.user}")
+        hint = Fix(f"restore the NOPASSWD rule for {user}")
         yield Finding("sudo failed", details=[reason], hint=hint)
+
+
+def _check_hostname(name: str, hostname: Result) -> Iterator[Finding]:
+    """Yield a finding if the host calls itself by another name, ignoring the domain."""
     reported_name = (
         isinstance(hostname, CommandResult)
         and hostname.rc == 0
         and to_printable_line(hostname.stdout, 80)
     )
-    if reported_name and reported_name.partition(".")[0] != name:
+    if reported_name and reported_name.lower().partition(".")[0] != name.lower().partition(".")[0]:
         yield Finding(
             f"its hostname is {reported_name!r}",
             hint=Diagnose("check its address in the inventory"),

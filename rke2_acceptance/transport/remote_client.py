@@ -1,4 +1,4 @@
-"""The client that sends requests to real hosts, in parallel, through the bastion."""
+"""The client that sends requests to real hosts, in parallel."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from rke2_acceptance.queries.requests import (
     is_secret,
 )
 from rke2_acceptance.transport import workstation
+from rke2_acceptance.transport.adaptation import adapt_request
 from rke2_acceptance.transport.bundles import bundle_commands, can_bundle, split_bundle_result
 from rke2_acceptance.transport.deadline import Stopwatch
 from rke2_acceptance.transport.errors import (
@@ -102,14 +103,56 @@ class RemoteClient:
         commands_by_host: dict[str, list[HostCommand]] = {}
         unbundled = []
         for request in dict.fromkeys(requests):
+            if request in self._cache:
+                continue
             if isinstance(request, HostCommand) and can_bundle(request):
                 commands_by_host.setdefault(request.host, []).append(request)
             else:
                 unbundled.append(request)
-        bundles = {bundle_commands(commands): commands for commands in commands_by_host.values()}
+        adapted = {
+            request: adapt_request(self.cluster, request)
+            for commands in commands_by_host.values()
+            for request in commands
+        }
+        bundles = {
+            bundle_commands([adapted[request] for request in commands]): commands
+            for commands in commands_by_host.values()
+        }
         self._cache.update(self._send_in_parallel([*unbundled, *bundles]))
         for bundle, parts in bundles.items():
-            self._cache |= split_bundle_result(self._cache.pop(bundle), parts)
+            results = split_bundle_result(self._cache.pop(bundle), [adapted[p] for p in parts])
+            self._cache |= {part: results[adapted[part]] for part in parts if results}
+
+    def extend(self, cluster: Cluster) -> None:
+        """Switch to a fuller description of the same cluster, as discovery learns more.
+
+        The connections and the API's credential are kept, and so are the cached results, except
+        those of hosts whose description changed. No request may be in progress.
+        """
+        unchanged = {node.name for node in set(self.cluster.nodes) & set(cluster.nodes)}
+        self._cache = {
+            request: result
+            for request, result in self._cache.items()
+            if (
+                request.host in unchanged
+                if isinstance(request, HostCommand)
+                else not isinstance(result, ConnectionRejected | NoResponse)
+            )
+        }
+        self.cluster = cluster
+        self.bastion.extend(cluster)
+        self._kube.extend(cluster)
+
+    def move_tunnels_from(self, node_name: str) -> str:
+        """Make API requests and probes independent of a node, and return the tunnels' origin.
+
+        Raises:
+            TransportError: No other host can be reached without that node.
+        """
+        self.bastion.load_credentials()
+        origin = self.bastion.move_tunnels_from(node_name)
+        self._kube.reset_connections()
+        return origin
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
         """Discard the cached results of these requests and send them again."""
@@ -253,7 +296,8 @@ class RemoteClient:
     def _probe_tcp(
         self, request: TcpProbe, stopwatch: Stopwatch
     ) -> TcpConnected | ConnectionRejected:
-        """Test whether the bastion can open a TCP connection to the address and port."""
+        """Test whether the admin host can open a TCP connection to the address and port."""
+        self.bastion.connect_tunnel_origin()
         try:
             self.bastion.open_tunnel(request.address, request.port, request.limit).close()
         except ChannelRefusedError as refusal:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import asyncssh
 import pytest
 
+from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.cluster import Bastion, Cluster, Limits
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.requests import HostCommand
@@ -97,7 +98,9 @@ class Site:
     def cluster(self, *, key="file", **limits):
         key, lan = self.key_file if key == "file" else key, IPv4Address("10.72.0.10")
         bastion = Bastion(BASTION, "127.0.0.1", self.bastion_port, USER, lan, self.known_hosts, key)
-        return replace(self.base, limits=replace(LIMITS, **limits), bastion=bastion)
+        # Without settings of their own, the nodes use those of the bastion.
+        nodes = tuple(replace(node, login=Login()) for node in self.base.nodes)
+        return replace(self.base, limits=replace(LIMITS, **limits), bastion=bastion, nodes=nodes)
 
     def link(self, passphrase=None, register_secret=do_nothing, key="file", **limits):
         """Return a new `BastionTransport` that is closed when the test ends."""

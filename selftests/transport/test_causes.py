@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.queries.requests import ApiGet, CommandResult, HostCommand, KubeGet, TcpProbe
-from rke2_acceptance.transport.ssh.bastion import HostRunner
+from rke2_acceptance.transport.ssh.runner import HostRunner
 from selftests.transport.conftest import BASTION
 from selftests.transport.kube_api import VIP
 from selftests.transport.sockets import Relay
@@ -64,7 +64,7 @@ def test_300_queued_nodes_each_get_their_full_timeout(site, monkeypatch):
         time.sleep(0.3)
         return connection
 
-    monkeypatch.setattr(HostRunner, "_get_connection", slowly)
+    monkeypatch.setattr(HostRunner, "get_connection", slowly)
     results = client.send([HostCommand(node.name, "exit 1", 10) for node in nodes])
     assert [type(result) for result in results.values()] == [CommandResult] * 300
     assert len(threads) <= 48

@@ -36,7 +36,7 @@ def test_an_unknown_host_key_is_refused_with_fingerprint_and_line_to_add(site, h
     assert host in reason
     assert server.host_keys[0].get_fingerprint() in reason
     assert str(site.known_hosts) in reason
-    assert "add this line" in reason
+    assert "add the key" in reason
     assert known_hosts_line(name, server.host_keys[0]).strip().rsplit(" ", 1)[0] in reason
 
 

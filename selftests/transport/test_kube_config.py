@@ -147,9 +147,10 @@ def test_an_intermediate_ca_is_trusted_without_its_root(kube, same_ca):
     assert isinstance(kube.get(), HttpResponse) == same_ca
 
 
-def test_a_missing_kubeconfig_path_is_reported(kube, monkeypatch):
+def test_without_a_kubeconfig_path_the_credential_is_rke2_yaml(kube, monkeypatch):
     monkeypatch.delitem(kube.site.base.operations, bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY)
-    assert "the inventory does not say where" in get_refusal_reason(kube)
+    assert kube.get().status == 200
+    assert kube.read_count == 0
 
 
 def test_the_current_context_is_used(kube):

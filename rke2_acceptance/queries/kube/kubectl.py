@@ -41,7 +41,7 @@ def build_kubectl_get(cluster: Cluster, resource: str, host: str | None = None) 
     This is how the runbook reads objects before phase E.
     """
     return HostCommand(
-        host or cluster.first_control_plane.name,
+        host or cluster.api_servers[0].name,
         f"{KUBECTL} get {resource} -o json",
         cluster.limits.kubectl,
     )

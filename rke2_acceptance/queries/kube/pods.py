@@ -71,7 +71,7 @@ def build_kubectl_pods_requests(cluster: Cluster) -> Sequence[HostCommand]:
     """Return the requests that `Pods.via_kubectl` sends."""
     row = '{"\\t"}'.join(f"{{.{path}}}" for path in (*_STRING_FIELDS, *_JSON_FIELDS))
     command = f"""{KUBECTL} get pods -A -o jsonpath='{{range .items[*]}}{row}{{"\\n"}}{{end}}'"""
-    return [HostCommand(cluster.first_control_plane.name, command, cluster.limits.kubectl)]
+    return [HostCommand(cluster.api_servers[0].name, command, cluster.limits.kubectl)]
 
 
 @dataclass(frozen=True, slots=True)

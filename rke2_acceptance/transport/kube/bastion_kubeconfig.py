@@ -1,4 +1,4 @@
-"""Reads the admin kubeconfig on the bastion (runbook 0 item 9) into memory only."""
+"""Reads the admin kubeconfig that the inventory names on the admin host, into memory only."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.transport.errors import TransportError
@@ -22,6 +23,9 @@ KUBECONFIG_INVENTORY_KEY: Final = "kubeconfig"
 _REQUIRED_MODE: Final = "600"
 _STAT_LINE_PATTERN = re.compile(rb"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<kind>[a-z ]+)\n")
 _RECOPY_HINT: Final = Fix("copy the kubeconfig from cp01 again (runbook 0 item 9)")
+_GENERAL_RECOPY_HINT: Final = Fix(
+    "copy the kubeconfig from a server again, or remove operations.kubeconfig from the inventory"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,16 +38,18 @@ class Kubeconfig:
     admin: AdminCertificate
 
     @classmethod
-    def from_result(cls, result: CommandResult) -> Kubeconfig:
+    def from_result(cls, result: CommandResult, cluster: Cluster | None = None) -> Kubeconfig:
         """Parse the result of `build_kubeconfig_request`, or raise `TransportError`.
 
-        The error never quotes the file's content.
+        The error never quotes the file's content, and its hint suits `cluster`.
         """
+        is_general = cluster is not None and not cluster.has(Part.RUNBOOK_SITE)
+        hint = _GENERAL_RECOPY_HINT if is_general else _RECOPY_HINT
         host, path = result.request.host, result.request.command.rpartition(" ")[2]
         where = f"{host}:{path}"
         if result.rc != 0:
             detail = f"exit status {result.rc}: {to_printable_line(result.stderr_text)}"
-            raise TransportError(f"{where} cannot be read", detail, hint=_RECOPY_HINT)
+            raise TransportError(f"{where} cannot be read", detail, hint=hint)
         stat_line = _STAT_LINE_PATTERN.match(result.stdout)
         if stat_line is None or result.cut:
             raise TransportError(
@@ -52,19 +58,17 @@ class Kubeconfig:
         if stat_line["kind"] not in (b"regular file", b"regular empty file"):
             raise TransportError(
                 f"{where} is not a file but a {to_printable_line(stat_line['kind'])}",
-                hint=_RECOPY_HINT,
+                hint=hint,
             )
-        admin = AdminCertificate.from_kubeconfig(
-            result.stdout[stat_line.end() :], where, _RECOPY_HINT
-        )
+        admin = AdminCertificate.from_kubeconfig(result.stdout[stat_line.end() :], where, hint)
         return cls(
             where, stat_line["mode"].decode(), stat_line["owner"].decode(errors="replace"), admin
         )
 
-    def require_usable(self, server: str) -> None:
+    def require_usable(self, server: str | None) -> None:
         """Raise `TransportError` unless the kubeconfig is safe to use.
 
-        It must have mode 600, point to `server`, and have a certificate that is currently valid.
+        It must have mode 600, point to `server` if that is given, and have a valid certificate.
         """
         if self.mode != _REQUIRED_MODE:
             host, _, path = self.where.partition(":")
@@ -72,7 +76,7 @@ class Kubeconfig:
             hint = Fix(f"on {host}: chmod {_REQUIRED_MODE} {path}")
             risk = "if others could read it for long, replace the credentials"
             raise TransportError(observed, risk, expected=f"expected {_REQUIRED_MODE}", hint=hint)
-        if self.admin.server != server:
+        if server and self.admin.server != server:
             observed = f"{self.where} points to {to_printable_line(self.admin.server)}"
             hint = Fix("correct `server:` in that file (runbook 0 item 9)")
             raise TransportError(observed, expected=f"expected the VIP, {server}", hint=hint)
@@ -80,8 +84,8 @@ class Kubeconfig:
 
 
 def get_api_server_url(cluster: Cluster) -> str:
-    """Return the URL of the API at the VIP, which the kubeconfig must point to."""
-    return f"https://{cluster.network.vip}:{cluster.network.api_port}"
+    """Return the URL of the cluster's API endpoint."""
+    return f"https://{cluster.api_endpoint}"
 
 
 def build_kubeconfig_request(cluster: Cluster) -> HostCommand | None:

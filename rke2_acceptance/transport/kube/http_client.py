@@ -1,7 +1,7 @@
 """An HTTP client for the API at one address, used by gates, tests and the sampler.
 
-Each request is sent exactly once, through the bastion. There are no retries, redirects, proxies or
-decompression.
+Each request is sent exactly once, through an SSH tunnel. There are no retries, redirects, proxies
+or decompression.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from importlib.metadata import version
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, cast
 from urllib.parse import quote
 
+from rke2_acceptance.inventory.access import Endpoint
 from rke2_acceptance.transport.errors import (
     EndpointError,
     IncompleteResponseError,
@@ -50,7 +51,7 @@ class TcpForwarder(Protocol):
     """The part of `BastionTransport` that an HTTP client needs."""
 
     def open_tunnel(self, address: str, port: int, timeout: float) -> Channel:
-        """Open a TCP stream from the bastion to the address."""
+        """Open a TCP stream to the address."""
 
 
 class HttpReply(NamedTuple):
@@ -66,7 +67,8 @@ class KubeHttpClient:
 
     A pooled connection that has closed is replaced before anything is sent. The class is
     thread-safe. Requests raise `EndpointError` if the server is not this cluster's API or
-    disconnects, and `TransportError` if there is no response.
+    disconnects, and `TransportError` if there is no response. The server's certificate must be
+    valid for `server_name`, which is the address by default.
     """
 
     def __init__(
@@ -76,9 +78,12 @@ class KubeHttpClient:
         port: int,
         ssl_context: ssl.SSLContext,
         max_idle: int = 0,
+        *,
+        server_name: str | None = None,
     ) -> None:
-        self.connections = 0
-        self._bastion, self._address, self._port = bastion, address, port
+        self.connections, self.endpoint = 0, Endpoint(address, port)
+        self._server_name = server_name or address
+        self._bastion = bastion
         self._ssl_context, self._max_idle = ssl_context, max_idle
         self._lock = threading.Lock()
         self._idle: list[TlsConnection] = []
@@ -187,16 +192,18 @@ class KubeHttpClient:
             connection.close()
 
     def _connect(self, deadline: Deadline) -> TlsConnection:
-        """Open a TLS connection to the API server through an SSH tunnel on the bastion."""
-        channel = self._bastion.open_tunnel(self._address, self._port, deadline.remaining)
-        return TlsConnection(channel, self._ssl_context, self._address, deadline)
+        """Open a TLS connection to the API server through an SSH tunnel."""
+        channel = self._bastion.open_tunnel(
+            self.endpoint.host, self.endpoint.port, deadline.remaining
+        )
+        return TlsConnection(channel, self._ssl_context, self._server_name, deadline)
 
     def _build_request_head(
         self, method: str, path: str, default_headers: dict[str, str], extra_headers: Headers = ()
     ) -> bytes:
         """Return the HTTP request line and headers, or raise if they are invalid."""
         target = quote(path, safe="%/?:@!$&'()*+,;=")
-        lines = [f"{method} {target} HTTP/1.1", f"Host: {self._address}:{self._port}"]
+        lines = [f"{method} {target} HTTP/1.1", f"Host: {self.endpoint}"]
         replaced = {name.lower() for name, _ in extra_headers}
         headers = [
             *(pair for pair in default_headers.items() if pair[0].lower() not in replaced),

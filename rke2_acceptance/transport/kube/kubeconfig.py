@@ -48,10 +48,12 @@ class AdminCertificate:
     not_after: datetime
 
     @classmethod
-    def from_rke2_yaml(cls, content: bytes, host: str) -> AdminCertificate:
+    def from_rke2_yaml(
+        cls, content: bytes, host: str, path: str = RKE2_YAML_PATH
+    ) -> AdminCertificate:
         """Parse the content of rke2.yaml from `host`."""
         renewal = f"RKE2 renews an expired certificate when rke2-server starts on {host}"
-        return cls.from_kubeconfig(content, f"{host}:{RKE2_YAML_PATH}", renewal)
+        return cls.from_kubeconfig(content, f"{host}:{path}", renewal)
 
     @classmethod
     def from_kubeconfig(cls, content: bytes, where: str, renewal_hint: str) -> AdminCertificate:

@@ -1,57 +1,54 @@
-"""Reaches the cluster's hosts through one connection to the bastion."""
+"""Reaches the cluster's hosts over SSH, with one connection to each host on the way."""
 
 from __future__ import annotations
 
 import contextlib
-import socket
+import re
 import threading
 import time
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
-from rke2_acceptance.queries.findings import Diagnose
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.transport import routes
 from rke2_acceptance.transport.deadline import Deadline
-from rke2_acceptance.transport.errors import (
-    ChannelRefusedError,
-    ConnectFailedError,
-    ConnectionLostError,
-    ResponseTimeoutError,
-    TransportError,
-)
-from rke2_acceptance.transport.ssh.connector import HostConnector
+from rke2_acceptance.transport.errors import ResponseTimeoutError, TransportError
 from rke2_acceptance.transport.ssh.credentials import SshCredentials
-from rke2_acceptance.transport.ssh.execution import CommandExecution
-from rke2_acceptance.transport.ssh.handshake import establish_connection
-from rke2_acceptance.transport.ssh.known_hosts import KnownHosts
-from rke2_acceptance.transport.ssh.peer import Peer
+from rke2_acceptance.transport.ssh.dialer import Dialer
+from rke2_acceptance.transport.ssh.route_table import RouteTable
+from rke2_acceptance.transport.ssh.runner import HostRunner
 from rke2_acceptance.transport.text import do_nothing
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from rke2_acceptance.inventory.access import Login
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import CommandResult, HostCommand
     from rke2_acceptance.transport.ssh.channel import Channel
     from rke2_acceptance.transport.ssh.connection import SshConnection
+    from rke2_acceptance.transport.ssh.connector import HostConnector
+    from rke2_acceptance.transport.ssh.peer import Peer
 
 T = TypeVar("T")
 
-# sshd's MaxSessions is 10 per connection.
-_MAX_SESSIONS = 8
+_MAX_ORIGINS: Final = 5
+"""The most hosts that are tried as the origin of one tunnel."""
 
 
 class BastionTransport:
-    """Every host of a cluster, reached through one SSH connection to its bastion.
+    """Every host of a cluster, each reached as its login says. The cluster needs no bastion.
 
-    `prompt_passphrase` shows a prompt and returns the key file's passphrase; it is None without a
+    `prompt_passphrase` shows a prompt and returns a key file's passphrase; it is None without a
     terminal. `register_secret` is called with secrets that must be redacted wherever they appear.
 
-    Only the known_hosts file and the key that the inventory names are read; `~/.ssh/config` is not.
+    The SSH configuration is read only for hosts that have an alias, and not before the first use.
     The class is thread-safe.
 
     Attributes:
-        connections: The number of TCP connections made to the bastion so far.
         interruptions: The number of times that running commands were interrupted.
         show_progress: Called with a description of each wait. Replace it to display them.
+        get_cluster_ca: Returns the cluster's CA as PEM, to identify nodes. The client sets it.
+        tunnel_origin: The host that opens tunnels, which is the admin host unless that is down.
+        ssh_config: Resolves aliases.
     """
 
     def __init__(
@@ -61,70 +58,180 @@ class BastionTransport:
         prompt_passphrase: Callable[[str], str] | None = None,
         register_secret: Callable[[str], object] = do_nothing,
     ) -> None:
-        bastion, limits = cluster.bastion, cluster.limits
-        self.cluster = cluster
-        self.connections = self.interruptions = 0
+        limits = cluster.limits
+        self.interruptions = 0
         self.show_progress: Callable[[str], object] = do_nothing
-        self._credentials = SshCredentials(
-            bastion.key, prompt_passphrase, register_secret, limits.connect
-        )
-        self._known_hosts: KnownHosts | None = None
+        self.get_cluster_ca: Callable[[], str] = _raise_no_cluster_ca
+        self._credentials = SshCredentials(prompt_passphrase, register_secret, limits.connect)
+        self._dialer = Dialer(self._credentials, limits.connect)
+        self._route_table = RouteTable(cluster, self._dialer, self._report_progress)
+        self.ssh_config = self._route_table.ssh_config
         self._slots = threading.Semaphore(limits.parallel_commands)
         self._lock = threading.Lock()
-        bastion_peer = Peer(bastion.name, bastion.address, bastion.port, bastion.user)
-        self._bastion = HostConnector(
-            bastion_peer, self._connect, self._report_progress, limits.reconnect_backoff
-        )
-        self._hosts = {bastion.name: HostRunner(self, self._bastion)}
-        peers = [Peer(node.name, str(node.address), 22, bastion.user) for node in cluster.nodes]
-        if gateway := cluster.gateway:
-            peers.append(Peer(gateway.name, str(gateway.address), 22, bastion.user))
-        peers += [Peer(host.name, host.address, host.port, host.user) for host in cluster.proxmox]
-        for peer in peers:
-            self._hosts[peer.name] = HostRunner(
-                self, HostConnector(peer, self._connect, do_nothing), self._bastion
-            )
-        self.host_names = list(self._hosts)
+        self.extend(cluster)
+
+    def extend(self, cluster: Cluster) -> None:
+        """Switch to a fuller description of the cluster, and keep every connection."""
+        self.cluster, self.tunnel_origin = cluster, cluster.admin_host
+        self._origins = routes.list_tunnel_origins(cluster)
+        self._runners: dict[str, HostRunner] | None = None
+        self._has_loaded_credentials = False
+        usable = {str(node.address) for node in cluster.nodes if not node.unreachable_reason}
+        self._blocked_addresses = {
+            str(node.address): node.unreachable_reason
+            for node in cluster.nodes
+            if node.unreachable_reason and str(node.address) not in usable
+        }
+
+    @property
+    def connections(self) -> int:
+        """Return the number of connections that started on this machine so far."""
+        return self._dialer.connections
+
+    @property
+    def _hosts(self) -> dict[str, HostRunner]:
+        """Return the runner of each host, resolving the aliases on first use."""
+        with self._lock:
+            if self._runners is None:
+                found = self._route_table.build_routes(self.cluster)
+                self._runners = {name: HostRunner(self, name, found[name]) for name in found}
+            return self._runners
 
     def get_host(self, name: str) -> HostRunner:
         """Return the runner for the host with that inventory name, or raise `KeyError`."""
         return self._hosts[name]
 
+    def get_login(self, name: str) -> Login:
+        """Return the login that reached the host, or raise `TransportError` if it has none."""
+        return self.get_host(name).route.login
+
+    def get_peer(self, name: str) -> Peer:
+        """Return the host's resolved settings, or raise `TransportError` if it has none."""
+        return self.get_host(name).connector.peer
+
     def load_credentials(self) -> None:
-        """Load the SSH keys now. This is the only step that may prompt the operator.
+        """Resolve the aliases and load the SSH keys. Only this step may prompt the operator.
 
         Call it in the main thread, where Ctrl-C works at a prompt. A failure is not raised here,
         because every command reports it.
         """
-        with contextlib.suppress(TransportError):
-            self._credentials.get_identities()
+        if self._hosts and not self._has_loaded_credentials:
+            for connector in self._list_connectors():
+                with contextlib.suppress(TransportError):
+                    self._credentials.get_identities(connector.peer)
+            self._has_loaded_credentials = True
 
     def open_tunnel(self, address: str, port: int, timeout: float) -> Channel:
-        """Open a TCP stream from the bastion to the address, or raise `ChannelRefusedError`."""
-        return self._open_stream(address, port, Deadline(timeout))
+        """Open a TCP stream from the tunnels' origin, or raise `ChannelRefusedError`.
+
+        The origin resolves a DNS name.
+        """
+        if reason := self._blocked_addresses.get(address):
+            raise TransportError(reason)
+        deadline = Deadline(timeout)
+        return self._call_on_origin(
+            deadline, lambda connection: connection.open_stream(address, port, deadline)
+        )
 
     def round_trip(self, timeout: float) -> None:
-        """Exchange one SSH keepalive with the bastion, which is cheap and is not logged there."""
+        """Exchange one SSH keepalive with the tunnels' origin, which is cheap and is not logged."""
         deadline = Deadline(timeout)
-        self._call_with_reconnect(deadline, lambda connection: connection.round_trip(deadline))
+        self._call_on_origin(deadline, lambda connection: connection.round_trip(deadline))
+
+    def connect_tunnel_origin(self) -> None:
+        """Log in to a host that can open tunnels, so that this does not use up a request's time.
+
+        A failure is not raised here, because the next tunnel reports it.
+        """
+        if self._origins[1:]:
+            with contextlib.suppress(TransportError):
+                self._call_on_origin(Deadline(self.cluster.limits.connect * _MAX_ORIGINS), id)
+
+    def list_hosts_behind(self, name: str) -> list[str]:
+        """Return the other hosts whose route passes through the named node, aliases included."""
+        node, hosts = self.cluster.node(name), self._hosts
+        own = [route.connector for route in hosts[name].routes]
+        names = routes.get_known_names(node)
+        endpoints = {(connector.peer.address, connector.peer.port) for connector in own}
+        host_keys = {connector.host_key for connector in own} - {None}
+
+        def is_node(hop: HostConnector) -> bool:
+            # The host key identifies a node that is a jump host under its public address.
+            return (
+                hop in own
+                or (hop.peer.address, hop.peer.port) in endpoints
+                or hop.host_key in host_keys
+                or not names.isdisjoint({hop.peer.name, hop.peer.address})
+            )
+
+        def passes_through(host: HostRunner) -> bool:
+            *hops, last = host.connector.chain
+            command = (hops or [last])[0].peer.proxy_command or ""
+            # The last hop's own address in a ProxyCommand is its destination, not a jump host.
+            words = set(re.split(r"[\s@'\"=,]+", command)) - {last.peer.address}
+            return any(map(is_node, hops)) or not names.isdisjoint(words)
+
+        behind = routes.list_hosts_behind(self.cluster, name)
+        return [
+            other
+            for other, host in hosts.items()
+            if other in behind or (other != name and host.routes and passes_through(host))
+        ]
+
+    def move_tunnels_from(self, name: str) -> str:
+        """Make sure that tunnels do not depend on the named node, and return their origin.
+
+        Raises:
+            TransportError: No host that can be reached without the node can open tunnels.
+        """
+        excluded = {name, *self.list_hosts_behind(name)}
+        if self.tunnel_origin not in excluded:
+            return self.tunnel_origin
+        problems = []
+        for origin in [other for other in self._origins if other not in excluded][:_MAX_ORIGINS]:
+            try:
+                self._connect_origin(origin, Deadline(self.cluster.limits.connect))
+            except TransportError as error:
+                problems.append(error.finding.observed)
+            else:
+                self.tunnel_origin = origin
+                return origin
+        raise TransportError(f"no other host can be reached without {name}", *problems, where=name)
+
+    def describe_unknown_host_keys(self) -> list[str]:
+        """Return lines that list every unknown host key so far, each with the command to add it."""
+        findings = {
+            connector.peer.name: connector.failure.finding
+            for connector in reversed(self._list_connectors())
+            if connector.failure and connector.failure.finding.code == FindingCode.UNKNOWN_HOST_KEY
+        }
+        lines = [
+            line
+            for finding in dict.fromkeys(reversed(findings.values()))
+            for line in (f"# {finding.where}: {finding.details[0]}", finding.hint.splitlines()[-1])
+        ]
+        advice = "Compare each fingerprint with the one on the host's console, then add the keys:"
+        return [f"Some host keys are unknown. {advice}", *lines] if lines else []
 
     def allow_reconnect(self, host_names: set[str] | None = None) -> None:
-        """Allow new connection attempts to these hosts, or to all. The backoff still applies."""
-        for name, host in self._hosts.items():
-            if host_names is None or name in host_names or host.connector is self._bastion:
-                host.connector.allow_reconnect()
+        """Allow new attempts to connect to these hosts, or to all. The backoff still applies."""
+        wanted = {*(self._hosts if host_names is None else host_names), self.tunnel_origin}
+        hosts = [host for name, host in self._hosts.items() if name in wanted]
+        for hop in {hop for host in hosts for way in host.routes for hop in way.connector.chain}:
+            hop.allow_reconnect()
 
     def interrupt(self) -> None:
         """End the running commands and cancel the queued ones, but keep the connections."""
         self.interruptions += 1
-        for host in self._hosts.values():
-            if connection := host.connector.current_connection:
+        for connector in self._list_connectors():
+            if connection := connector.current_connection:
                 connection.close_sessions()
 
     def close(self) -> None:
         """Close every connection."""
-        for host in reversed(self._hosts.values()):
-            host.connector.close()
+        self._route_table.is_closed = True
+        for connector in reversed(self._list_connectors()):
+            connector.close()
 
     @contextlib.contextmanager
     def acquire_command_slot(
@@ -138,126 +245,40 @@ class BastionTransport:
             deadline.extend(time.monotonic() - queued_at)
             yield
 
+    def _list_connectors(self) -> list[HostConnector]:
+        """Return every connector, each after the one that it is reached through."""
+        return list(self._route_table.connectors.values())
+
     def _report_progress(self, text: str) -> None:
         """Pass a message to the current progress callback."""
         self.show_progress(text)
 
-    def _open_stream(self, address: str, port: int, deadline: Deadline) -> Channel:
-        """Open a TCP stream through the bastion, reconnecting to the bastion if needed."""
-        return self._call_with_reconnect(
-            deadline, lambda connection: connection.open_stream(address, port, deadline)
-        )
+    def _connect_origin(self, name: str, deadline: Deadline) -> HostConnector:
+        """Log in to a host that is to open tunnels, and return its connector."""
+        host = self.get_host(name)
+        host.get_connection(deadline)
+        if name != self.cluster.admin_host:
+            host.require_identified(deadline)
+        return host.connector
 
-    def _call_with_reconnect(
-        self, deadline: Deadline, operation: Callable[[SshConnection], T]
-    ) -> T:
-        """Call `operation` with the bastion's connection, and retry once if that was lost."""
-        connection = self._bastion.get_connection(deadline)
-        with contextlib.suppress(ConnectionLostError):
-            return operation(connection)
-        return operation(self._bastion.get_connection(deadline))
-
-    def _connect(self, peer: Peer) -> SshConnection:
-        """Open a verified and authenticated SSH connection to the bastion or a host behind it."""
-        deadline = Deadline(self.cluster.limits.connect)
-        with self._lock:
-            known_hosts = self._known_hosts = self._known_hosts or KnownHosts(
-                self.cluster.bastion.known_hosts
-            )
-        identities = self._credentials.get_identities()
-        stream = (self._open_socket if peer is self._bastion.peer else self._open_tunnel_to_peer)(
-            peer, deadline
-        )
-        return establish_connection(
-            stream, peer, known_hosts=known_hosts, identities=identities, deadline=deadline
-        )
-
-    def _open_socket(self, peer: Peer, deadline: Deadline) -> socket.socket:
-        """Open a direct TCP connection to an SSH server, and explain any failure."""
-        try:
-            stream = socket.create_connection((peer.address, peer.port), deadline.timeout)
-        except socket.gaierror as error:
-            observed = f"the name {peer.address} does not resolve ({error.strerror})"
-            raise TransportError(
-                observed, hint=Diagnose("check bastion.address in the inventory")
-            ) from None
-        except TimeoutError:
-            raise ConnectFailedError(
-                peer.build_connect_finding(f"timed out after {deadline.timeout:g} s")
-            ) from None
-        except OSError as error:
-            raise ConnectFailedError(peer.build_connect_finding(str(error.strerror))) from None
-        finally:
-            self.connections += 1
-        stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return stream
-
-    def _open_tunnel_to_peer(self, peer: Peer, deadline: Deadline) -> Channel:
-        """Open a tunnel through the bastion to a host's SSH port, and explain any failure."""
-        try:
-            return self._open_stream(peer.address, peer.port, deadline)
-        except ChannelRefusedError as refusal:
-            raise ConnectFailedError(peer.build_connect_finding(str(refusal))) from None
-        except ResponseTimeoutError as error:
-            if error.finding.cause:
-                raise
-            raise ResponseTimeoutError(
-                peer.build_connect_finding(f"timed out after {deadline.timeout:g} s")
-            ) from None
+    def _call_on_origin(self, deadline: Deadline, operation: Callable[[SshConnection], T]) -> T:
+        """Call `operation` with the origin's connection, moving to another node if that fails."""
+        errors = []
+        for name in list(dict.fromkeys([self.tunnel_origin, *self._origins]))[:_MAX_ORIGINS]:
+            try:
+                connector = self._connect_origin(name, deadline)
+                self.tunnel_origin = name
+                return connector.call_with_reconnect(deadline, operation)
+            except TransportError as error:
+                # A timeout without a cause is about the destination, not about the origin.
+                if isinstance(error, ResponseTimeoutError) and not error.finding.cause:
+                    raise
+                errors.append(error)
+                if deadline.expired:
+                    break
+        raise errors[0]
 
 
-class HostRunner:
-    """Runs commands on one host."""
-
-    def __init__(
-        self, bastion: BastionTransport, connector: HostConnector, via: HostConnector | None = None
-    ) -> None:
-        self.connector, self._via, self._bastion = connector, via, bastion
-        self._sessions = threading.Semaphore(_MAX_SESSIONS)
-
-    def run(
-        self,
-        request: HostCommand,
-        interruptions: int | None = None,
-        on_stdout: Callable[[bytes], None] = do_nothing,
-    ) -> CommandResult:
-        """Run the command and return its result, or raise `TransportError`.
-
-        `interruptions` is the bastion's count at the time the command was queued; if it has
-        changed, the command is not sent. `on_stdout` is called with stdout as it arrives.
-
-        A command that may have started is never sent again. If the connection turns out to be dead
-        when the session is opened, the command cannot have started, so it is sent on a new
-        connection.
-        """
-        deadline = Deadline(request.limit)
-        if interruptions is None:
-            interruptions = self._bastion.interruptions
-        for is_last_attempt in (False, True):
-            connection = self._get_connection(deadline)
-            with self._bastion.acquire_command_slot(self._sessions, deadline, interruptions):
-                try:
-                    session = connection.open_session(deadline)
-                except ConnectionLostError:
-                    if is_last_attempt:
-                        raise
-                    continue
-                max_bytes = self._bastion.cluster.limits.read_cap_bytes
-                return CommandExecution(session, request, deadline, max_bytes, on_stdout).run()
-        raise AssertionError
-
-    def open_transfer_session(self, deadline: Deadline) -> Channel:
-        """Open a session for a long transfer without taking a command slot.
-
-        sshd's session limit leaves room for it.
-        """
-        with contextlib.suppress(ConnectionLostError):
-            return self._get_connection(deadline).open_session(deadline)
-        return self._get_connection(deadline).open_session(deadline)
-
-    def _get_connection(self, deadline: Deadline) -> SshConnection:
-        """Return the SSH connection to the host, connecting to its jump host first."""
-        if self._via is not None:
-            # Connect to the bastion first, so that its backoff is not mistaken for a node timeout.
-            self._via.get_connection(deadline)
-        return self.connector.get_connection(deadline)
+def _raise_no_cluster_ca() -> str:
+    """Raise `TransportError`, because a node cannot be identified without the cluster's CA."""
+    raise TransportError("the cluster's CA is not known, so the node cannot be identified")

@@ -22,11 +22,12 @@ from paramiko.common import (
 from paramiko.message import Message
 
 from rke2_acceptance.inventory.seconds import format_timeout
-from rke2_acceptance.queries.findings import Diagnose
+from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.deadline import Deadline
 from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
     ConnectionLostError,
+    ForwardingRefusedError,
     ResponseTimeoutError,
     TransportError,
 )
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.peer import Peer
 
 
+_SSH_OPEN_PROHIBITED = 1
 _SSH_OPEN_CONNECT_FAILED = 2
 _WAIT_SLICE_SECONDS = 0.1
 _SESSION_RETRY_SECONDS = 1.0
@@ -61,6 +63,7 @@ class SshConnection(KeepaliveTransport):
 
     if TYPE_CHECKING:
         _channels: Any
+        host_key: paramiko.PKey
 
         def _next_channel(self) -> int: ...
 
@@ -86,6 +89,8 @@ class SshConnection(KeepaliveTransport):
     def close_reason(self) -> str:
         """Return why the connection ended, as far as that is known."""
         error = self.saved_exception
+        if describe_proxy := getattr(self.sock, "describe_end", None):
+            return str(describe_proxy())
         if self.disconnect_message:
             return f"the server said {self.disconnect_message!r}"
         if error is None or isinstance(error, EOFError):
@@ -110,10 +115,10 @@ class SshConnection(KeepaliveTransport):
         return ConnectionLostError(self.build_unreachable_finding(observed))
 
     def build_unreachable_finding(self, observed: str) -> Finding:
-        """Return a finding that blames the bastion if it is unreachable, or else the peer."""
+        """Return a finding that blames a jump host if it is unreachable, or else the peer."""
         stream = self.sock
         if isinstance(stream, Channel) and (stream.orphaned or not stream.connection.probe_peer()):
-            return stream.connection.peer.build_no_response_finding(observed)
+            return stream.connection.build_unreachable_finding(observed)
         return self.peer.build_no_response_finding(observed)
 
     @property
@@ -212,6 +217,8 @@ class SshConnection(KeepaliveTransport):
         description = f"the connection to {target[0]} port {target[1]}" if target else "a session"
         if code == _SSH_OPEN_CONNECT_FAILED:
             raise ChannelRefusedError(reason)
+        if reason and target and code == _SSH_OPEN_PROHIBITED:
+            raise self._build_forwarding_error(f"{description} ({reason})")
         if reason:
             raise TransportError(f"{self.peer.name} refused {description} ({reason})")
         if not self.is_active():
@@ -229,6 +236,19 @@ class SshConnection(KeepaliveTransport):
                 else self.build_unreachable_finding(observed)
             )
         return channel
+
+    def _build_forwarding_error(self, description: str) -> ForwardingRefusedError:
+        """Return the error for a server whose policy forbids a tunnel."""
+        name, user = self.peer.name, self.peer.user
+        cause = f"{name} does not allow TCP forwarding"
+        hint = Fix(
+            f"on {name}, allow it for {user}: see AllowTcpForwarding, DisableForwarding and "
+            "PermitOpen in sshd_config, and `restrict` or `permitopen` in authorized_keys"
+        )
+        detail = f"{cause} to that address, which is how the suite reaches the API and other hosts"
+        return ForwardingRefusedError(
+            f"{name} refused {description}", detail, hint=hint, cause=cause
+        )
 
     def close_if_unresponsive(self, since: float) -> None:
         """Close the connection if nothing has been received since the monotonic time `since`.

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 import time
 from concurrent.futures import Future
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.transport.errors import (
     AuthenticationError,
@@ -23,8 +24,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.connection import SshConnection
     from rke2_acceptance.transport.ssh.peer import Peer
 
-    _Dial = Callable[[Peer], SshConnection]
-
+T = TypeVar("T")
 _MAX_ATTEMPTS = 2
 _NEVER = float("-inf")
 
@@ -39,25 +39,55 @@ class HostConnector:
     key or rejected credentials are never retried.
 
     `show_progress` is called with a description of each wait.
+
+    Attributes:
+        parent: The connector of the host through which this one is reached, if any.
+        backoff: The seconds between two attempts, or None for a host that nothing depends on.
+        tcp_timeout: A shorter timeout for the TCP connection, if there is another route to try.
+        is_guess: Whether discovery guessed the login, so that refusals must be limited.
+        host_key: The verified host key, once there has been a connection.
+        failure: The cached reason why there is no connection.
     """
 
     def __init__(
         self,
         peer: Peer,
-        dial: _Dial,
+        dial: Callable[[HostConnector], SshConnection],
         show_progress: Callable[[str], object],
-        backoff: float | None = None,
+        parent: HostConnector | None = None,
     ) -> None:
-        self.peer, self._dial = peer, dial
-        self._show_progress, self._backoff = show_progress, backoff
+        self.peer, self.parent = peer, parent
+        self._dial, self._show_progress = dial, show_progress
+        self.backoff: float | None = None
+        self.tcp_timeout: float | None = None
+        self.is_guess = False
+        self.host_key: bytes | None = None
         self._lock = threading.Lock()
         self._attempt: Future[SshConnection] | None = None
         self.current_connection: SshConnection | None = None
-        self._failure: TransportError | None = None
+        self.failure: TransportError | None = None
         self._remaining_attempts = _MAX_ATTEMPTS
         self._last_attempt_at = _NEVER
         self._last_error_message = ""
         self._closed = threading.Event()
+
+    @property
+    def chain(self) -> list[HostConnector]:
+        """Return the connectors on the way to the host, outermost first, and then this one."""
+        return [*(self.parent.chain if self.parent else ()), self]
+
+    def rename(self, peer: Peer) -> None:
+        """Use another description of the same host in messages."""
+        self.peer = peer
+        if connection := self.current_connection:
+            connection.peer = peer
+
+    def call_with_reconnect(self, deadline: Deadline, operation: Callable[[SshConnection], T]) -> T:
+        """Call `operation` with the connection, and retry once if that was lost."""
+        connection = self.get_connection(deadline)
+        with contextlib.suppress(ConnectionLostError):
+            return operation(connection)
+        return operation(self.get_connection(deadline))
 
     def get_connection(self, deadline: Deadline) -> SshConnection:
         """Return the live connection, connecting if necessary, or raise `TransportError`.
@@ -65,6 +95,9 @@ class HostConnector:
         A cached failure is raised at once. If the deadline passes, the attempt continues in the
         background for the next caller.
         """
+        if self.parent is not None:
+            # Connect to the jump host first, so that its backoff is not mistaken for a timeout.
+            self.parent.get_connection(deadline)
         with self._lock:
             if self.current_connection is not None:
                 if self.current_connection.is_active():
@@ -72,9 +105,9 @@ class HostConnector:
                 lost, self.current_connection = self.current_connection.build_lost_error(), None
                 self._last_error_message = lost.finding.observed
                 if self._remaining_attempts <= 0:
-                    self._failure = TransportError(lost.finding, "already reconnected once")
-            if self._failure is not None:
-                raise self._failure.copy()
+                    self.failure = TransportError(lost.finding, "already reconnected once")
+            if self.failure is not None:
+                raise self.failure.copy()
             if (attempt := self._attempt) is None:
                 attempt = self._attempt = Future()
                 # An executor is avoided because its threads would block the interpreter's exit.
@@ -94,16 +127,16 @@ class HostConnector:
     def allow_reconnect(self) -> None:
         """Allow new connection attempts for a new batch. The backoff still applies."""
         with self._lock:
-            if isinstance(self._failure, AuthenticationError) or self._closed.is_set():
+            if isinstance(self.failure, AuthenticationError) or self._closed.is_set():
                 return
-            self._failure = None
+            self.failure = None
             self._remaining_attempts = _MAX_ATTEMPTS if self._last_attempt_at == _NEVER else 1
 
     def close(self) -> None:
         """Close the connection permanently."""
         self._closed.set()
         with self._lock:
-            self._failure = TransportError(
+            self.failure = TransportError(
                 f"{self.peer.name}: the connection was closed by this run"
             )
             connection, self.current_connection = self.current_connection, None
@@ -126,6 +159,7 @@ class HostConnector:
             with self._lock:
                 self._attempt = None
                 self.current_connection = connection
+                self.host_key = connection.host_key.asbytes()
             attempt.set_result(connection)
             if self._closed.is_set():
                 connection.close()
@@ -137,17 +171,17 @@ class HostConnector:
         )
         with self._lock:
             self._attempt = None
-            # Losing the bastion's connection while connecting through it says nothing about this
+            # Losing a jump host's connection while connecting through it says nothing about this
             # host, so that error is cached only when no attempts remain.
             if not isinstance(error, ConnectionLostError) or self._remaining_attempts <= 0:
-                self._failure = error
+                self.failure = error
         attempt.set_exception(error)
 
     def _dial_with_backoff(self) -> SshConnection:
         """Wait for the backoff and connect, retrying while attempts remain."""
         name = self.peer.name
         while True:
-            if (pause := self._last_attempt_at + (self._backoff or 0) - time.monotonic()) > 0:
+            if (pause := self._last_attempt_at + (self.backoff or 0) - time.monotonic()) > 0:
                 self._show_progress(
                     f"waiting {pause:.1f} s to connect to {name} again ({self._last_error_message})"
                 )
@@ -155,9 +189,9 @@ class HostConnector:
                     raise TransportError(f"{name}: the connection was closed by this run")
             self._remaining_attempts -= 1
             try:
-                return self._dial(self.peer)
+                return self._dial(self)
             except ConnectFailedError as error:
-                if self._backoff is None or self._remaining_attempts <= 0:
+                if self.backoff is None or self._remaining_attempts <= 0:
                     raise
                 self._last_error_message = error.finding.observed
             finally:

@@ -34,7 +34,7 @@ class CommandExecution:
 
     At most `max_bytes` bytes of stdout and stderr together are kept, and the rest is counted.
     `on_stdout` is called with all of stdout as it arrives, and with empty data a few times a
-    second. If it raises, the command is terminated.
+    second. If it raises, the command is terminated. `guard` is shell text that runs first.
     """
 
     session: Channel
@@ -42,6 +42,7 @@ class CommandExecution:
     deadline: Deadline
     max_bytes: int
     on_stdout: Callable[[bytes], object] = do_nothing
+    guard: str = ""
     _stdout: bytearray = field(default_factory=bytearray)
     _stderr: bytearray = field(default_factory=bytearray)
     _received_bytes: int = 0
@@ -90,7 +91,9 @@ class CommandExecution:
     def _start(self) -> None:
         """Start the command and send its input, if it has any."""
         stdin = self.request.stdin
-        self.session.start_command(self.request.command, keep_stdin_open=stdin is not None)
+        self.session.start_command(
+            self.guard + self.request.command, keep_stdin_open=stdin is not None
+        )
         if stdin is not None:
             try:
                 # If the command does not read all of its input, its result will show that.

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import threading
+from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
 import paramiko
 
 from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.errors import AuthenticationError, ConnectFailedError, TransportError
 from rke2_acceptance.transport.ssh.connection import SshConnection
@@ -18,6 +20,7 @@ from rke2_acceptance.transport.text import to_printable_line
 if TYPE_CHECKING:
     import socket
     from collections.abc import Sequence
+    from contextlib import AbstractContextManager
 
     from rke2_acceptance.transport.deadline import Deadline
     from rke2_acceptance.transport.ssh.channel import Channel
@@ -35,8 +38,11 @@ def establish_connection(
     known_hosts: KnownHosts,
     identities: Sequence[Identity],
     deadline: Deadline,
+    login_turn: AbstractContextManager[None] | None = None,
 ) -> SshConnection:
     """Exchange keys, verify the host and log in. Close the stream if any step fails.
+
+    The login itself happens inside `login_turn`, if that is given.
 
     Raises:
         ConnectFailedError: The server disconnected or timed out before the key exchange ended.
@@ -47,7 +53,8 @@ def establish_connection(
     try:
         _exchange_keys(connection, known_hosts, deadline)
         verify_host_key(known_hosts, peer, connection.get_remote_server_key())
-        _authenticate(connection, identities, deadline)
+        with login_turn or nullcontext():
+            _authenticate(connection, identities, deadline)
     except BaseException:
         connection.close()
         stream.close()
@@ -91,6 +98,8 @@ def _exchange_keys(connection: SshConnection, known_hosts: KnownHosts, deadline:
     possible_causes = (
         "possible causes: a rate limit, MaxStartups, or an sshd that hangs or restarts"
     )
+    if peer.proxy_command:
+        possible_causes = "" if finished else connection.close_reason
     raise ConnectFailedError(
         connection.build_unreachable_finding(
             peer.build_connect_finding(reason, detail, possible_causes)
@@ -129,12 +138,12 @@ def _authenticate(
             break
     if not connection.is_active() and not connection.disconnect_message:
         raise _build_disconnect_error(connection)
-    hint: str = Diagnose(
-        f"compare user and key in the inventory with authorized_keys on {peer.name}"
-    )
+    source = f"for {peer.alias} in your SSH configuration" if peer.alias else "in the inventory"
+    hint: str = Diagnose(f"compare user and key {source} with authorized_keys on {peer.name}")
     if untried := len(identities) - len(offers):
+        setting = peer.describe_setting("key")
         hint = Fix(
-            f"it disconnected with {untried} keys untried: set bastion.key to the right .pub file"
+            f"it disconnected with {untried} keys untried: set {setting} to the right .pub file"
         )
     server_message = (
         connection.disconnect_message and f"the server said: {connection.disconnect_message}"
@@ -145,6 +154,7 @@ def _authenticate(
         server_message,
         _NO_RETRY_MESSAGE,
         hint=hint,
+        code=FindingCode.LOGIN_REFUSED,
     )
 
 

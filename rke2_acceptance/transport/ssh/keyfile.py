@@ -37,8 +37,8 @@ _KEY_CLASSES: tuple[tuple[type, type[paramiko.PKey]], ...] = (
 _OPENSSH_KEY_PATTERN = re.compile(rb"-----BEGIN OPENSSH PRIVATE KEY-----(.*?)-----END", re.DOTALL)
 
 
-def read_private_key_file(path: Path) -> bytes:
-    """Return the content of a private key file.
+def read_private_key_file(path: Path, setting: str) -> bytes:
+    """Return the content of a private key file. `setting` says where its path was given.
 
     Raises:
         AuthenticationError: The file cannot be read, or other users have access to it.
@@ -46,7 +46,7 @@ def read_private_key_file(path: Path) -> bytes:
     try:
         file = small_file.read_small_file(path)
     except small_file.UnreadableFileError as error:
-        hint = Fix("correct bastion.key in the inventory, or leave it out to use your SSH agent")
+        hint = Fix(f"correct {setting}, or leave it out to use your SSH agent")
         raise AuthenticationError(f"the private key {path} {error}", hint=hint) from None
     if file.owner == os.getuid() and file.mode & 0o077:
         observed, risk = f"{path} has mode {file.mode:04o}", "replace the key if others had access"
@@ -57,7 +57,7 @@ def read_private_key_file(path: Path) -> bytes:
 
 
 def parse_private_key(
-    path: Path, data: bytes, passphrase: bytes | None = None
+    path: Path, data: bytes, setting: str, passphrase: bytes | None = None
 ) -> paramiko.PKey | None:
     """Return the key, decrypted in memory, or None if the passphrase is missing or wrong."""
     load = load_ssh_private_key if b"BEGIN OPENSSH" in data else load_pem_private_key
@@ -81,7 +81,7 @@ def parse_private_key(
                     Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()
                 )
                 return key_class.from_private_key(io.StringIO(unencrypted.decode("ascii")))
-    hint = Fix("correct bastion.key in the inventory")
+    hint = Fix(f"correct {setting}")
     raise AuthenticationError(f"the private key {path} cannot be used", reason, hint=hint)
 
 

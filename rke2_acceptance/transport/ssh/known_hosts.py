@@ -8,6 +8,7 @@ from __future__ import annotations
 import fnmatch
 import hashlib
 import hmac
+import os
 import shlex
 import time
 from base64 import b64decode, b64encode
@@ -26,6 +27,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from rke2_acceptance.inventory import small_file
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.errors import AuthenticationError
 
@@ -40,13 +42,14 @@ _MAX_FILE_BYTES = 16 * small_file.MIB
 
 
 class KnownHostsEntry(NamedTuple):
-    """One line of a known_hosts file, with its line number."""
+    """One line of a known_hosts file, with its line number and the path of the file."""
 
     marker: str
     patterns: list[str]
     key_type: str
     blob: bytes
     line: int
+    file: str = ""
 
     def matches_host(self, name: str) -> bool:
         """Return whether the entry applies to `name`, which is an address or `[address]:port`."""
@@ -59,17 +62,43 @@ class KnownHostsEntry(NamedTuple):
 
 
 class KnownHosts:
-    """A known_hosts file, without the lines that OpenSSH would skip."""
+    """One or more known_hosts files, without the lines that OpenSSH would skip.
 
-    def __init__(self, path: Path) -> None:
-        try:
-            text = small_file.read_small_file(path, _MAX_FILE_BYTES).data.decode(errors="replace")
-        except small_file.UnreadableFileError as error:
-            hint = Fix("correct bastion.known_hosts in the inventory")
-            raise AuthenticationError(f"the known_hosts file {path} {error}", hint=hint) from None
-        self.path = path
-        self._keys = list(filter(None, map(parse_known_hosts_line, text.splitlines(), count(1))))
+    A missing file counts as empty, unless `required_by` names the setting that gave its path.
+    """
+
+    def __init__(self, *paths: Path, required_by: str | None = None) -> None:
+        self.path = paths[0]
+        self._keys: list[KnownHostsEntry] = []
+        self._ends_with_newline = True
+        for path in paths:
+            if required_by is None and not os.path.isfile(path):  # noqa: PTH113
+                continue
+            try:
+                data = small_file.read_small_file(path, _MAX_FILE_BYTES).data
+            except small_file.UnreadableFileError as error:
+                hint = Fix(f"correct {required_by}" if required_by else "make it readable")
+                observed = f"the known_hosts file {path} {error}"
+                raise AuthenticationError(observed, hint=hint) from None
+            lines = data.decode(errors="replace").splitlines()
+            entries = filter(None, map(parse_known_hosts_line, lines, count(1)))
+            self._keys += [entry._replace(file=str(path)) for entry in entries]
+            if path == self.path:
+                self._ends_with_newline = data[-1:] in {b"", b"\n"}
         self._cached_search = cache(self._search)
+
+    def build_add_command(self, line: str) -> str:
+        """Return a shell command that appends the line to the first file.
+
+        It adds exactly the key whose fingerprint was shown, and needs no route to the host.
+        """
+        file, directory = shlex.quote(str(self.path)), self.path.parent
+        if not self._ends_with_newline:
+            return f"printf '\\n%s\\n' {shlex.quote(line)} >> {file}"
+        command = f"echo {shlex.quote(line)} >> {file}"
+        if os.path.isdir(directory):  # noqa: PTH112
+            return command
+        return f"mkdir -p -m 700 {shlex.quote(str(directory))} && {command}"
 
     def _search(self, name: str, marker: str) -> list[KnownHostsEntry]:
         """Return the entries that have this marker and apply to the host."""
@@ -134,12 +163,12 @@ def _matches_pattern(pattern: str, name: str) -> bool:
 
 def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> None:
     """Raise `AuthenticationError` unless known_hosts lists or certifies the peer's key."""
-    name, blob, file = peer.known_hosts_name, key.asbytes(), shlex.quote(str(known_hosts.path))
+    name, blob = peer.known_hosts_name, key.asbytes()
     offered = f"it offers {key.get_name()} {format_fingerprint(blob)}"
     if revoked := known_hosts.find_revocation(name, blob):
         observed, where = (
             f"{peer.name} presented a revoked host key",
-            f"see {file}, line {revoked.line}",
+            f"see {shlex.quote(revoked.file)}, line {revoked.line}",
         )
         raise AuthenticationError(
             observed, offered, where, hint=Diagnose("find out why it still uses that key")
@@ -151,11 +180,24 @@ def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> 
         return
     kind = key.get_name().removeprefix("ssh-").partition("-")[0]
     compare = f"on the console of {peer.name}: ssh-keygen -lf /etc/ssh/ssh_host_{kind}_key.pub"
-    add = f"add this line to {file}:\n{name} {key.get_name()} {key.get_base64()}"
+    command = known_hosts.build_add_command(f"{name} {key.get_name()} {key.get_base64()}")
+    add = f"add the key:\n{command}"
+    if str(known_hosts.path) == os.devnull:
+        add = (
+            "keep the key in a file, because host keys are always verified:\n"
+            f"# set {peer.describe_setting('known_hosts')} to a file, and run this again"
+        )
     if not trusted:
-        hint = Fix(f"{compare}\nif the fingerprints match, {add}")
-        raise AuthenticationError(f"{peer.name} presented an unknown host key", offered, hint=hint)
-    remove = f"ssh-keygen -R {shlex.quote(name)} -f {file}"
+        raise AuthenticationError(
+            f"{peer.name} presented an unknown host key",
+            offered,
+            hint=Fix(f"{compare}\nif the fingerprints match, {add}"),
+            code=FindingCode.UNKNOWN_HOST_KEY,
+        )
+    remove = "\n".join(
+        f"ssh-keygen -R {shlex.quote(name)} -f {shlex.quote(file)}"
+        for file in dict.fromkeys(entry.file for entry in trusted)
+    )
     raise AuthenticationError(
         f"THE HOST KEY OF {peer.name} HAS CHANGED: possible man-in-the-middle attack",
         offered,
@@ -196,6 +238,6 @@ def _has_trusted_certificate(known_hosts: KnownHosts, peer: Peer, key: paramiko.
         and not certificate.critical_options
         and (
             not certificate.valid_principals
-            or peer.address.encode() in certificate.valid_principals
+            or (peer.host_key_alias or peer.address).encode() in certificate.valid_principals
         )
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -11,14 +11,16 @@ from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.health.counters import Counter, find_previous_reading
 from rke2_acceptance.applylog.health.history import COUNTER_STARTS, COUNTERS, SAMPLES, STATES
 from rke2_acceptance.applylog.health.results import (
+    LEFT_OUT,
     VALUES,
     Finding,
     Level,
     Measurement,
     node_cause,
 )
-from rke2_acceptance.health import policy, verdict
+from rke2_acceptance.health import policy, removed_parts, verdict
 from rke2_acceptance.health.gate_findings import convert_message
+from rke2_acceptance.inventory.health.catalog import explain_left_out, explain_missing_part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import excerpt
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.active_drills import RunningDrill
     from rke2_acceptance.applylog.health.history import CheckHistory, Sample
     from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
+    from rke2_acceptance.inventory.parts import Part
     from rke2_acceptance.queries.query import Observer
     from rke2_acceptance.queries.requests import Client
 
@@ -63,6 +66,7 @@ class HealthContext:
     history: CheckHistory
     drill_count: int = 0
     running_drills: Sequence[RunningDrill] = ()
+    _removals: list[Finding] = field(default_factory=list)
 
     @property
     def limits(self) -> Limits:
@@ -80,6 +84,25 @@ class HealthContext:
             if measurement.subject:
                 row["subject"] = sanitize(measurement.subject, _MAX_SUBJECT_LENGTH)
             self.facts.setdefault(VALUES, []).append(row)
+
+    def leave_out(self, portion: str, reason: str, *codes: str) -> None:
+        """Record that a portion of the check does not apply to this cluster.
+
+        If an earlier run left a failure with one of the portion's `codes` open, this run fails, so
+        that a change of the inventory cannot clear that failure silently.
+        """
+        self.facts.setdefault(LEFT_OUT, {})[portion] = reason
+        failures = removed_parts.list_open_failures(self.history)
+        if failures := [failure for failure in failures if failure.code in codes]:
+            self._removals.append(
+                removed_parts.describe_removal(self.check, portion, reason, failures)
+            )
+
+    def applies(self, portion: str, part: Part, *codes: str) -> bool:
+        """Return whether the cluster has the part. If it does not, leave the portion out."""
+        if reason := explain_missing_part(self.cluster, [part]):
+            self.leave_out(portion, reason, *codes)
+        return not reason
 
     def measure_growth(self, name: str, value: int, *, started: datetime | None = None) -> int:
         """Record a counter, and return how much it has grown in the last 24 hours.
@@ -147,12 +170,21 @@ class HealthContext:
 
     def require(self, *parts: Iterable[Finding]) -> None:
         """Run the parts of the check, record their findings, and raise unless the check passes."""
+        if reason := explain_left_out(self.cluster, self.check):
+            # Such a check is selected only to report its open failures, and must never pass.
+            failures = removed_parts.list_open_failures(self.history)
+            findings = [removed_parts.describe_removal(self.check, "cluster", reason, failures)]
+        else:
+            findings = [
+                policy.apply_waivers(finding, self.cluster.waivers, self.now.date())
+                for part in parts
+                for finding in self.isolate("cluster", part)
+            ]
+        nodes = {node.name: node for node in self.cluster.nodes}
         findings = [
-            policy.apply_waivers(finding, self.cluster.waivers, self.now.date())
-            for part in parts
-            for finding in self.isolate("cluster", part)
+            policy.attribute_to_drill(policy.adapt_to_nodes(finding, nodes), self.running_drills)
+            for finding in (*findings, *self._removals)
         ]
-        findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         verdict.record_and_require_pass(
             policy.merge_findings(findings), self.facts, self.history, self.now

@@ -40,7 +40,7 @@ def list_reclaim_steps(
     """Yield the steps in order. Each command has the form `on NODE: COMMAND`."""
     # A server whose etcd is full can crash-loop when it starts, and containerd stops with it.
     yield "Do not restart RKE2 while etcd is full. Stop at the first step that fails."
-    if len(members) < len(ctx.cluster.control_planes) or not any(
+    if len(members) < len(ctx.cluster.etcd_nodes) or not any(
         member.is_leader for member in members
     ):
         yield (
@@ -79,7 +79,11 @@ def list_reclaim_steps(
 
     # `endpoint health` fails for as long as an alarm is active.
     verify = "endpoint status --cluster -w table" if disarm else "endpoint health --cluster"
-    yield "Defragment one member at a time, the leader last. All members must respond in between."
+    yield (
+        "Defragment one member at a time, the leader last. All members must respond in between."
+        if members[1:]
+        else "Defragment the only member. The Kubernetes API does not respond in the meantime."
+    )
     for name, data_dir in data_dirs.items():
         yield f"on {name}: {format_etcdctl(data_dir)} {_TIMEOUT} defrag"
         yield f"on {name}: {format_etcdctl(data_dir)} {verify}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
@@ -11,16 +12,18 @@ from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, nod
 from rke2_acceptance.inventory.text import format_count, format_first_names
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from datetime import date
 
     from rke2_acceptance.applylog.active_drills import RunningDrill
-    from rke2_acceptance.inventory.cluster import Waiver
+    from rke2_acceptance.inventory.cluster import Node, Waiver
 
 TENANTS: Final = "tenants"
 """The kind and the cause of the warning that summarizes a check's findings about tenants."""
 _MAX_DETAILS: Final = 20
 _MAX_COMMANDS: Final = 3
+_COMMAND_ON_NODE: Final = re.compile(r"on (\S+): ")
+_SUDO: Final = re.compile(r"(?<![\w/-])sudo (?:-n )?")
 
 
 def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> Finding:
@@ -45,6 +48,28 @@ def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> F
         return replace(finding, details=(note, *finding.details))
     details = (f"waived by {waiver.who} until {waiver.until}", *finding.details)
     return replace(finding, level=Level.WARN, waived=True, notify=False, details=details)
+
+
+def adapt_to_nodes(finding: Finding, nodes: Mapping[str, Node]) -> Finding:
+    """Give all findings about an unreachable node one message, and advise sudo only if needed."""
+    node = nodes.get(finding.subject)
+    if node and node.unreachable_reason and finding.level is Level.UNKNOWN:
+        return Finding(
+            f"{finding.check}.unknown",
+            node.name,
+            f"{node.name} was not checked over SSH: {node.unreachable_reason}",
+            Level.UNKNOWN,
+            fix=("Make the node reachable over SSH, or give its login in an inventory.",),
+            symptom_of=(node_cause(node.name),),
+        )
+
+    def adapt(step: str) -> str:
+        match = _COMMAND_ON_NODE.match(step)
+        host = nodes.get(match[1]) if match else None
+        return _SUDO.sub("", step) if host and not host.login.sudo else step
+
+    diagnose, fix = (tuple(map(adapt, steps)) for steps in (finding.diagnose, finding.fix))
+    return replace(finding, diagnose=diagnose, fix=fix)
 
 
 def attribute_to_drill(finding: Finding, drills: Sequence[RunningDrill]) -> Finding:

@@ -21,6 +21,7 @@ _HELP: Final = {
     "exit_code": "The exit status of the last run.",
     "webhook_failed": "1 if the last run could not deliver its notification.",
     "check_status": "The result of a check: 0 PASS, 1 WARN, 2 FAIL, 3 UNKNOWN.",
+    "left_out": "1 for each check, or portion of a check, that does not apply to the cluster.",
     "finding": "1 for each open finding.",
     "value": "A number that a check measured.",
     "value_minimum": "The check reports a value below this.",
@@ -66,6 +67,9 @@ def _list_samples(
             yield "value", row.value, labels
             yield "value_minimum", row.minimum, labels
             yield "value_maximum", row.maximum, labels
+    for entry in result.left_out:
+        labels = {key: getattr(entry, key) for key in ("check", "name", "portion", "reason")}
+        yield "left_out", 1, labels
     selected = {check.id for check in result.checks}
     for finding in state.open.values():
         # A refused run selects nothing, and must not make the alerts for open findings resolve.

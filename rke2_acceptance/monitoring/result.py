@@ -12,6 +12,7 @@ from rke2_acceptance.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.health.causes import group_by_cause
+from rke2_acceptance.report.health.left_out import LeftOut, list_left_out
 
 Level = Literal["WARN", "FAIL", "UNKNOWN"]
 Status = Literal["PASS", "WARN", "FAIL", "UNKNOWN"]
@@ -72,6 +73,7 @@ class Result(msgspec.Struct):
     checks: list[Check]
     findings: list[Finding]
     notes: list[str]
+    left_out: list[LeftOut] = []
 
 
 def build_schema() -> dict[str, Any]:
@@ -90,8 +92,12 @@ def build_result(
     run: str | None = None,
     report: str | None = None,
     notes: Sequence[str] = (),
+    left_out: Mapping[str, str] | None = None,
 ) -> Result:
-    """Return the result for the selected checks and their redacted records, if they have one."""
+    """Return the result for the selected checks and their redacted records, if they have one.
+
+    `left_out` has the reason for each check that does not apply to the cluster.
+    """
     checks = []
     owners: dict[results.Finding, str] = {}
     for key, record in selected.items():
@@ -116,6 +122,7 @@ def build_result(
             for finding in (*problem.findings, *problem.symptoms)
         ],
         notes=list(notes),
+        left_out=list_left_out(left_out or {}, filter(None, selected.values())),
     )
 
 

@@ -53,6 +53,8 @@ def update_findings(previous: dict[str, OpenFinding], result: Result) -> dict[st
     """Return the run's findings, and the earlier ones whose check did not run completely."""
     completed = {check.id for check in result.checks if check.status != "UNKNOWN"}
     completed -= {finding.check for finding in result.findings if finding.level == "UNKNOWN"}
+    # The run that first left a check out has already reported its open failures.
+    completed |= {entry.check for entry in result.left_out if not entry.portion}
     attempted = {finding.check for finding in result.findings}
     current: dict[str, OpenFinding] = {}
     for reported in result.findings:

@@ -79,6 +79,8 @@ def notify_changes(url: str, result: Result, state: MonitoringState) -> None:
     passed = {""} | {check.id for check in result.checks if check.status in {"PASS", "WARN"}}
     gone = [key for key in announced if key not in current]
     resolved = [key for key in gone if announced[key].check in passed and key not in findings]
+    left_out_checks = {entry.check for entry in result.left_out if not entry.portion}
+    left_out = [key for key in gone if announced[key].check in left_out_checks]
     if not new and not gone:
         return
     # If the delivery fails, the next run reports these even if they have cleared by then.
@@ -99,7 +101,11 @@ def notify_changes(url: str, result: Result, state: MonitoringState) -> None:
         *_format_section("Resolved", [announced[key] for key in resolved]),
         *_format_section(
             "No longer reported, because it is waived or its check still has other findings",
-            [announced[key] for key in gone if key not in resolved],
+            [announced[key] for key in gone if key not in (*resolved, *left_out)],
+        ),
+        *_format_section(
+            "No longer checked, because the cluster no longer has this part",
+            [announced[key] for key in left_out],
         ),
     ]
     post_message(url, "\n".join(lines))

@@ -57,13 +57,13 @@ def test_authorities(health: HealthContext) -> None:
 
 @check("H4")
 def test_kubeconfig(health: HealthContext) -> None:
-    """The kubeconfig on the bastion is not about to expire."""
+    """The kubeconfig on the admin host is not about to expire."""
     health.require(certificates.check_kubeconfig_certificate(health))
 
 
 @check("H5")
 def test_snapshots(health: HealthContext) -> None:
-    """Every server has an intact snapshot that is as recent as its schedule requires."""
+    """Every etcd node has an intact snapshot that is as recent as its schedule requires."""
     health.require(snapshots.check_snapshots(health))
 
 
@@ -93,7 +93,7 @@ def test_etcd_speed(health: HealthContext) -> None:
 
 @check("H10")
 def test_etcd_voters(health: HealthContext) -> None:
-    """Every server has a healthy, voting etcd member."""
+    """Every etcd node has a healthy, voting member."""
     health.require(etcd.check_members(health))
 
 
@@ -114,7 +114,7 @@ def test_clocks(health: HealthContext) -> None:
 
 @check("H13")
 def test_units(health: HealthContext) -> None:
-    """RKE2 and keepalived are running, are enabled at boot, and are not crash-looping."""
+    """The services of the cluster are running, are enabled at boot, and are not crash-looping."""
     health.require(health.for_each_node(health.cluster.nodes, system.check_services))
 
 
@@ -126,7 +126,7 @@ def test_oom_kills(health: HealthContext) -> None:
 
 @check("H15")
 def test_versions(health: HealthContext) -> None:
-    """Every node runs the inventory's versions, and has the same RKE2 on its disk."""
+    """All nodes run the same, expected versions, and have the same RKE2 on their disks."""
     health.require(versions.check_versions(health))
 
 
@@ -180,7 +180,7 @@ def test_apiservices(health: HealthContext) -> None:
 
 @check("H24")
 def test_keepalived(health: HealthContext) -> None:
-    """The right server holds the VIP, and keepalived is configured as designed."""
+    """One server holds the VIP, and keepalived runs as the inventory describes it."""
     health.require(keepalived.check_keepalived(health))
 
 
@@ -204,14 +204,18 @@ def test_argocd(health: HealthContext) -> None:
 
 @check("H29")
 def test_encryption(health: HealthContext) -> None:
-    """Every server encrypts Secrets at rest with its configured provider."""
+    """Every API server encrypts Secrets at rest with its configured provider."""
     health.require(encryption.check_encryption(health))
 
 
 @check("H30")
 def test_controllers(health: HealthContext) -> None:
     """Every Deployment, StatefulSet, DaemonSet and add-on has its desired pods."""
-    health.require(workloads.check_controllers(health), workloads.check_add_ons(health))
+    health.require(
+        workloads.check_controllers(health),
+        workloads.check_add_ons(health),
+        workloads.check_networking(health),
+    )
 
 
 @check("H31")
@@ -245,7 +249,7 @@ def test_kubelets(health: HealthContext) -> None:
 
 @check("H35")
 def test_api_servers(health: HealthContext) -> None:
-    """The API is ready at the VIP and on every server."""
+    """The API is ready at its endpoint and on every API server."""
     health.require(components.check_api_servers(health))
 
 

@@ -18,6 +18,8 @@ RESULTS: Final = "results"
 """The key in a check's `facts` that holds its findings."""
 VALUES: Final = "values"
 """The key in a check's `facts` that holds its measurements."""
+LEFT_OUT: Final = "left_out"
+"""The key in a check's `facts` that gives the reason for each portion that it left out."""
 
 
 class Level(StrEnum):

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
-    from ipaddress import IPv4Address, IPv4Network
+    from ipaddress import IPv4Network
 
-    from rke2_acceptance.inventory.cluster import Ceph, Cluster, Gateway
+    from rke2_acceptance.inventory.cluster import Ceph, Cluster, Gateway, Node
 
 T = TypeVar("T")
 
@@ -36,6 +37,12 @@ def require_ceph_network(cluster: Cluster) -> IPv4Network:
 def require_gateway(cluster: Cluster) -> Gateway:
     """Return the gateway between the nodes and Ceph, or raise `InconclusiveError`."""
     return require_inventory_key(cluster.gateway, "gateway:", cluster)
+
+
+def require_ipv4_address(node: Node, cluster: Cluster) -> IPv4Address:
+    """Return the node's IPv4 address, or raise `InconclusiveError` if it has only a name."""
+    address = next((ip for ip in node.ip_addresses if isinstance(ip, IPv4Address)), None)
+    return require_inventory_key(address, f"IPv4 address of {node.name}", cluster)
 
 
 def list_node_monitor_pairs(cluster: Cluster) -> list[tuple[str, IPv4Address]]:

@@ -20,6 +20,7 @@ from rke2_acceptance.components.cilium.status_report import (
     separate_collection_errors,
 )
 from rke2_acceptance.components.pods.placement import check_node_names_registered
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -173,7 +174,7 @@ def check_cilium_status(
     """Return a finding for each error, warning, missing component and missing agent."""
     findings = (
         *check_no_reported_problems(status, cluster),
-        *(finding for _, finding in check_cilium_deployments(status)),
+        *(finding for _, finding in check_cilium_deployments(status, cluster)),
         *_check_agent_count(status, registered, cluster),
     )
     reports_relay = RELAY_DEPLOYMENT in (status.pod_state or {}) or RELAY_DEPLOYMENT in (
@@ -183,7 +184,9 @@ def check_cilium_status(
         f"`cilium status` does not mention {RELAY_DEPLOYMENT}",
         hint=format_cilium_status_hint(cluster),
     )
-    return combine_findings(findings, [] if reports_relay else [not_reported])
+    return combine_findings(
+        findings, [not_reported] if cluster.has(Part.HUBBLE) and not reports_relay else []
+    )
 
 
 def check_agent_on_every_node(status: CiliumStatusReport, cluster: Cluster) -> Findings:
@@ -239,16 +242,21 @@ def describe_problems(
     )
 
 
-def check_cilium_deployments(status: CiliumStatusReport) -> Iterator[tuple[str, Finding]]:
+def check_cilium_deployments(
+    status: CiliumStatusReport, cluster: Cluster
+) -> Iterator[tuple[str, Finding]]:
     """Yield the operator and the relay, with a finding, if they are absent or scaled to 0.
 
-    The CLI reports neither as an error.
+    The CLI reports neither as an error. The relay is expected only in a cluster with Hubble.
     """
     disabled = {component for component, _, problems in status.problems if problems.disabled}
-    for name in (OPERATOR_DEPLOYMENT, RELAY_DEPLOYMENT):
+    is_runbook = cluster.has(Part.RUNBOOK_SITE)
+    relay = [RELAY_DEPLOYMENT] if cluster.has(Part.HUBBLE) else []
+    for name in (OPERATOR_DEPLOYMENT, *relay):
         counts = (status.pod_state or {}).get(name)
         if name == RELAY_DEPLOYMENT and name in disabled:
-            values_hint = "`hubble:` in kubernetes/cilium/values.yaml"
+            values = "kubernetes/cilium/values.yaml" if is_runbook else "Cilium's Helm values"
+            values_hint = f"`hubble:` in {values}"
             yield (
                 name,
                 PermanentFinding(
@@ -258,7 +266,8 @@ def check_cilium_deployments(status: CiliumStatusReport) -> Iterator[tuple[str, 
                 ),
             )
         elif name in disabled:
-            hint = "kubectl -n kube-system get deployments; then run Cilium's playbook again"
+            step = "run Cilium's playbook" if is_runbook else "install Cilium's chart"
+            hint = f"kubectl -n kube-system get deployments; then {step} again"
             yield name, Finding(f"the Deployment {name} does not exist", hint=hint)
         elif counts is not None and not counts.desired:
             hint = f"kubectl -n kube-system describe deployment {name}"
@@ -288,6 +297,8 @@ def describe_uninstalled(cluster: Cluster) -> Finding:
         f"{bastion_tools.get_tool_path(cluster, 'helm')}"
     )
     hint = f"on {cluster.admin_host}: {helm} list -A"
+    if not cluster.has(Part.RUNBOOK_SITE):
+        hint = "kubectl get daemonsets,helmcharts -A"
     return Finding(f"`cilium status` finds no DaemonSet {AGENT_DAEMONSET}", hint=Diagnose(hint))
 
 

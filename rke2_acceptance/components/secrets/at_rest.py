@@ -147,7 +147,7 @@ class SecretsAtRest(Observer):
     @query
     def version(self, secret: SecretRef) -> Query[SecretVersion | None]:
         """Return the Secret's identity and version, or None if it does not exist."""
-        node = self.cluster.first_control_plane.name
+        node = self.cluster.api_servers[0].name
         get_command = f"{KUBECTL} -n {secret.namespace} get secret {secret.name}"
         command = f"{get_command} --ignore-not-found -o jsonpath='{_METADATA_JSONPATH}'"
         output = require_success((yield HostCommand(node, command, self.cluster.limits.kubectl)))
@@ -179,10 +179,12 @@ class SecretsAtRest(Observer):
 
 def _build_raw_value_command(cluster: Cluster, secret: SecretRef) -> HostCommand:
     """Build the command that prints the masked first bytes and remaining length of the value."""
-    node = cluster.first_control_plane.name
+    if not cluster.etcd_nodes:
+        raise InconclusiveError("this cluster has no embedded etcd to read the Secret from")
+    member = cluster.etcd_nodes[0]
     return HostCommand(
-        node,
-        f"set -o pipefail; {KUBECTL} -n kube-system exec etcd-{node} -- etcdctl"
+        member.name if member.runs_api_server else cluster.api_servers[0].name,
+        f"set -o pipefail; {KUBECTL} -n kube-system exec etcd-{member.name} -- etcdctl"
         f" --endpoints=https://127.0.0.1:2379 --cacert={TLS}/etcd/server-ca.crt"
         f" --cert={TLS}/etcd/server-client.crt --key={TLS}/etcd/server-client.key"
         f" get --print-value-only /registry/secrets/{secret}"

@@ -134,10 +134,8 @@ class Encryption(Observer):
         )
 
     def _build_server_commands(self, command: str) -> dict[str, HostCommand]:
-        """Return a request to run the command on each control-plane node, by node name."""
-        return {
-            node.name: self.command_on(node.name, command) for node in self.cluster.control_planes
-        }
+        """Return a request for each API server, by name. Etcd-only servers report no status."""
+        return {node.name: self.command_on(node.name, command) for node in self.cluster.api_servers}
 
 
 def _read_status(result: Result) -> EncryptionStatus | Unknown:
@@ -271,7 +269,7 @@ def _check_hash_annotations(encryption: ClusterEncryption, cluster: Cluster) -> 
     """Yield findings if a server lacks the config hash annotation, or the hashes differ."""
     if isinstance(encryption.registered, Unknown):
         return
-    hashes = {node.name: encryption.get_config_hash(node.name) for node in cluster.control_planes}
+    hashes = {node.name: encryption.get_config_hash(node.name) for node in cluster.api_servers}
     for name, status in encryption.statuses.items():
         # An unreachable, unregistered server may not be installed yet, which is not a failure.
         if not hashes[name] and (
@@ -294,7 +292,7 @@ def get_encryption_defer_reason(applied: AppliedServers, cluster: Cluster) -> st
     """
     if not applied.is_empty or applied.running:
         return ""
-    names = [node.name for node in cluster.control_planes]
+    names = [node.name for node in cluster.api_servers]
     if unknown := [reason for name in names if (reason := applied.get_unknown_reason(name))]:
         raise InconclusiveError(format_findings(unknown))
     return f"RKE2 is applied on none of {', '.join(names)}: there are no Secrets before phase B"
@@ -310,7 +308,7 @@ def check_encryption_unchanged(
     """
     findings, hint = [], Fix("save a new snapshot, and do not restore an older one")
     build_finding = partial(Finding, "encryption has changed since the snapshot", hint=hint)
-    for name in (node.name for node in cluster.control_planes):
+    for name in (node.name for node in cluster.api_servers):
         old, new = before.statuses[name], current.statuses[name]
         if isinstance(old, Unknown) or isinstance(new, Unknown):
             continue

@@ -120,7 +120,7 @@ class ProbeSecret:
     def _build_kubectl_command(self, arguments: str, stdin: bytes | None = None) -> HostCommand:
         """Build a kubectl command for the test Secret's namespace, to run on the first server."""
         timeout = self.cluster.limits.kubectl
-        node = self.cluster.first_control_plane.name
+        node = self.cluster.api_servers[0].name
         return HostCommand(
             node, f"{KUBECTL} -n {PROBE_SECRET_NAMESPACE} {arguments}", timeout, stdin=stdin
         )

@@ -107,6 +107,8 @@ def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
         if capacity and 100 * counts[name] / capacity > ctx.limits.node_pods_percent:
             message = f"{name} runs {counts[name]} of at most {capacity:.0f} pods"
             yield _warn("H33.pods", "node", node.metadata, message)
+    if len(nodes) == 1:
+        ctx.leave_out("room for losing a node", "this cluster has only one node")
     for resource in ("cpu", "memory"):
         sizes = [
             parse_quantity(node.status.allocatable.get(resource, 0)) for node in nodes.values()
@@ -118,7 +120,8 @@ def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
         ctx.record(Measurement(f"{resource}_requested", requested, "percent", maximum=limit))
         if requested > limit:
             message = f"pods request {requested:.0f} % of the cluster's {resource}"
-            expected = f"expected at most {limit:.0f} %, so that they fit when a node fails"
+            expected = f"expected at most {limit:.0f} %"
+            expected += ", so that they fit when a node fails" if len(nodes) > 1 else ""
             yield _warn_cluster("H33.overcommit", resource, message, expected, "describe nodes")
         promised = 100 * _sum_quotas(ctx, resource) / total
         if promised > (limit := ctx.limits.quota_overcommit_percent):

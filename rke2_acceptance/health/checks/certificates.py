@@ -14,6 +14,7 @@ from rke2_acceptance.health.queries.installation import (
     list_node_requests,
     query_localized,
 )
+from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.cluster import Node, Role
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries import fields
@@ -31,14 +32,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Request
 
-_REQUIRED_FILES: Final = {
-    Role.WORKER: {"client-kubelet.crt", "serving-kubelet.crt"},
-    Role.CONTROL_PLANE: {
-        "client-admin.crt",
-        "serving-kube-apiserver.crt",
-        "peer-server-client.crt",
-    },
-}
 _CA_FILES: Final = tuple(
     f"{name}-ca.crt" for name in ("server", "client", "request-header", "etcd/server", "etcd/peer")
 )
@@ -122,9 +115,21 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
         name = f"{names[0]}, like {len(names) - 1} more," if names[1:] else names[0]
         yield from _check_renewable(ctx, "H1.expiry", node, name, first)
     # RKE2 exits 0 whatever it finds, and leaves out the files that it cannot read.
-    if missing := sorted(_REQUIRED_FILES[node.role] - expiries.keys()):
+    if missing := sorted(_list_required_files(node) - expiries.keys()):
         message = f"`rke2 certificate check` does not list {', '.join(missing)}"
         yield Finding("H1.unknown", node.name, message, Level.UNKNOWN)
+
+
+def _list_required_files(node: Node) -> set[str]:
+    """Return the certificates that the node cannot work without, given its roles."""
+    required = {
+        "client-kubelet.crt": node.role is Role.WORKER,
+        "serving-kubelet.crt": node.role is Role.WORKER,
+        "client-admin.crt": node.runs_api_server,
+        "serving-kube-apiserver.crt": node.runs_api_server,
+        "peer-server-client.crt": node.runs_etcd,
+    }
+    return {name for name, is_required in required.items() if is_required}
 
 
 def check_supervisor_certificate(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -162,18 +167,23 @@ def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 
 def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding if the bastion's kubeconfig expires soon. RKE2 does not renew a copy."""
+    """Yield a finding if the admin host's kubeconfig expires soon. RKE2 never renews a copy."""
     host, limit = ctx.cluster.admin_host, ctx.limits.certificate_fail_days
     expiry = _find_first_to_expire(ctx.query(Certificates).kubeconfig_chain()).not_valid_after_utc
     _record_days_remaining(ctx, host, days := _count_days(ctx, expiry), limit)
     if days < limit:
+        server = ctx.cluster.api_servers[0]
+        source = (server.paths or Rke2Paths()).kubeconfig
         yield Finding(
             "H4.expiry",
             host,
             f"the kubeconfig's certificate {_describe_expiry(ctx, expiry)}",
             urgency=Urgency.AT_RISK,
             expected=f"expected at least {limit:g} days",
-            fix=("Copy /etc/rancher/rke2/rke2.yaml from a server again, with the VIP as server.",),
+            fix=(
+                f"Copy {source} from {server.name} again, "
+                f"and set its `server` to https://{ctx.cluster.api_endpoint}.",
+            ),
             cause=API_CAUSE if expiry <= ctx.now else "",
         )
 

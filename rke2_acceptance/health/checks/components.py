@@ -15,11 +15,14 @@ from rke2_acceptance.applylog.health.results import (
     node_cause,
 )
 from rke2_acceptance.components.nodes.api import build_local_readyz_command, read_local_readyz
+from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import needs_api
+from rke2_acceptance.health.checks.addons.vip import check_one_holder
 from rke2_acceptance.health.queries.installation import localize_request
 from rke2_acceptance.health.queries.nodes import KubeNode, query_kubelets
 from rke2_acceptance.health.queries.objects import request_lists
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.requests import ConnectionRejected, HttpResponse, KubeGet, NoResponse
@@ -58,16 +61,23 @@ _ETCD_CAUSES: Final = (causes.ETCD_QUORUM_CAUSE, causes.ETCD_NOSPACE_CAUSE)
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests. The kubelets follow once it is known which nodes are Ready."""
+    holders = Vip.status.first_requests(cluster) if _has_other_vip(cluster) else ()
     return [
         *request_lists(cluster, KubeNode),
-        _request_vip_readiness(cluster),
-        *(_request_readiness(cluster, node) for node in cluster.control_planes),
-        *(_request_metrics(cluster, node) for node in cluster.control_planes),
+        _request_endpoint_readiness(cluster),
+        *(localize_request(cluster, request) for request in holders),
+        *(_request_readiness(cluster, node) for node in cluster.api_servers),
+        *(_request_metrics(cluster, node) for node in cluster.api_servers),
     ]
 
 
-def _request_vip_readiness(cluster: Cluster) -> KubeGet:
-    """Build the request for the API server's /readyz through the virtual IP."""
+def _has_other_vip(cluster: Cluster) -> bool:
+    """Return whether the servers have a VIP that is not keepalived's, which H24 checks."""
+    return cluster.has(Part.KUBE_VIP) and not cluster.has(Part.KEEPALIVED)
+
+
+def _request_endpoint_readiness(cluster: Cluster) -> KubeGet:
+    """Build the request for /readyz at the API's endpoint, whose certificate is verified."""
     return KubeGet("/readyz", cluster.limits.api_request)
 
 
@@ -129,14 +139,20 @@ def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Fi
 
 
 def check_api_servers(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding if the API is down at the VIP, and the problems of each API server."""
-    yield from ctx.isolate("cluster", _check_vip(ctx), symptom_of=(API_CAUSE, *_ETCD_CAUSES))
-    yield from ctx.for_each_node(ctx.cluster.control_planes, _check_api_server)
+    """Yield a finding if the API is down at its endpoint, and the problems of each API server."""
+    ctx.applies("the shared endpoint", Part.API_ENDPOINT, "H35.vip")
+    if _has_other_vip(ctx.cluster):
+        diagnose = ("kubectl get pods -A -o wide | grep kube-vip",)
+        yield from ctx.isolate("VIP", check_one_holder(ctx, "H35.vip", diagnose, ()))
+    yield from ctx.isolate("cluster", _check_endpoint(ctx), symptom_of=(API_CAUSE, *_ETCD_CAUSES))
+    yield from ctx.for_each_node(ctx.cluster.api_servers, _check_api_server)
 
 
-def _check_vip(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding if the API at the VIP rejects the connection or is not ready."""
-    request = _request_vip_readiness(ctx.cluster)
+def _check_endpoint(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if the endpoint rejects the connection, is not ready or is another cluster."""
+    vip, endpoint = ctx.cluster.network.vip, ctx.cluster.api_endpoint
+    place = f"the VIP {vip}" if str(vip) == endpoint.host else str(endpoint)
+    request = _request_endpoint_readiness(ctx.cluster)
     result = ctx.client.send([request])[request]
     if isinstance(result, ConnectionRejected) or (
         isinstance(result, HttpResponse) and result.status >= 500
@@ -144,7 +160,7 @@ def _check_vip(ctx: HealthContext) -> Iterator[Finding]:
         yield Finding(
             "H35.down",
             "cluster",
-            f"the Kubernetes API is not ready at the VIP {ctx.cluster.network.vip}",
+            f"the Kubernetes API is not ready at {place}",
             urgency=Urgency.CLUSTER_DOWN,
             details=_list_failures(result.body.decode(errors="replace"))
             if isinstance(result, HttpResponse)

@@ -21,7 +21,7 @@ from rke2_acceptance.health.api_findings import (
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
 from rke2_acceptance.health.queries.endpoints import EndpointSlice, get_endpoints
-from rke2_acceptance.health.queries.nodes import Lease, measure_age
+from rke2_acceptance.health.queries.nodes import KubeNode, Lease, get_nodes, measure_age
 from rke2_acceptance.health.queries.objects import (
     Object,
     Reference,
@@ -73,8 +73,10 @@ class _ApiService(Object, frozen=True):
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
     return [
-        *request_lists(cluster, Lease, EndpointSlice, _Validating, _Mutating, _ApiService),
-        *(clocks.build_clock_request(cluster, node.name) for node in cluster.control_planes),
+        *request_lists(
+            cluster, Lease, KubeNode, EndpointSlice, _Validating, _Mutating, _ApiService
+        ),
+        *(clocks.build_clock_request(cluster, node.name) for node in cluster.api_servers),
     ]
 
 
@@ -84,9 +86,12 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
     leases = {lease.metadata.name: lease.spec for lease in get_objects(ctx, Lease)}
     read_at = get_first_page(ctx, Lease.path).at
     # A Lease names the host, which may have capitals or a domain that the node's name lacks.
-    servers = {_shorten_host_name(node.name): node.name for node in ctx.cluster.control_planes}
+    servers = {_shorten_host_name(node.name): node.name for node in ctx.cluster.api_servers}
     for name in ("kube-scheduler", "kube-controller-manager"):
         lease, message = leases.get(name), "its Lease has no holder"
+        if lease is None and (reason := _explain_no_election(ctx, name)):
+            ctx.leave_out(f"the Lease of {name}", reason)
+            continue
         explanations = [ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE]
         if lease and lease.holder_identity and lease.renew_time:
             holder = servers.get(_shorten_host_name(lease.holder_identity.partition("_")[0]), "")
@@ -105,6 +110,21 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
             diagnose=(f"kubectl -n kube-system logs -l component={name}",),
             symptom_of=tuple(explanations),
         )
+
+
+def _explain_no_election(ctx: HealthContext, component: str) -> str:
+    """Return why RKE2's settings give the component no Lease, or "" if it must have one."""
+    servers = [node for node in get_nodes(ctx).values() if node.has_role("control-plane")]
+    if not servers:
+        return ""
+    if all(node.disables(component.removeprefix("kube-")) for node in servers):
+        return "it is disabled on every server"
+    has_datastore = ctx.cluster.etcd_nodes or servers[0].has_option("datastore-endpoint")
+    if not (servers[1:] or has_datastore):
+        return "a single server with SQLite elects no leader"
+    if all(any("leader-elect=false" in word for word in node.arguments) for node in servers):
+        return "leader election is turned off"
+    return ""
 
 
 def _shorten_host_name(host: str) -> str:

@@ -1,4 +1,4 @@
-"""H29: every server encrypts Secrets at rest, with the provider that it is configured to use."""
+"""H29: every API server encrypts Secrets at rest, with the provider that it is configured to use."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from rke2_acceptance.components.secrets.at_rest import SecretRef, SecretsAtRest,
 from rke2_acceptance.components.secrets.encryption import Encryption, check_encryption_enabled
 from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE, etcd_member_cause
 from rke2_acceptance.health.queries import installation
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
     requests = [
         *Encryption.cluster_status.first_requests(cluster),
-        *SecretsAtRest.read_prefix.first_requests(cluster, _SAMPLE),
+        *(SecretsAtRest.read_prefix.first_requests(cluster, _SAMPLE) if cluster.etcd_nodes else ()),
         *installation.list_settings_requests(cluster),
     ]
     return [installation.localize_request(cluster, request) for request in requests]
@@ -47,7 +48,7 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
 
     This is gate G.3's check, followed by a check that a sample Secret is not stored as plaintext.
     """
-    servers, providers = ctx.cluster.control_planes, {}
+    servers, providers = ctx.cluster.api_servers, {}
     for node in servers:
         # A server that cannot be reached has no status either, which is reported below.
         with suppress(InconclusiveError):
@@ -65,9 +66,16 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
         cause="encryption",
     ):
         outages = (*finding.symptom_of, API_CAUSE, etcd_member_cause(finding.subject))
-        yield replace(finding, symptom_of=outages if finding.level is Level.UNKNOWN else ())
-    if enabled == len(servers):
-        first = ctx.cluster.first_control_plane.name
+        if finding.level is Level.UNKNOWN:
+            yield replace(finding, symptom_of=outages)
+        else:
+            server = next((node for node in servers if node.name == finding.subject), servers[0])
+            status = installation.format_rke2_command(ctx, server, "secrets-encrypt status")
+            advice = ("Rotate and restart nothing yet, and compare this on every server:", status)
+            yield replace(finding, symptom_of=(), diagnose=advice)
+    has_etcd = ctx.applies("the stored sample Secret", Part.ETCD, "H29.plaintext")
+    if has_etcd and enabled == len(servers):
+        first = ctx.cluster.etcd_nodes[0].name
         outages = (API_CAUSE, ETCD_QUORUM_CAUSE, etcd_member_cause(first), node_cause(first))
         yield from ctx.isolate(first, _check_sample(ctx), symptom_of=outages)
 
@@ -78,13 +86,13 @@ def _check_sample(ctx: HealthContext) -> Iterator[Finding]:
         installation.query_localized(ctx, SecretsAtRest).read_prefix(_SAMPLE).storage_format
         is StorageFormat.PLAIN
     ):
-        first = ctx.cluster.first_control_plane.name
+        server = ctx.cluster.api_servers[0]
         yield Finding(
             "H29.plaintext",
             "encryption",
             f"encryption is enabled, but etcd stores {_SAMPLE} as plaintext",
             urgency=Urgency.AT_RISK,
-            diagnose=(f"on {first}: sudo rke2 secrets-encrypt status",),
+            diagnose=(installation.format_rke2_command(ctx, server, "secrets-encrypt status"),),
             fix=("Take a snapshot, and then rotate the keys, which encrypts all data again.",),
             cause="encryption",
         )

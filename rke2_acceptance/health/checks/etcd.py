@@ -1,4 +1,4 @@
-"""H7, H8 and H10: etcd has space, its members agree, and every server has a voting member."""
+"""H7, H8 and H10: etcd has space, its members agree, and every etcd node has a voter."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     return [
         *(installation.localize_request(cluster, request) for request in etcdctl),
         *installation.list_settings_requests(cluster),
-        *installation.list_node_requests(cluster, cluster.control_planes, *on_servers),
+        *installation.list_node_requests(cluster, cluster.etcd_nodes, *on_servers),
     ]
 
 
@@ -84,7 +84,7 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
             waivable_as=tuple(("H7", member.node.name) for member in members),
         )
     steps = () if is_full else tuple(list_reclaim_steps(ctx, members, disarm=False))
-    for node in ctx.cluster.control_planes:
+    for node in ctx.cluster.etcd_nodes:
         findings = _check_database(ctx, node, ETCD_NOSPACE_CAUSE if is_full else "etcd size", steps)
         yield from _attach_causes(ctx, ctx.isolate(node.name, findings))
 
@@ -93,7 +93,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings unless the members follow one leader and have the same data."""
     cluster = ctx.cluster
     members = find_members(ctx)
-    following, servers = sum(member.has_leader for member in members), len(cluster.control_planes)
+    following, servers = sum(member.has_leader for member in members), len(cluster.etcd_nodes)
     ctx.record(Measurement("etcd_members_with_leader", following, minimum=servers))
     for member in members:
         if not member.has_leader:
@@ -114,7 +114,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
             for status in getattr(view.cluster_status, "statuses", ()):
                 revisions.setdefault(status.applied, set()).add(status.revision)
         if any(len(values) > 1 for values in revisions.values()):
-            node = cluster.first_control_plane
+            node = cluster.etcd_nodes[0]
             etcdctl = format_etcdctl(installation.get_data_dir(ctx, node))
             yield Finding(
                 "H8.diverged",
@@ -127,7 +127,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
         yield from ctx.from_gate(
             "H8.member",
             "etcd",
-            lambda: check_etcd_members_caught_up(views, cluster, cluster.control_planes),
+            lambda: check_etcd_members_caught_up(views, cluster, cluster.etcd_nodes),
         )
 
     # The members answer one after another while the cluster writes, so a difference must persist.
@@ -137,8 +137,8 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def check_members(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield findings unless every server has exactly one healthy, voting member."""
-    cluster, servers = ctx.cluster, ctx.cluster.control_planes
+    """Yield findings unless every etcd node has exactly one healthy, voting member."""
+    cluster, servers = ctx.cluster, ctx.cluster.etcd_nodes
     responding = {member.node for member in find_members(ctx)}
     quorum = len(servers) // 2 + 1
     ctx.record(Measurement("etcd_members", len(responding), minimum=len(servers)))
@@ -163,6 +163,17 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
             diagnose=tuple(format_unit_hint(name, "rke2-server") for name in stopped),
             fix=("Start the stopped members again. Do not remove a member or reset the cluster.",),
             cause=ETCD_QUORUM_CAUSE,
+        )
+    if len(servers) % 2 == 0:
+        yield Finding(
+            "H10.even",
+            "etcd",
+            f"etcd has {len(servers)} members, which survive no more failures than "
+            f"{len(servers) - 1} would",
+            Level.WARN,
+            Urgency.AT_RISK,
+            expected="expected an odd number",
+            fix=("Add one more server with etcd.",),
         )
     membership = installation.query_localized(ctx, Etcd).membership
     for check in (
@@ -227,7 +238,7 @@ def _is_stopped(ctx: HealthContext, node: Node) -> bool:
 
 def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[Finding]:
     """Yield the findings with their causes, because every member reports the same problem."""
-    servers = {node.name for node in ctx.cluster.control_planes}
+    servers = {node.name for node in ctx.cluster.etcd_nodes}
     for finding in findings:
         name, text = finding.subject, " ".join((finding.message, *finding.details))
         # The alarm names come from etcd's own output, which the gates quote unchanged.

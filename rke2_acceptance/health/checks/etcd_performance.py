@@ -34,12 +34,12 @@ _MIN_OBSERVATIONS: Final = 100
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
-    return list_node_requests(cluster, cluster.control_planes, EtcdMetrics.metrics)
+    return list_node_requests(cluster, cluster.etcd_nodes, EtcdMetrics.metrics)
 
 
 def check_performance(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings for each member's latencies, errors and elections in the last 24 hours."""
-    for node in ctx.cluster.control_planes:
+    for node in ctx.cluster.etcd_nodes:
         outages = (*causes.list_etcd_outage_causes(node.name), causes.etcd_member_cause(node.name))
         yield from ctx.isolate(node.name, _check_member(ctx, node), symptom_of=outages)
 

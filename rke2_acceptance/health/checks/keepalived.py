@@ -1,4 +1,4 @@
-"""H24: the right server holds the VIP, and keepalived is configured as designed."""
+"""H24: keepalived runs, one server holds its VIP, and it is configured as the inventory says."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rke2_acceptance.applylog.health.results import API_CAUSE, Level, Measurement, Urgency
+from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
+from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.design import check_keepalived_config
 from rke2_acceptance.components.vip.keepalived import Keepalived, build_keepalived_commands
 from rke2_acceptance.components.vip.vip import (
@@ -16,32 +17,62 @@ from rke2_acceptance.components.vip.vip import (
     check_vip_on_preferred_server,
 )
 from rke2_acceptance.health import causes
+from rke2_acceptance.health.checks.addons.vip import check_one_holder
 from rke2_acceptance.health.queries.installation import localize_request, query_localized
+from rke2_acceptance.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.queries.results import require_known
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.applylog.health.results import Finding
     from rke2_acceptance.components.vip.vip import InterfaceAddress
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Request
     from rke2_acceptance.queries.results import Unknown
 
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
-    requests = [*Vip.status.first_requests(cluster), *Vip.worker_addresses.first_requests(cluster)]
-    requests += [
-        request
-        for node in cluster.control_planes
-        for request in build_keepalived_commands(cluster, node.name)
-    ]
+    requests = [*Vip.status.first_requests(cluster)]
+    if cluster.keepalived:
+        requests += Vip.worker_addresses.first_requests(cluster)
+    for node in cluster.api_servers:
+        requests += (
+            build_keepalived_commands(cluster, node.name)
+            if cluster.keepalived
+            else Units.keepalived.first_requests(cluster, node)
+        )
     return [localize_request(cluster, request) for request in requests]
 
 
 def check_keepalived(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the findings about keepalived, in as much detail as the inventory describes it."""
+    if ctx.cluster.keepalived:
+        yield from _check_design(ctx)
+        return
+    reason = "the inventory has no `keepalived` table"
+    ctx.leave_out("keepalived's configuration", reason, "H24.configuration")
+    yield from ctx.for_each_node(ctx.cluster.api_servers, _check_running)
+    stopped = tuple(causes.keepalived_cause(node.name) for node in ctx.cluster.api_servers)
+    diagnose = tuple(format_unit_hint(node.name, "keepalived") for node in ctx.cluster.api_servers)
+    yield from check_one_holder(ctx, "H24.vip", diagnose, stopped)
+
+
+def _check_running(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a failure if keepalived is stopped on the server, or a warning if it is absent."""
+    unit = ctx.query(Units).keepalived(node)
+    if unit.load == "not-found":
+        message = "keepalived is not installed, so this server cannot take over the VIP"
+        yield Finding("H24.stopped", node.name, message, Level.WARN, Urgency.AT_RISK)
+        return
+    check = partial(check_unit_running, unit, node.name)
+    yield from ctx.from_gate(
+        "H24.stopped", node.name, check, cause=causes.keepalived_cause(node.name)
+    )
+
+
+def _check_design(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless the preferred server holds the VIP and keepalived is set up right.
 
     These are the checks of gates C.3 and B.7, evaluated on a single reading.
@@ -51,7 +82,7 @@ def check_keepalived(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("vip_holders", len(vip_status.holders), minimum=1, maximum=1))
     # keepalived gives up the VIP when it stops, and when the local API server is not ready.
     not_ready = (causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE)
-    stopped = tuple(causes.keepalived_cause(node.name) for node in cluster.control_planes)
+    stopped = tuple(causes.keepalived_cause(node.name) for node in cluster.api_servers)
     yield from ctx.from_gate(
         "H24.vip",
         "VIP",

@@ -66,6 +66,7 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
         yield _build_node_down_finding("H16.missing", name, "is not registered with the cluster")
     for name, node in nodes.items():
         if name not in listed:
+            step = "Run the checks again" if ctx.cluster.discovered else "Add it to the inventory"
             yield build_object_finding(
                 "H16.unlisted",
                 "node",
@@ -73,7 +74,8 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
                 f"{name} is registered but not in the inventory",
                 level=Level.WARN,
                 urgency=Urgency.AT_RISK,
-                fix=("Add it to the inventory; until then it is checked through the API only.",),
+                fix=(f"{step}; until then it is checked through the API only.",),
+                cause=f"unlisted node {name}",
                 waivable_as=(("H16", "nodes"),),
             )
         if name in listed or not is_recent(ctx, node.metadata.creation_timestamp):

@@ -138,6 +138,11 @@ def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
     return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready for over {duration}"
 
 
+def is_starting(ctx: HealthContext, pod: Pod) -> bool:
+    """Return whether a pod that is not Ready is still within its normal time."""
+    return _find_problem(ctx, pod) is None
+
+
 def _is_crash_looping(ctx: HealthContext, container: Container) -> bool:
     """Return whether a container is in CrashLoopBackOff or keeps failing soon after starting."""
     if container.state.waiting and container.state.waiting.reason == "CrashLoopBackOff":
@@ -227,7 +232,9 @@ def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
             for component, role, flag in (*_SERVER_PODS, *cloud)
             if node.has_role(role) and not node.disables(flag)
         ]
-        if has_proxy and node.metadata.labels.get("kubernetes.io/os") != "windows":
+        if "etcd" in expected and node.has_option("datastore-endpoint"):
+            expected.remove("etcd")
+        if has_proxy and node.is_linux:
             expected.append("kube-proxy")
         if not node.ready and is_recent(ctx, node.metadata.creation_timestamp):
             continue

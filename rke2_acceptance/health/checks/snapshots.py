@@ -24,8 +24,11 @@ from rke2_acceptance.components.restore.snapshot.files import (
 )
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries import installation
+from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
+from rke2_acceptance.health.queries.objects import request_lists
 from rke2_acceptance.health.queries.schedule import find_longest_interval
 from rke2_acceptance.health.queries.snapshots import Snapshots
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.files import is_file_missing, parse_sha256sum
 from rke2_acceptance.queries.results import require_executed, require_success
@@ -50,10 +53,16 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
     return [
         *Snapshots.api_snapshots.first_requests(cluster),
-        *Snapshots.copies.first_requests(cluster),
+        *(Snapshots.copies.first_requests(cluster) if _has_copy_directory(cluster) else ()),
+        *request_lists(cluster, KubeNode),
         *installation.list_settings_requests(cluster),
-        *installation.list_node_requests(cluster, cluster.control_planes, Snapshots.files),
+        *installation.list_node_requests(cluster, cluster.etcd_nodes, Snapshots.files),
     ]
+
+
+def _has_copy_directory(cluster: Cluster) -> bool:
+    """Return whether the admin host is meant to have copies. The runbook has a default place."""
+    return "snapshots" in cluster.operations or cluster.has(Part.RUNBOOK_SITE)
 
 
 def check_snapshots(ctx: HealthContext) -> Iterator[Finding]:
@@ -90,9 +99,9 @@ def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
             gone = posixpath.dirname(older.path) in directories and older.path not in files
             if problem := older.defect or ("is listed, but its file is gone" if gone else ""):
                 message = f"the older snapshot {older.spec.snapshot_name} {problem}"
-                yield _build_finding("H5.older", node.name, message, Level.WARN)
+                yield _build_finding(ctx, "H5.older", node.name, message, Level.WARN)
 
-    yield from ctx.for_each_node(ctx.cluster.control_planes, check_server)
+    yield from ctx.for_each_node(ctx.cluster.etcd_nodes, check_server)
     for host, result in ctx.query(Snapshots).hash_files(to_hash).items():
         findings = _check_file(ctx, host, to_hash[host], result)
         yield from ctx.isolate(host, findings, symptom_of=(node_cause(host),))
@@ -102,26 +111,38 @@ def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> It
     """Yield a finding if the server's newest snapshot failed, is overdue or does not exist."""
     if newest and newest.defect:
         message = f"the newest snapshot, {newest.spec.snapshot_name}, {newest.defect}"
-        yield _build_finding("H5.failed", node.name, message)
+        yield _build_finding(ctx, "H5.failed", node.name, message)
     disabled = installation.get_setting(ctx, node, "etcd-disable-snapshots")
     if disabled.lower() in {"true", "yes", "1"}:
         message = "scheduled snapshots are turned off by etcd-disable-snapshots"
         yield Finding("H5.disabled", node.name, message, Level.WARN, Urgency.AT_RISK)
+    elif newest is None and _awaits_first_snapshot(ctx, node):
+        message = f"{node.name} is new, and its first scheduled snapshot is not due yet"
+        fix = (installation.format_rke2_command(ctx, node, "etcd-snapshot save"),)
+        yield Finding("H5.overdue", node.name, message, Level.WARN, Urgency.AT_RISK, fix=fix)
     elif newest is None:
-        yield _build_finding("H5.overdue", node.name, f"{node.name} has no snapshot")
+        yield _build_finding(ctx, "H5.overdue", node.name, f"{node.name} has no snapshot")
     else:
         age, limit = (ctx.now - newest.created) / _HOUR, _get_max_age(ctx, node) / _HOUR
         ctx.record(Measurement("snapshot_age", age, "hours", node.name, maximum=limit))
         if age > limit:
             message = f"the newest snapshot is {age:.0f} hours old; its schedule allows {limit:.3g}"
-            yield _build_finding("H5.overdue", node.name, message)
+            yield _build_finding(ctx, "H5.overdue", node.name, message)
+
+
+def _awaits_first_snapshot(ctx: HealthContext, node: Node) -> bool:
+    """Return whether the server joined too recently for its schedule to have come round."""
+    # The runbook takes a snapshot during the bring-up, so its servers always have one.
+    if ctx.cluster.has(Part.RUNBOOK_SITE) or not (registered := get_nodes(ctx).get(node.name)):
+        return False
+    return ctx.now - registered.metadata.creation_timestamp < _get_max_age(ctx, node)
 
 
 def _check_file(ctx: HealthContext, host: str, path: str, result: Result) -> Iterator[Finding]:
     """Yield a finding if the snapshot file is missing or corrupt, or record it as verified."""
     if is_file_missing(require_executed(result)):
         yield _build_finding(
-            "H5.missing", host, f"the newest snapshot is listed, but {path} is gone"
+            ctx, "H5.missing", host, f"the newest snapshot is listed, but {path} is gone"
         )
         return
     stat, digest, end = require_success(result).text.split("\n", 2)
@@ -131,11 +152,13 @@ def _check_file(ctx: HealthContext, host: str, path: str, result: Result) -> Ite
         ctx.facts[_VERIFIED_FILES_KEY].append(f"{host}:{path}:{size}:{modified}")
     else:
         yield _build_finding(
-            "H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt"
+            ctx, "H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt"
         )
 
 
-def _build_finding(code: str, host: str, message: str, level: Level = Level.FAIL) -> Finding:
+def _build_finding(
+    ctx: HealthContext, code: str, host: str, message: str, level: Level = Level.FAIL
+) -> Finding:
     """Return a finding about the snapshots of a server."""
     return Finding(
         code,
@@ -144,7 +167,10 @@ def _build_finding(code: str, host: str, message: str, level: Level = Level.FAIL
         level,
         Urgency.AT_RISK,
         diagnose=(f"on {host}: sudo journalctl -u rke2-server -g snapshot -n 20",),
-        fix=("Fix what the journal reports, then take a snapshot with `rke2 etcd-snapshot save`.",),
+        fix=(
+            "Fix what the journal reports, and then take a snapshot.",
+            installation.format_rke2_command(ctx, ctx.cluster.node(host), "etcd-snapshot save"),
+        ),
         cause=f"snapshots {host}",
         symptom_of=(
             node_cause(host),
@@ -162,7 +188,7 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
 
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding unless S3 or the bastion has a complete copy of a recent snapshot."""
+    """Yield a finding unless S3 or the admin host has a complete copy of a recent snapshot."""
     snapshots, host = ctx.query(Snapshots).api_snapshots(), ctx.cluster.admin_host
     yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
     uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
@@ -170,11 +196,25 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
         message = f"the newest upload, {uploads[-1].spec.snapshot_name}, {uploads[-1].defect}"
         diagnose = ("kubectl get etcdsnapshotfiles -o wide",)
         yield Finding("H6.upload", "s3", message, urgency=Urgency.AT_RISK, diagnose=diagnose)
+    has_directory = _has_copy_directory(ctx.cluster)
+    if not (has_directory or uploads or _uses_s3(ctx)):
+        yield Finding(
+            "H6.no-copy",
+            "snapshots",
+            "no copy outside the servers is known, so losing them may lose the cluster",
+            Level.WARN,
+            Urgency.AT_RISK,
+            fix=(
+                "Set `etcd-s3` in RKE2's configuration, or copy the snapshots to a bastion "
+                "regularly and name that directory as `operations.snapshots` in the inventory.",
+            ),
+        )
+        return
     interval = _get_cluster_max_age(ctx)
     limit = max(timedelta(seconds=ctx.limits.snapshot_copy_age), interval)
     ages = [ctx.now - upload.created for upload in uploads if not upload.defect]
     rejected: list[str] = []
-    if min(ages, default=timedelta.max) > limit:
+    if has_directory and min(ages, default=timedelta.max) > limit:
         sizes = {snapshot.spec.snapshot_name: snapshot.size for snapshot in snapshots}
         for path, file in ctx.query(Snapshots).copies().items():
             match = _COPY_NAME.fullmatch(name := posixpath.basename(path))
@@ -196,19 +236,36 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     if ages:
         ctx.record(Measurement("copy_age", min(ages) / _HOUR, "hours", maximum=limit / _HOUR))
     if min(ages, default=timedelta.max) > limit:
+        places = "here or in S3" if has_directory else "in S3"
+        fix = (
+            "Copy the newest snapshot off its server regularly, or set `etcd-s3`."
+            if has_directory
+            else "Check the `etcd-s3` settings, and the servers' journals for failed uploads."
+        )
         yield Finding(
             "H6.no-copy",
-            host,
-            f"there is no copy of a snapshot from the last {limit / _HOUR:.0f} hours here or in S3",
+            host if has_directory else "s3",
+            f"there is no copy of a snapshot from the last {limit / _HOUR:.0f} hours {places}",
             urgency=Urgency.AT_RISK,
             details=tuple(rejected),
-            fix=("Copy the newest snapshot off its server regularly, or set `etcd-s3`.",),
+            fix=(fix,),
         )
+
+
+def _uses_s3(ctx: HealthContext) -> bool:
+    """Return whether a server is set to upload its snapshots, and has had time to do so."""
+    nodes = get_nodes(ctx)
+    return any(
+        node.name in nodes
+        and nodes[node.name].has_flag("etcd-s3")
+        and not _awaits_first_snapshot(ctx, node)
+        for node in ctx.cluster.etcd_nodes
+    )
 
 
 def _get_cluster_max_age(ctx: HealthContext) -> timedelta:
     """Return the age that the schedule of the first reachable server allows."""
-    *others, last = ctx.cluster.control_planes
+    *others, last = ctx.cluster.etcd_nodes
     for node in others:
         with suppress(InconclusiveError):
             return _get_max_age(ctx, node)
@@ -223,7 +280,7 @@ def _check_tokens(ctx: HealthContext, snapshots: Sequence[Snapshot]) -> Iterator
         for snapshot in hashed
         if snapshot.token_hash != hashed[-1].token_hash
     ]
-    servers = {node.name for node in ctx.cluster.control_planes}
+    servers = {node.name for node in ctx.cluster.etcd_nodes}
     newest = {
         snapshot.spec.node_name: snapshot.token_hash
         for snapshot in hashed

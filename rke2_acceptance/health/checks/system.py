@@ -16,6 +16,7 @@ from rke2_acceptance.applylog.health.results import (
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries.installation import list_node_requests
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.host import clocks
 from rke2_acceptance.queries.host.units import Units, format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -56,11 +57,15 @@ class System(Observer):
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of these checks."""
     queries = System.skew, System.is_synchronized, System.broken_units, Units.rke2
-    with_vip = [node for node in cluster.nodes if node.vip_priority]
     return [
         *list_node_requests(cluster, cluster.nodes, *queries),
-        *list_node_requests(cluster, with_vip, Units.keepalived),
+        *list_node_requests(cluster, list_keepalived_nodes(cluster), Units.keepalived),
     ]
+
+
+def list_keepalived_nodes(cluster: Cluster) -> tuple[Node, ...]:
+    """Return the servers that can hold keepalived's VIP."""
+    return cluster.api_servers if cluster.has(Part.KEEPALIVED) else ()
 
 
 def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -82,11 +87,12 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield findings for RKE2 and keepalived, and a warning for any other unit that is broken."""
     units, checked = ctx.query(Units), {get_rke2_unit_name(node)}
     yield from _check_unit(ctx, node, units.rke2(node), node_cause(node.name))
-    if node.vip_priority:
+    if node.runs_api_server and ctx.applies("keepalived's unit", Part.KEEPALIVED):
         checked.add("keepalived.service")
-        yield from _check_unit(
-            ctx, node, units.keepalived(node), causes.keepalived_cause(node.name)
-        )
+        unit = units.keepalived(node)
+        # Without a priority, the inventory does not say that this server takes part. H24 warns.
+        if node.vip_priority or unit.load != "not-found":
+            yield from _check_unit(ctx, node, unit, causes.keepalived_cause(node.name))
     for name, state in ctx.query(System).broken_units(node).items():
         if name not in checked:
             failed = state != "auto-restart"

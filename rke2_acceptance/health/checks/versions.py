@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
@@ -15,6 +15,7 @@ from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_com
 from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.health.queries import installation
 from rke2_acceptance.health.queries.installation import Installation
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.queries.query import QueryMethod
     from rke2_acceptance.queries.requests import Request
 
 _CAUSE: Final = "versions"
@@ -48,13 +50,10 @@ class StaticPods(Observer):
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests of this check."""
-    queries = (
-        Nodes.via_api,
-        StaticPods.pods,
-        Rollouts.cilium,
-        Rollouts.csi,
-        EtcdStatus.via_all_servers,
-    )
+    queries: list[QueryMethod[Any, [], Any]] = [Nodes.via_api, StaticPods.pods]
+    queries += [Rollouts.cilium] if cluster.has(Part.CILIUM) else []
+    queries += [Rollouts.csi] if cluster.has(Part.CEPH) else []
+    queries += [EtcdStatus.via_all_servers] if _has_etcd_pin(cluster) else []
     return [
         *(
             installation.localize_request(cluster, request)
@@ -63,6 +62,13 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
         ),
         *installation.list_node_requests(cluster, cluster.nodes, Installation.version),
     ]
+
+
+def _has_etcd_pin(cluster: Cluster) -> bool:
+    """Return whether etcd's version is compared with the inventory. It follows RKE2's otherwise."""
+    return bool(cluster.etcd_nodes) and (
+        "etcd" in cluster.versions or cluster.has(Part.RUNBOOK_SITE)
+    )
 
 
 def check_versions(ctx: HealthContext) -> Iterator[Finding]:
@@ -81,11 +87,14 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         yield _build_finding(
             "H15.mixed", "nodes", message, "Finish the upgrade, one node at a time."
         )
+    if not cluster.versions.keys() & {"rke2", "kubernetes"}:
+        reason = "no version is pinned, so the nodes are compared with each other"
+        ctx.leave_out("the expected version", reason)
     etcd = installation.query_localized(ctx, EtcdStatus).via_all_servers
-    for subject, check in (
-        ("nodes", lambda: check_nodes_match_inventory(nodes, cluster.nodes, cluster)),
-        ("etcd", lambda: check_etcd_version_matches(etcd(), cluster)),
-    ):
+    checks = {"nodes": lambda: check_nodes_match_inventory(nodes, cluster.nodes, cluster)}
+    if _has_etcd_pin(cluster):
+        checks["etcd"] = lambda: check_etcd_version_matches(etcd(), cluster)
+    for subject, check in checks.items():
         yield from ctx.from_gate("H15.inventory", subject, check, cause=_CAUSE)
 
     def check_binary(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -105,8 +114,10 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
             finding = _build_finding("H15.static-pod", pod.node, message, fix)
             yield replace(finding, waivable_as=(("H15", f"{pod.namespace}/{pod.name}"),))
     rollouts, pods = ctx.query(Rollouts), ctx.query(Components)
-    yield from _check_rollout(ctx, rollouts.cilium(), pods.agents())
-    yield from _check_rollout(ctx, rollouts.csi(), pods.csi())
+    if ctx.applies("Cilium's rollout", Part.CILIUM):
+        yield from _check_rollout(ctx, rollouts.cilium(), pods.agents())
+    if ctx.applies("the driver's rollout", Part.CEPH):
+        yield from _check_rollout(ctx, rollouts.csi(), pods.csi())
 
 
 def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Iterator[Finding]:

@@ -39,6 +39,7 @@ from rke2_acceptance.health.queries.objects import (
     request_lists,
 )
 from rke2_acceptance.health.queries.pods import PODS, get_pods
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.pods import PodList
 
@@ -117,7 +118,7 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
     return [
         *request_lists(cluster, _StorageClass, _Claim, _Volume, _Attachment, KubeNode),
         request_list(cluster, PODS),
-        *Components.csi.first_requests(cluster),
+        *(Components.csi.first_requests(cluster) if cluster.has(Part.CEPH) else ()),
         *ceph.list_requests(cluster),
     ]
 
@@ -173,6 +174,11 @@ def _check_volume(ctx: HealthContext, volume: _Volume) -> Iterator[Finding]:
 @needs_api
 def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the problems of the Ceph driver's pods and connections, if the cluster uses it."""
+    if not ctx.applies("the Ceph driver", Part.CEPH, "H20.driver", "H20.monitors"):
+        return
+    if not ctx.cluster.has(Part.RUNBOOK_SITE):
+        yield from ceph.check_any_driver(ctx)
+        return
     pods = ctx.query(Components).csi().pods
     if not pods and all(
         storage_class.provisioner != "rbd.csi.ceph.com"

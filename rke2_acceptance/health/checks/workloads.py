@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
@@ -14,7 +15,7 @@ from rke2_acceptance.health.api_findings import (
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
 from rke2_acceptance.health.checks.jobs import HelmChart
-from rke2_acceptance.health.checks.pods import find_outside_causes
+from rke2_acceptance.health.checks.pods import find_outside_causes, is_starting
 from rke2_acceptance.health.queries.endpoints import EndpointSlice, get_endpoints
 from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
 from rke2_acceptance.health.queries.objects import (
@@ -26,6 +27,8 @@ from rke2_acceptance.health.queries.objects import (
     request_lists,
 )
 from rke2_acceptance.health.queries.pods import PODS, get_pods
+from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.text import format_first_names
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -47,6 +50,14 @@ _ADD_ONS: Final = {
     f"rke2-{name}": f"kube-system/rke2-{name}"
     for name in ("canal", "metrics-server", "multus", "snapshot-controller", "traefik")
 }
+# The DaemonSet of each CNI as RKE2 installs it, and the names that its own manifests use.
+_CNI_AGENTS: Final = {
+    Cni.CANAL: ("kube-system/rke2-canal", r"(rke2-)?canal"),
+    Cni.CALICO: ("calico-system/calico-node", r"calico-node"),
+    Cni.CILIUM: ("kube-system/cilium", r"cilium"),
+    Cni.FLANNEL: ("kube-system/kube-flannel-ds", r"kube-flannel(-ds)?"),
+}
+_SYSTEM_NAMESPACES: Final = frozenset({"kube-system", "calico-system"})
 _NO_LEADER: Final = "H18.no-leader kube-controller-manager"
 
 
@@ -150,7 +161,7 @@ def check_controllers(ctx: HealthContext) -> Iterator[Finding]:
             continue
         pods = owned.get((controller.pod_owner, str(controller.metadata)), [])
         counts = controller.count()
-        if controller.metadata.namespace == "kube-system":
+        if controller.metadata.namespace in _SYSTEM_NAMESPACES:
             # A status can be stale, so the cluster's own components must show their pods too.
             counts = counts._replace(
                 available=min(counts.available, sum(pod.ready for pod in pods))
@@ -238,6 +249,96 @@ def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
             diagnose=(f"kubectl -n {workload.partition('/')[0]} get deployments,daemonsets",),
             cause=workload_cause(workload),
             symptom_of=(workload_cause(f"kube-system/helm-install-{chart.metadata.name}"),),
+        )
+
+
+@needs_api
+def check_networking(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding if the CNI or kube-vip is missing. Neither need come from a chart."""
+    cluster = ctx.cluster
+    if cluster.network.cni is Cni.OTHER:
+        ctx.leave_out("the CNI's presence", "the CNI is not one that RKE2 bundles")
+    elif not cluster.has(Part.CILIUM):
+        yield from check_cni_agents(ctx, "H30.add-on", cluster.network.cni)
+    # kube-vip runs as a DaemonSet or as static pods, and both kinds have it in their names.
+    if cluster.has(Part.KUBE_VIP) and not any(
+        "kube-vip" in pod.workload and pod.owner in {"DaemonSet", "Node"} and not pod.finished
+        for pod in get_pods(ctx)
+    ):
+        yield Finding(
+            "H30.add-on",
+            "kube-vip",
+            "kube-vip has no pod, so nothing moves the VIP when a server fails",
+            diagnose=("kubectl get daemonsets,pods -A | grep kube-vip",),
+        )
+
+
+def check_cni_agents(ctx: HealthContext, code: str, cni: Cni) -> Iterator[Finding]:
+    """Yield a finding unless the CNI's DaemonSet exists and has a pod on every Linux node."""
+    usual_name, pattern = _CNI_AGENTS[cni]
+    names = [
+        str(daemon_set.metadata)
+        for daemon_set in get_objects(ctx, _DaemonSet)
+        if re.fullmatch(pattern, daemon_set.metadata.name)
+    ]
+    served = {pod.node for pod in get_pods(ctx) if pod.workload in names and not pod.finished}
+    unserved = [
+        name
+        for name, node in get_nodes(ctx).items()
+        if node.ready and node.is_linux and name not in served
+    ]
+    subject = next(iter(names), usual_name)
+    if not names:
+        message = f"{subject} does not exist, so new pods get no network"
+    elif unserved and (not served or _wants_too_few_pods(ctx, subject)):
+        message = f"{subject} has no pod on {format_first_names(unserved, 5)}"
+    else:
+        return
+    yield Finding(
+        code,
+        subject,
+        message,
+        urgency=Urgency.NODE_DOWN if served else Urgency.CLUSTER_DOWN,
+        diagnose=(f"kubectl -n {subject.partition('/')[0]} get daemonsets,pods -o wide",),
+        cause=workload_cause(subject),
+        symptom_of=(workload_cause(f"kube-system/helm-install-rke2-{cni}"),),
+    )
+
+
+def _wants_too_few_pods(ctx: HealthContext, name: str) -> bool:
+    """Return whether the DaemonSet excludes a Ready node, and is not merely replacing a pod."""
+    desired = sum(
+        daemon_set.status.desired_number_scheduled
+        for daemon_set in get_objects(ctx, _DaemonSet)
+        if str(daemon_set.metadata) == name
+    )
+    return desired < sum(node.ready and node.is_linux for node in get_nodes(ctx).values())
+
+
+def check_required_workloads(ctx: HealthContext, code: str, *names: str) -> Iterator[Finding]:
+    """Yield a finding for each named controller that is missing, scaled to 0 or lacks pods."""
+    controllers = [item for kind in _KINDS for item in get_objects(ctx, kind)]
+    for name in names:
+        matching = [item for item in controllers if item.metadata.name == name]
+        subject = str(matching[0].metadata) if matching else f"kube-system/{name}"
+        pods = [pod for pod in get_pods(ctx) if pod.workload == subject and not pod.finished]
+        ready = sum(pod.ready for pod in pods)
+        desired = matching[0].count().desired if matching else 0
+        if not desired:
+            state = "is scaled to 0" if matching else "does not exist"
+        elif ready < desired and not all(is_starting(ctx, pod) for pod in pods if not pod.ready):
+            state = f"has {ready} of {desired} pods Ready"
+        else:
+            continue
+        yield Finding(
+            code,
+            subject,
+            f"{subject} {state}",
+            diagnose=(f"kubectl -n {subject.partition('/')[0]} get all -o wide | grep {name}",),
+            cause=workload_cause(subject),
+            symptom_of=tuple(
+                cause for pod in pods for cause in find_outside_causes(pod, get_nodes(ctx))
+            ),
         )
 
 

@@ -11,15 +11,19 @@ from rke2_acceptance.components.pods.system_components import (
     SYSTEM_NAMESPACE,
 )
 from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import parse_stdout, require_executed, require_success
+from rke2_acceptance.queries.results import excerpt, parse_stdout, require_executed, require_success
 
 if TYPE_CHECKING:
+    from rke2_acceptance.health.queries.objects import Reference
     from rke2_acceptance.queries.kube.pod import Pod
 
 _NO_HEALTH_DAEMON: Final = "health.sock: connect: no such file"
@@ -97,6 +101,19 @@ class CiliumCluster(Observer):
         if output.rc and _NO_HEALTH_DAEMON in output.stderr_text:
             return None
         return parse_stdout(require_success(output), parse_agent_health)
+
+    @query
+    def probes_of(self, agent: Reference) -> Query[AgentHealth | None]:
+        """Return the same for this agent through the API, which needs no tool on any host."""
+        target = ExecTarget(agent.namespace, agent.name, "cilium-agent")
+        command, limit = ("cilium-health", "status", "-o", "json"), self.cluster.limits.kubectl
+        output = read_exec_output((yield target.build_request(*command, timeout=limit)))
+        if output.rc and _NO_HEALTH_DAEMON in output.stderr:
+            return None
+        if output.rc:
+            message = f"`cilium-health status` exited with status {output.rc}"
+            raise InconclusiveError(Finding(message, details=[excerpt(output.stderr)]))
+        return parse_agent_health(output.stdout)
 
 
 def is_component_pod(component: str, pod: Pod) -> bool:

@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.etcd.etcdctl import find_server_name_by_url
 from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.health.queries.installation import query_localized
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -96,10 +95,10 @@ def get_member(ctx: HealthContext, node: Node) -> Member:
     """Return the member's state according to etcdctl on any server, or else to its metrics."""
     views = query_localized(ctx, EtcdStatus).via_all_servers()
     for view in sorted(views, key=lambda view: view.node != node.name):
-        for status in (
-            () if isinstance(view.cluster_status, Unknown) else view.cluster_status.statuses
-        ):
-            if find_server_name_by_url(status.endpoint, ctx.cluster) == node.name:
+        if isinstance(view.cluster_status, Unknown):
+            continue
+        for status in view.cluster_status.statuses:
+            if view.cluster_status.find_server_name(status.endpoint, ctx.cluster) == node.name:
                 sizes = status.db_size, status.in_use, status.quota or _get_quota(ctx, node)
                 return Member(node, *sizes, status.is_leader, bool(status.leader), status.errors)
     metrics = ctx.query(EtcdMetrics).metrics(node)
@@ -117,7 +116,7 @@ def get_member(ctx: HealthContext, node: Node) -> Member:
 def find_members(ctx: HealthContext) -> list[Member]:
     """Return the members whose state is known, in the order of the inventory."""
     members = []
-    for node in ctx.cluster.control_planes:
+    for node in ctx.cluster.etcd_nodes:
         with suppress(InconclusiveError, LookupError, ValueError):
             members.append(get_member(ctx, node))
     return members

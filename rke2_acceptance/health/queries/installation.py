@@ -1,7 +1,8 @@
 """Finds RKE2's binary, data directory and settings on a node.
 
-A command that needs one of these paths starts with a few shell statements that look it up. The
-lookup therefore runs on the node, in the same round trip as the command.
+If the inventory states a node's paths, the transport applies them. Otherwise a command that needs
+one of these paths starts with a few shell statements that look it up. The lookup therefore runs on
+the node, in the same round trip as the command.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ def localize_request(cluster: Cluster, request: Request) -> Request:
         ),
         None,
     )
-    if node is None or not isinstance(request, HostCommand):
+    if node is None or node.paths or not isinstance(request, HostCommand):
         return request
     command, lookups = request.command, ""
     if f"{RKE2} " in command:
@@ -140,10 +141,21 @@ class Installation(Observer):
 
 def get_data_dir(ctx: HealthContext, node: Node) -> str:
     """Return the node's data directory for use in advice, or the default if it is unknown."""
+    if node.paths:
+        return node.paths.data_dir
     with suppress(InconclusiveError, KeyError):
         if path := re.match(r"/[\w./@+-]*", ctx.query(Installation).settings(node)["data-dir"]):
             return path[0].rstrip("/")
     return DATA_DIR
+
+
+def format_rke2_command(ctx: HealthContext, node: Node, arguments: str) -> str:
+    """Return advice to run a subcommand of `rke2` on the node, with the node's own paths."""
+    # sudo's own PATH lacks /usr/local/bin on RHEL and SLES, and /opt/rke2/bin everywhere.
+    binary = f"{node.paths.prefix}/bin/rke2" if node.paths else RKE2
+    data_dir = get_data_dir(ctx, node)
+    option = "" if data_dir == DATA_DIR else f" --data-dir {data_dir}"
+    return f"on {node.name}: sudo {binary} {arguments}{option}"
 
 
 def get_setting(ctx: HealthContext, node: Node, key: str, default: str = "") -> str:

@@ -47,6 +47,11 @@ class KubeNode(Object, frozen=True):
         return self.status.find("Ready", "True") is not None
 
     @property
+    def is_linux(self) -> bool:
+        """Return whether it runs Linux. Windows nodes run their network outside of pods."""
+        return self.metadata.labels.get("kubernetes.io/os") != "windows"
+
+    @property
     def arguments(self) -> list[str]:
         """Return the arguments that RKE2 was started with, including those from config.yaml."""
         recorded = self.metadata.annotations.get("rke2.io/node-args", "[]")
@@ -58,7 +63,15 @@ class KubeNode(Object, frozen=True):
 
     def disables(self, component: str) -> bool:
         """Return whether RKE2 was started on it with the flag `--disable-<component>`."""
-        arguments, flag = self.arguments, f"--disable-{component}"
+        return self.has_flag(f"disable-{component}")
+
+    def has_option(self, name: str) -> bool:
+        """Return whether RKE2 was started on it with `--<name>` and any value."""
+        return any(argument.partition("=")[0] == f"--{name}" for argument in self.arguments)
+
+    def has_flag(self, name: str) -> bool:
+        """Return whether RKE2 was started on it with the Boolean flag `--<name>` set to true."""
+        arguments, flag = self.arguments, f"--{name}"
         return any(
             argument in {flag, f"{flag}=true"} and following != "false"
             for argument, following in zip(arguments, [*arguments[1:], ""], strict=False)

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.inventory.parts import Part
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
+
+    from rke2_acceptance.inventory.cluster import Cluster
 
 
 class Check(NamedTuple):
@@ -15,12 +19,14 @@ class Check(NamedTuple):
         module: The module in `rke2_acceptance.health.checks` that implements it.
         kinds: The kinds of its findings, separated by spaces. The code of a finding is the id
             of its check, a dot and its kind.
+        requires: The parts without which the check is left out.
     """
 
     id: str
     name: str
     module: str
     kinds: str = ""
+    requires: tuple[Part, ...] = ()
 
     @property
     def codes(self) -> tuple[str, ...]:
@@ -28,22 +34,24 @@ class Check(NamedTuple):
         return tuple(f"{self.id}.{kind}" for kind in self.kinds.split())
 
 
+_ETCD: Final = (Part.ETCD,)
 CHECKS: Final = (
     Check("H1", "node-certificates", "certificates", "not-yet-valid expiry"),
     Check("H2", "supervisor-certificate", "certificates", "expiry"),
     Check("H3", "ca-certificates", "certificates", "expiry"),
-    Check("H4", "kubeconfig-certificate", "certificates", "expiry"),
-    Check("H5", "snapshots", "snapshots", "older failed disabled overdue missing corrupt"),
-    Check("H6", "snapshot-copies", "snapshots", "upload no-copy token"),
-    Check("H7", "etcd-quota", "etcd", "nospace quota growth fragmented error alarm"),
-    Check("H8", "etcd-consistency", "etcd", "no-leader diverged member alarm"),
+    Check("H4", "kubeconfig-certificate", "certificates", "expiry", (Part.KUBECONFIG,)),
+    Check("H5", "snapshots", "snapshots", "older failed disabled overdue missing corrupt", _ETCD),
+    Check("H6", "snapshot-copies", "snapshots", "upload no-copy token", _ETCD),
+    Check("H7", "etcd-quota", "etcd", "nospace quota growth fragmented error alarm", _ETCD),
+    Check("H8", "etcd-consistency", "etcd", "no-leader diverged member alarm", _ETCD),
     Check(
         "H9",
         "etcd-performance",
         "etcd_performance",
         "fsync commit peer-latency slow-requests failed-requests elections proposals",
+        _ETCD,
     ),
-    Check("H10", "etcd-members", "etcd", "stopped quorum member alarm"),
+    Check("H10", "etcd-members", "etcd", "stopped quorum member alarm even", _ETCD),
     Check(
         "H11",
         "disks-and-memory",
@@ -68,21 +76,23 @@ CHECKS: Final = (
     ),
     Check("H21", "webhooks", "control_plane", "no-endpoint ca-bundle"),
     Check("H22", "api-services", "control_plane", "unavailable"),
-    Check("H24", "keepalived", "keepalived", "vip configuration"),
+    Check("H24", "keepalived", "keepalived", "vip configuration stopped", (Part.KEEPALIVED,)),
     Check(
         "H25",
         "cilium",
         "addons.cilium",
         "missing error warning addresses identities pod-network probes-disabled "
         "other-cni node pod-cidr policies hubble-port",
+        (Part.CILIUM,),
     ),
-    Check("H26", "hubble", "addons.cilium", "lost-events"),
+    Check("H26", "hubble", "addons.cilium", "lost-events", (Part.HUBBLE, Part.CILIUM_CLI)),
     Check(
         "H27",
         "argocd",
         "addons.argocd",
         "not-installed missing stale deleting error warning unhealthy suspended out-of-sync "
         "sync-stuck sync-failed",
+        (Part.ARGOCD,),
     ),
     Check("H29", "secrets-encryption", "encryption", "encryption plaintext"),
     Check("H30", "controllers", "workloads", "unavailable generation rollout misscheduled add-on"),
@@ -104,7 +114,7 @@ CHECKS: Final = (
         "H35",
         "api-servers",
         "components",
-        "down not-ready errors terminated client-errors aggregated",
+        "down not-ready errors terminated client-errors aggregated vip",
     ),
     Check("H36", "namespaces", "capacity", "terminating"),
     Check("H40", "kernel-tables", "kernel", "pids file-descriptors conntrack"),
@@ -122,6 +132,18 @@ _BY_ID_OR_NAME: Final = {key.lower(): check for check in CHECKS for key in (chec
 def find_check(id_or_name: str) -> Check | None:
     """Return the check with that id or name, in any letter case."""
     return _BY_ID_OR_NAME.get(id_or_name.lower())
+
+
+def explain_missing_part(cluster: Cluster, parts: Iterable[Part]) -> str:
+    """Return a sentence about the first part that the cluster lacks, or "" if it has them all."""
+    missing = next((part for part in parts if not cluster.has(part)), None)
+    return f"this cluster has no {missing.description}" if missing else ""
+
+
+def explain_left_out(cluster: Cluster, check_id: str) -> str:
+    """Return why the check does not apply to the cluster, or "" if it applies."""
+    check = find_check(check_id)
+    return explain_missing_part(cluster, check.requires) if check else ""
 
 
 def are_all_health_checks(keys: Iterable[str]) -> bool:

@@ -10,19 +10,29 @@ from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.report.cards import Card, CardStatus
 from rke2_acceptance.report.health import charts, values
 from rke2_acceptance.report.health.cards import build_health_cards
+from rke2_acceptance.report.health.left_out import list_left_out
 from rke2_acceptance.report.pages import evidence, templating
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.log_state import LogState
 
 
 def render_health_page(
-    run: str, log: LogState, records: Sequence[GateRecord], cards: Sequence[Card], **context: Any
+    run: str,
+    log: LogState,
+    records: Sequence[GateRecord],
+    cards: Sequence[Card],
+    left_out_checks: Mapping[str, str] | None = None,
+    **context: Any,
 ) -> str:
-    """Return the page. The arguments are those of `templating.render_run_page`."""
+    """Return the page.
+
+    `left_out_checks` has the reason for each check that does not apply. The other arguments are
+    those of `templating.render_run_page`.
+    """
     warnings = [card for card in build_health_cards(records, log) if card.status is CardStatus.WARN]
     template = templating.get_jinja_environment().get_template("health.html")
     return template.render(
@@ -31,6 +41,7 @@ def render_health_page(
         cards=[*cards, *(card for card in warnings if card not in cards)],
         trends=list(charts.build_charts(records, log.health)),
         stream_limit=evidence.compute_stream_limit(records, templating.MAX_EVIDENCE_LENGTH),
+        left_out=list_left_out(left_out_checks or {}, records),
         charts=charts,
         values=values,
         find_check=find_check,

@@ -9,6 +9,7 @@ import pytest
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 from rke2_acceptance.session.health import settings
+from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -49,3 +50,14 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     from rke2_acceptance.session.health.monitor import Monitor
 
     return (yield from Monitor(config).wrap_session())
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Leave out the checks that do not apply, once the session has selected its tests."""
+    stash = session.config.stash
+    if CLUSTER in stash and any(
+        item.get_closest_marker("health_check") for item in stash.get(SELECTED_ITEMS, ())
+    ):
+        from rke2_acceptance.session.health.left_out import deselect_inapplicable_checks
+
+        deselect_inapplicable_checks(session)

@@ -54,6 +54,8 @@ class Monitor:
         reports, metrics = Path(self._option.reports).absolute(), self._option.rke2_prometheus
         chosen = invocation.find_inventory(config)
         inventory = os.path.relpath(chosen[0], reports) if chosen else "lab" * self._option.lab
+        if host := getattr(self._option, "ssh", None):
+            inventory = f"ssh:{host}"
         self._publisher = Publisher(reports, to_single_line(inventory))
         self._publisher.metrics_file = Path(metrics).expanduser().absolute() if metrics else None
 
@@ -199,6 +201,7 @@ class Monitor:
             started=self._started,
             error=to_single_line(redact(error)) if error else None,
             run=run.ledger.run if run else None,
+            left_out=stash.get(settings.LEFT_OUT_CHECKS, {}),
             report=report if report and Path(report).is_file() else None,
             notes=[to_single_line(redact(note)) for note in notes],
         )

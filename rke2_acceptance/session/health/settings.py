@@ -12,6 +12,8 @@ from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
+LEFT_OUT_CHECKS: Final = pytest.StashKey[dict[str, str]]()
+"""The reason why each selected check that does not apply to the cluster was left out, by id."""
 _CHOICES: Final = {"fail-on": ("failure", "warning"), "format": ("text", "json")}
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,5})([smh]?)")
 _SECONDS_PER_UNIT: Final = {"": 1, "s": 1, "m": 60, "h": 3600}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import textwrap
 from typing import TYPE_CHECKING, Final
 
 import pytest
@@ -12,6 +13,8 @@ from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values
 from rke2_acceptance.report.health.cards import build_health_cards
+from rke2_acceptance.report.health.left_out import format_left_out, list_left_out
+from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.output.screen import Screen
 
@@ -22,6 +25,7 @@ if TYPE_CHECKING:
 
 _STATUSES: Final = ("FAIL", "UNKNOWN", "WARN", "PASS")
 _NAME_WIDTH: Final = max(len(check.name) for check in CHECKS)
+_LEFT_OUT_LABEL: Final = "  left out  "
 _MAX_WARNING_LINES: Final = 20
 _MAX_WARNINGS_WITH_FAILURES: Final = 3
 
@@ -46,6 +50,17 @@ class HealthScreen(Screen):
         if self._verbose == 0 and summary.records:
             self._write(
                 map(_format_row, summary.records) if passed else _format_totals(summary.records)
+            )
+        left_out = list_left_out(self._config.stash.get(LEFT_OUT_CHECKS, {}), summary.records)
+        for line in format_left_out(left_out):
+            self._write(
+                textwrap.wrap(
+                    line,
+                    layout.get_terminal_width(),
+                    initial_indent=_LEFT_OUT_LABEL,
+                    subsequent_indent=" " * len(_LEFT_OUT_LABEL),
+                    break_on_hyphens=False,
+                )
             )
         if warnings and passed:
             show_all = self._verbose > 0

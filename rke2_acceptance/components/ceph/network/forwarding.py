@@ -17,6 +17,7 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
     require_ceph_network,
     require_gateway,
+    require_ipv4_address,
 )
 from rke2_acceptance.components.ceph.network.nftables import (
     Chain,
@@ -132,7 +133,7 @@ def _build_test_packets(
     network, ceph_device = require_ceph_network(cluster), ceph.gateway_interface
     for port, node in product(ceph.ports, cluster.nodes):
         node_network, description = (
-            IPv4Network(node.address),
+            IPv4Network(require_ipv4_address(node, cluster)),
             f"from {node.name} to {network}, port {port}",
         )
         yield Packet(node_network, network, lan_device, ceph_device, port), description

@@ -8,6 +8,7 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_ceph,
     require_ceph_network,
     require_gateway,
+    require_ipv4_address,
 )
 from rke2_acceptance.components.ceph.network.ceph_routing import ADDRESS_VARIABLE, RoutingConfig
 from rke2_acceptance.components.ceph.network.routes import (
@@ -51,7 +52,9 @@ def check_gateway_routes(
     for monitor in ceph.monitors:
         problems += _check_direct_route(host_routes, monitor, ceph_device, source)
     for node in cluster.nodes:
-        problems += _check_direct_route(host_routes, node.address, lan_device, gateway.address)
+        problems += _check_direct_route(
+            host_routes, require_ipv4_address(node, cluster), lan_device, gateway.address
+        )
     hint = f"was bootstrap.yml run after routing was enabled? On {gateway.name}: ip -4 route"
     return collect_findings(problems, where=gateway.name, hint=Diagnose(hint))
 

@@ -9,7 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from msgspec import UNSET, UnsetType
 
-from rke2_acceptance.components.ceph.inventory_keys import require_ceph, require_gateway
+from rke2_acceptance.components.ceph.inventory_keys import (
+    require_ceph,
+    require_gateway,
+    require_ipv4_address,
+)
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -109,7 +113,7 @@ class Routes(Observer):
         """Return the gateway's routing table and its routes to the monitors and the nodes."""
         targets = [
             *require_ceph(self.cluster).monitors,
-            *(node.address for node in self.cluster.nodes),
+            *(require_ipv4_address(node, self.cluster) for node in self.cluster.nodes),
         ]
         return (yield from self._query_host_routes(require_gateway(self.cluster).name, targets))
 

@@ -7,7 +7,11 @@ from functools import partial
 from math import ceil
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from rke2_acceptance.components.ceph.inventory_keys import require_ceph, require_gateway
+from rke2_acceptance.components.ceph.inventory_keys import (
+    require_ceph,
+    require_gateway,
+    require_inventory_key,
+)
 from rke2_acceptance.components.ceph.network.ping import MonitorPing, Pings
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -103,7 +107,8 @@ class ReversePathFilter(Observer):
 
 def _get_forwarding_interfaces(cluster: Cluster) -> tuple[str, str]:
     """Return the names of the gateway's interfaces in the node LAN and in the Ceph network."""
-    return cluster.keepalived.interface, require_ceph(cluster).gateway_interface
+    keepalived = require_inventory_key(cluster.keepalived, "keepalived:", cluster)
+    return keepalived.interface, require_ceph(cluster).gateway_interface
 
 
 def _read_drop_count(result: Result) -> int:

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
 from rke2_acceptance.components.argocd.application import (
-    controller_logs_command,
     describe_sync,
     to_application,
 )
@@ -21,6 +20,7 @@ from rke2_acceptance.components.argocd.messages import (
     quote_error,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.fields import parse_optional_time
 from rke2_acceptance.queries.kube import kubectl, objects
 from rke2_acceptance.queries.requests import HttpResponse
@@ -83,7 +83,11 @@ def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _describe_not_installed(ctx: HealthContext) -> Finding:
-    """Return a warning, or a failure if an earlier run found it and the inventory expects it."""
+    """Return a failure, or a warning if the runbook may not have installed Argo CD yet."""
+    if not ctx.cluster.has(Part.RUNBOOK_SITE):
+        message = "Argo CD is one of the cluster's parts, but its Application CRD does not exist"
+        diagnose = ("kubectl get pods -A -l app.kubernetes.io/part-of=argocd",)
+        return Finding("H27.not-installed", "argocd", message, diagnose=diagnose)
     if ctx.facts.get(_INSTALLED) and _get_root(ctx.cluster):
         message = "Argo CD was installed, but its Application CRD is gone"
         diagnose = (f"kubectl -n {get_argocd_namespace(ctx.cluster)} get pods",)
@@ -98,6 +102,12 @@ def _get_root(cluster: Cluster) -> str | None:
     return f"{get_argocd_namespace(cluster)}/{cluster.names.get('argocd_application', 'root')}"
 
 
+def _get_namespace(cluster: Cluster, application: Application) -> str:
+    """Return Argo CD's namespace. Unless the inventory says otherwise, Applications are in it."""
+    is_known = "argocd_namespace" in cluster.names or cluster.has(Part.RUNBOOK_SITE)
+    return get_argocd_namespace(cluster) if is_known else application.namespace
+
+
 def _get_subject(application: Application) -> str:
     """Return the Application as `namespace/name`."""
     return f"{application.namespace}/{application.name}"
@@ -108,7 +118,11 @@ def _check_root(ctx: HealthContext, applications: list[Application]) -> Iterator
     root, diagnose = _get_root(ctx.cluster), ("kubectl get applications -A",)
     if root and root not in map(_get_subject, applications):
         files = "-f kubernetes/gitops/app.project.yaml -f kubernetes/gitops/app.root.yaml"
-        fix = (f"in the infrastructure checkout: kubectl apply {files}",)
+        fix = (
+            f"in the infrastructure checkout: kubectl apply {files}"
+            if ctx.cluster.has(Part.RUNBOOK_SITE)
+            else "Apply its manifest again, or correct `names.argocd_application`.",
+        )
         message = "the root Application does not exist"
         yield Finding("H27.missing", root, message, diagnose=diagnose, fix=fix)
     elif not applications:
@@ -155,13 +169,14 @@ def _describe_stale_status(ctx: HealthContext, application: Application) -> Find
         message = "Argo CD has never compared the Application"
     else:
         return None
+    namespace = _get_namespace(ctx.cluster, application)
     return Finding(
         "H27.stale",
         _get_subject(application),
         message,
         expected=f"expected within {limit / 60:g} minutes",
-        diagnose=(controller_logs_command(ctx.cluster),),
-        cause=f"workload {get_argocd_namespace(ctx.cluster)}/{APPLICATION_CONTROLLER}",
+        diagnose=(f"kubectl -n {namespace} logs {APPLICATION_CONTROLLER}-0 --tail=50",),
+        cause=f"workload {namespace}/{APPLICATION_CONTROLLER}",
         symptom_of=(ETCD_NOSPACE_CAUSE,),
     )
 
@@ -186,7 +201,7 @@ def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[
         finding = Finding("H27.error", subject, message, details=details)
         if condition.type == "ComparisonError":
             # When Git or the repo-server is down, every Application has this condition.
-            repo_server = f"workload {get_argocd_namespace(ctx.cluster)}/argocd-repo-server"
+            repo_server = f"workload {_get_namespace(ctx.cluster, application)}/argocd-repo-server"
             cause = f"comparison with {application.spec.source.repo or subject}"
             finding = replace(finding, cause=cause, symptom_of=(repo_server,))
         yield finding
@@ -244,8 +259,10 @@ def _check_out_of_sync(
         return
     differing = [resource for resource in status.resources if resource.sync == "OutOfSync"]
     details += tuple(f"{excerpt(str(row))} differs from Git" for row in differing[:_MAX_RESOURCES])
-    diff = format_argocd_hint(ctx.cluster, "app", "diff", subject)
-    finding = partial(Finding, "H27.out-of-sync", subject, details=details, diagnose=(diff,))
+    # Only the runbook installs the `argocd` command on the admin host.
+    has_cli = ctx.cluster.has(Part.RUNBOOK_SITE)
+    diff = (format_argocd_hint(ctx.cluster, "app", "diff", subject),) if has_cli else ()
+    finding = partial(Finding, "H27.out-of-sync", subject, details=details, diagnose=diff)
     policy = application.spec.sync_policy.automated
     only_leftovers = bool(differing) and all(resource.requires_pruning for resource in differing)
     if policy.enabled and sync and sync.failed:

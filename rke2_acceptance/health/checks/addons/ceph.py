@@ -1,11 +1,16 @@
-"""Part of H20: the nodes that run the Ceph driver can reach Ceph's monitors."""
+"""Part of H20: the Ceph driver runs, and its nodes can reach Ceph's monitors."""
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.health.results import Finding, Level
+from rke2_acceptance.applylog.health.results import Finding, Level, node_cause
+from rke2_acceptance.health.api_findings import workload_cause
+from rke2_acceptance.health.checks.pods import is_starting
+from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.health.queries.ports import Ports
+from rke2_acceptance.inventory.parts import Part
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -15,6 +20,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Request
 
 MONITORS_CAUSE: Final = "ceph monitors"
+# The names that the charts of ceph-csi, its manifests, its operator and Rook give the node plugin.
+_NODE_PLUGIN: Final = re.compile(r"ceph.*nodeplugin|(rbd|cephfs)plugin")
 
 
 def list_requests(cluster: Cluster) -> Iterator[Request]:
@@ -28,8 +35,38 @@ def list_requests(cluster: Cluster) -> Iterator[Request]:
 
 def _list_targets(cluster: Cluster) -> tuple[str, ...]:
     """Return `host/port` for every port of every Ceph monitor in the inventory."""
-    ceph = cluster.ceph
+    ceph = cluster.ceph if cluster.has(Part.CEPH) else None
     return tuple(f"{host}/{port}" for host in ceph.monitors for port in ceph.ports) if ceph else ()
+
+
+def check_any_driver(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems of a driver in any namespace. H30 checks its other controllers."""
+    plugins = [
+        pod
+        for pod in get_pods(ctx)
+        if pod.owner == "DaemonSet" and _NODE_PLUGIN.search(pod.workload) and not pod.finished
+    ]
+    if not plugins:
+        message = "no node runs the Ceph CSI node plugin, so Ceph volumes cannot be mounted"
+        diagnose = ("kubectl get csidrivers,daemonsets -A",)
+        yield Finding("H20.driver", "ceph-csi", message, diagnose=diagnose)
+    for pod in plugins:
+        if not (pod.ready or is_starting(ctx, pod)):
+            yield Finding(
+                "H20.driver",
+                pod.workload,
+                f"the Ceph CSI node plugin on {pod.node} is not Ready",
+                diagnose=(pod.kubectl("describe", "pod"),),
+                cause=workload_cause(pod.workload),
+                symptom_of=(node_cause(pod.node),),
+            )
+    if ctx.cluster.ceph is None:
+        ctx.leave_out("Ceph's monitors", "the inventory has no `ceph` table", "H20.monitors")
+        return
+    users = {pod.node for pod in plugins}
+    yield from ctx.for_each_node(
+        (node for node in ctx.cluster.nodes if node.name in users), check_monitors
+    )
 
 
 def check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -48,6 +85,7 @@ def check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         for port in ceph.ports
         if all(f"{host}/{port}" in closed for host in ceph.monitors)
     ]
+    owner = "the gateway's" if ctx.cluster.gateway else "the node's"
     first_target = next(iter(closed)).replace("/", " ")
     yield Finding(
         "H20.monitors",
@@ -58,6 +96,6 @@ def check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         Level.FAIL if blocked else Level.WARN,
         details=tuple(f"{target.replace('/', ':')}: {reason}" for target, reason in closed.items()),
         diagnose=(f"on {node.name}: nc -vz -w {ctx.limits.ceph_port:g} {first_target}",),
-        fix=("Check the monitors, and the gateway's link, routes and rules for the Ceph network.",),
+        fix=(f"Check the monitors, and {owner} link, routes and rules for the Ceph network.",),
         cause=MONITORS_CAUSE if blocked else "some ceph monitors",
     )

@@ -17,6 +17,7 @@ from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, CiliumStatus
 from rke2_acceptance.components.cilium.status_report import iter_error_messages
+from rke2_acceptance.health.checks import workloads
 from rke2_acceptance.health.checks.addons import cilium_network
 from rke2_acceptance.health.gate_findings import split_hint
 from rke2_acceptance.health.queries.cilium import (
@@ -25,6 +26,9 @@ from rke2_acceptance.health.queries.cilium import (
     Endpoint,
     is_component_pod,
 )
+from rke2_acceptance.health.queries.nodes import get_nodes
+from rke2_acceptance.health.queries.pods import get_pods
+from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.queries.json_models import convert_json
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
@@ -35,6 +39,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.cilium.health import EndpointProbe
     from rke2_acceptance.components.cilium.status_report import CiliumStatusReport, ReportedProblems
     from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.health.queries.objects import Reference
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.findings import Finding as GateFinding
     from rke2_acceptance.queries.kube.pod import Pod
@@ -51,18 +56,24 @@ _BROKEN_ENDPOINT_STATES: Final = frozenset({"not-ready", "invalid"})
 
 def list_requests(cluster: Cluster) -> Iterator[Request]:
     """Yield the first requests of both checks."""
-    yield from CiliumStatus.report.first_requests(cluster)
-    yield from Nodes.via_api.first_requests(cluster)
+    if cluster.has(Part.CILIUM_CLI):
+        yield from CiliumStatus.report.first_requests(cluster)
+        yield from Nodes.via_api.first_requests(cluster)
+    else:
+        yield from workloads.list_requests(cluster)
     yield from CiliumCluster.system_pods.first_requests(cluster)
     yield from CiliumCluster.count_identities.first_requests(cluster)
-    yield from CiliumCluster.probes.first_requests(cluster)
+    if cluster.has(Part.RUNBOOK_SITE):
+        yield from CiliumCluster.probes.first_requests(cluster)
     yield from cilium_network.list_requests(cluster)
 
 
 def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the findings about Cilium's components, addresses, identities and pod network."""
+    portion = "`cilium status` and the pod addresses"
+    has_cli = ctx.applies(portion, Part.CILIUM_CLI, "H25.error", "H25.addresses")
     for check in (
-        _check_status,
+        _check_status if has_cli else _check_controllers,
         _check_identities,
         _check_pod_network,
         cilium_network.check_network,
@@ -78,6 +89,15 @@ def check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
     return ctx.isolate("cilium", _check_lost_events(ctx), symptom_of=_EXPLAINED_BY)
 
 
+def _check_controllers(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems of Cilium's workloads according to the API, for want of its CLI."""
+    yield from workloads.check_cni_agents(ctx, "H25.missing", Cni.CILIUM)
+    relay = [cli.RELAY_DEPLOYMENT] if ctx.cluster.has(Part.HUBBLE) else []
+    yield from workloads.check_required_workloads(
+        ctx, "H25.missing", AGENT_DAEMONSET, cli.OPERATOR_DEPLOYMENT, *relay
+    )
+
+
 def _check_status(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the problems that `cilium status` reports, and one if a node has no agent."""
     status, pods = ctx.query(CiliumStatus).report(), _get_pods(ctx)
@@ -87,7 +107,7 @@ def _check_status(ctx: HealthContext) -> Iterator[Finding]:
             ctx, "H25.missing", AGENT_DAEMONSET, finding, urgency=Urgency.CLUSTER_DOWN
         )
         return
-    for component, finding in cli.check_cilium_deployments(status):
+    for component, finding in cli.check_cilium_deployments(status, ctx.cluster):
         yield _convert_gate_finding(ctx, "H25.missing", component, finding)
     for component, name, problems in status.problems:
         yield from _check_error_entry(ctx, status, pods, (component, name, problems))
@@ -97,7 +117,8 @@ def _check_status(ctx: HealthContext) -> Iterator[Finding]:
     if not status.is_complete:
         yield _describe_unknown(ctx, "cilium", "`cilium status` could not collect everything")
         return
-    if cli.RELAY_DEPLOYMENT not in {*(status.pod_state or ()), *(status.errors or ())}:
+    reported = {*(status.pod_state or ()), *(status.errors or ())}
+    if ctx.cluster.has(Part.HUBBLE) and cli.RELAY_DEPLOYMENT not in reported:
         yield _describe_unknown(
             ctx, "cilium", f"`cilium status` says nothing about {cli.RELAY_DEPLOYMENT}"
         )
@@ -211,7 +232,14 @@ def _check_identities(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding for each node that an agent cannot reach through the pod network."""
-    health = ctx.query(CiliumCluster).probes()
+    if ctx.cluster.has(Part.RUNBOOK_SITE):
+        health = ctx.query(CiliumCluster).probes()
+    elif agent := _find_ready_agent(ctx):
+        health = ctx.query(CiliumCluster).probes_of(agent)
+    else:
+        message = "no Cilium agent is Ready, so the pod network cannot be tested"
+        yield Finding("H25.unknown", "cilium", message, Level.UNKNOWN, symptom_of=_EXPLAINED_BY)
+        return
     if health is None or not any(probe.address for probe in health.nodes.values()):
         message = "Cilium's health checking is disabled, so the pod network is not tested"
         diagnose = (f"{SHOW_CILIUM_CONFIG} | grep health-checking",)
@@ -246,6 +274,13 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
             fix=("allow the tunnel (UDP 8472 for VXLAN), ICMP and TCP 4240 between the nodes",),
             symptom_of=(node_cause(subject),),
         )
+
+
+def _find_ready_agent(ctx: HealthContext) -> Reference | None:
+    """Return a Ready agent on a Ready node, in whichever namespace Cilium is installed."""
+    ready_nodes = {name for name, node in get_nodes(ctx).items() if node.ready}
+    agents = (pod for pod in get_pods(ctx) if pod.workload.endswith(f"/{AGENT_DAEMONSET}"))
+    return next((pod for pod in agents if pod.ready and pod.node in ready_nodes), None)
 
 
 def _was_serving(agent: Pod | None, probe: EndpointProbe) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from ipaddress import IPv4Network, ip_network
+from ipaddress import ip_network
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
@@ -23,6 +23,7 @@ from rke2_acceptance.health.queries.objects import (
     request_lists,
 )
 from rke2_acceptance.health.queries.ports import Ports
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.kube import objects
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ def list_requests(cluster: Cluster) -> Iterator[Request]:
     """Yield the first requests of this part."""
     yield from request_lists(cluster, _DaemonSet, _CiliumNode)
     yield objects.build_list_request(cluster, _CONFIG_PATH)
-    for source in _list_probing_nodes(cluster):
+    for source in _list_probing_nodes(cluster) if cluster.has(Part.HUBBLE) else ():
         targets = tuple(_list_hubble_targets(cluster, source))
         yield from Ports.find_closed.first_requests(
             cluster, source.name, targets, cluster.limits.connect
@@ -73,12 +74,16 @@ def check_network(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the problems of nodes whose agent is Ready, and of Cilium's configuration."""
     pods = [pod for pod in ctx.query(CiliumCluster).system_pods().values() if pod.healthy]
     if not (nodes := {pod.node for pod in pods if is_component_pod(AGENT_DAEMONSET, pod)}):
-        # Without any Ready agent, `cilium status` has already reported the cause.
+        names = [daemon_set.metadata for daemon_set in get_objects(ctx, _DaemonSet)]
+        if any(name.name == AGENT_DAEMONSET and name.namespace != "kube-system" for name in names):
+            ctx.leave_out("pod CIDRs and configuration", "Cilium is not in kube-system")
+        # Otherwise, the check of the agents has already reported the cause.
         return
     yield from _check_other_cni(ctx)
     yield from _check_pod_cidrs(ctx, nodes)
     yield from _check_policy_enforcement(ctx)
-    if any(is_component_pod(RELAY_DEPLOYMENT, pod) for pod in pods):
+    has_hubble = ctx.applies("Hubble's relay and port", Part.HUBBLE, "H25.hubble-port")
+    if has_hubble and any(is_component_pod(RELAY_DEPLOYMENT, pod) for pod in pods):
         yield from ctx.for_each_node(
             _list_probing_nodes(ctx.cluster), lambda _, node: _check_hubble_port(ctx, node, nodes)
         )
@@ -101,13 +106,16 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
         message = "the node has no CiliumNode, so other nodes have no route to its pods"
         yield _build_finding("node", node, message, OPERATOR_LOGS, symptom_of=(node_cause(node),))
     networks = sorted(
-        (network, node)
-        for node in cidrs.keys() & nodes
-        for network in map(ip_network, cidrs[node])
-        if isinstance(network, IPv4Network)
+        (
+            (network, node)
+            for node in cidrs.keys() & nodes
+            for network in map(ip_network, cidrs[node])
+        ),
+        key=lambda pair: (pair[0].version, pair),
     )
     for network, node in networks:
-        if not network.subnet_of(pods := ctx.cluster.network.pods):
+        pods = ctx.cluster.network.pods if network.version == 4 else ctx.cluster.network.pods_v6
+        if pods and (network.network_address not in pods or network.prefixlen < pods.prefixlen):
             message = f"Cilium gives its pods addresses from {network}, which is outside {pods}"
             yield _build_finding("pod-cidr", node, message, POD_POOL_HINT, cause="cilium pool")
     for (first, owner), (second, node) in pairwise(networks):
@@ -127,14 +135,20 @@ def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
         )
 
 
+def _list_known_nodes(cluster: Cluster) -> list[Node]:
+    """Return the nodes whose address may be used. That of an unreachable node is not trusted."""
+    return [node for node in cluster.nodes if not node.unreachable_reason]
+
+
 def _list_probing_nodes(cluster: Cluster) -> tuple[Node, ...]:
     """Return two nodes, so that every node is probed from another one at a linear cost."""
-    return tuple(cluster.nodes[:2]) if len(cluster.nodes) > 1 else ()
+    nodes = _list_known_nodes(cluster)
+    return tuple(nodes[:2]) if len(nodes) > 1 else ()
 
 
 def _list_hubble_targets(cluster: Cluster, source: Node) -> dict[str, str]:
     """Return the names of the nodes that this node probes, by `address/port`."""
-    first, *others = cluster.nodes
+    first, *others = _list_known_nodes(cluster)
     return {
         f"{node.address}/{HUBBLE_PORT}": node.name
         for node in (others if source == first else [first])

@@ -1,0 +1,61 @@
+"""Deselects the health checks that do not apply to the cluster, and remembers why."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.health.removed_parts import list_open_failures
+from rke2_acceptance.inventory.health.catalog import explain_left_out
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report.health.left_out import format_left_out, list_left_out
+from rke2_acceptance.session import target
+from rke2_acceptance.session.health import settings
+from rke2_acceptance.session.health.selection import get_check_id
+from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS
+
+if TYPE_CHECKING:
+    from rke2_acceptance.applylog.state.log_state import LogState
+
+
+def deselect_inapplicable_checks(session: pytest.Session) -> None:
+    """Deselect the checks whose parts the cluster lacks, and refuse a run of only such checks.
+
+    A check with an open failure stays selected once more, and then reports that failure.
+    """
+    config = session.config
+    cluster, selected = config.stash[CLUSTER], config.stash[SELECTED_ITEMS]
+    checks = {check: item for item in selected if (check := get_check_id(item))}
+    reasons = {check: reason for check in checks if (reason := explain_left_out(cluster, check))}
+    if reasons and settings.runs_checks(config):
+        log = target.read_log(config)
+        reasons = {
+            check: reason + _describe_last_failure(log, check)
+            for check, reason in reasons.items()
+            if not _has_open_failure(log, check)
+        }
+    if not reasons:
+        return
+    config.stash[settings.LEFT_OUT_CHECKS] = reasons
+    left_out = [checks[check] for check in reasons]
+    if len(left_out) == len(session.items):
+        lines = format_left_out(list_left_out(reasons, ()))
+        raise pytest.UsageError(f"none of the selected checks applies. {'; '.join(lines)}")
+    for items in (selected, session.items):
+        items[:] = [item for item in items if item not in left_out]
+    config.hook.pytest_deselected(items=left_out)
+
+
+def _has_open_failure(log: LogState, check: str) -> bool:
+    """Return whether the check has a failure whose removal no run has reported yet."""
+    record = log.checks.get(check)
+    return bool(record and list_open_failures(log.health.get(record.identity, check)))
+
+
+def _describe_last_failure(log: LogState, check: str) -> str:
+    """Return a remark to append to the reason if the last result of the check was a failure."""
+    record = log.checks.get(check)
+    if record is None or record.verdict is not Verdict.FAIL:
+        return ""
+    return f" (its last result was FAIL, on {record.started:%Y-%m-%d})"

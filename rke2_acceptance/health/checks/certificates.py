@@ -181,8 +181,10 @@ def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
             urgency=Urgency.AT_RISK,
             expected=f"expected at least {limit:g} days",
             fix=(
-                f"Copy {source} from {server.name} again, "
-                f"and set its `server` to https://{ctx.cluster.api_endpoint}.",
+                (
+                    f"Copy {source} from {server.name} again, "
+                    f"and set its `server` to https://{ctx.cluster.api_endpoint}."
+                ),
             ),
             cause=API_CAUSE if expiry <= ctx.now else "",
         )

@@ -149,7 +149,7 @@ def check_api_servers(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_endpoint(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding if the endpoint rejects the connection, is not ready or is another cluster."""
+    """Yield a finding unless the endpoint answers for this cluster, and is ready."""
     vip, endpoint = ctx.cluster.network.vip, ctx.cluster.api_endpoint
     place = f"the VIP {vip}" if str(vip) == endpoint.host else str(endpoint)
     request = _request_endpoint_readiness(ctx.cluster)

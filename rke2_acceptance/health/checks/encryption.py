@@ -1,4 +1,4 @@
-"""H29: every API server encrypts Secrets at rest, with the provider that it is configured to use."""
+"""H29: every API server encrypts Secrets at rest, with its configured provider."""
 
 from __future__ import annotations
 

@@ -205,8 +205,10 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
             Level.WARN,
             Urgency.AT_RISK,
             fix=(
-                "Set `etcd-s3` in RKE2's configuration, or copy the snapshots to a bastion "
-                "regularly and name that directory as `operations.snapshots` in the inventory.",
+                (
+                    "Set `etcd-s3` in RKE2's configuration, or copy the snapshots to a bastion "
+                    "regularly and name that directory as `operations.snapshots` in the inventory."
+                ),
             ),
         )
         return

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -20,6 +21,7 @@ from rke2_acceptance.inventory.health.catalog import are_all_health_checks
 from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.pages import render, templating
 from rke2_acceptance.report.pages.evidence import escape_html
+from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import CLUSTER
 
@@ -89,7 +91,9 @@ class HtmlReportPlugin:
         """Overwrite the page that pytest-html has just written with the suite's page."""
         summary = run_summary.get_run_summary(self._config)
         only_health = are_all_health_checks(key for _, _, key in run.selected)
-        page = (render_health_page if only_health else templating.render_run_page)(
+        left_out = self._config.stash.get(LEFT_OUT_CHECKS, None)
+        render_health = partial(render_health_page, left_out_checks=left_out)
+        page = (render_health if only_health else templating.render_run_page)(
             run.ledger.run,
             summary.log,
             summary.records,

@@ -99,8 +99,7 @@ def write_inventory_files(
     secret, public = derive_ssh_key_pair(world.seed)
     write_private_file(folder / KEY_FILE, secret.decode())
     write_private_file(folder / f"{KEY_FILE}.pub", f"{public} operator@lab\n")
-    write_private_file(folder / KNOWN_HOSTS_FILE, format_known_hosts(world, port))
-    write_private_file(folder / SSH_CONFIG_FILE, format_ssh_config(world, folder, port))
+    write_host_files(world, folder, port)
     rows = (*_LIMIT_SECONDS, *(_SCENARIO_LIMIT_SECONDS if has_scenario else ()))
     # Allow for the round-trip time, so that latency alone does not cause a timeout.
     limits = {name: round(seconds + 20 * rtt, 6) for seconds, names in rows for name in names}
@@ -113,6 +112,12 @@ def write_inventory_files(
     document |= {"health": health, "limits": (original.get("limits") or {}) | limits | world.limits}
     text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
     return write_private_file(folder / "inventory.yaml", text)
+
+
+def write_host_files(world: World, folder: Path, port: int) -> None:
+    """Write known_hosts and the SSH configuration, which list the simulated hosts."""
+    write_private_file(folder / KNOWN_HOSTS_FILE, format_known_hosts(world, port))
+    write_private_file(folder / SSH_CONFIG_FILE, format_ssh_config(world, folder, port))
 
 
 def _build_inventory(world: World, source: Cluster | None, port: int) -> dict[str, Any]:

@@ -24,7 +24,6 @@ from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import SSH_PORT, World
 from rke2_acceptance.lab.scenario import Scenario
-from rke2_acceptance.lab.ssh.client_files import KNOWN_HOSTS_FILE, format_known_hosts
 from rke2_acceptance.lab.ssh.servers import SshServers
 
 # How many directories of finished labs are kept as evidence.
@@ -130,11 +129,10 @@ class Lab:
             self._activate_world(world)
 
     def apply_scenario(self, scenario: Scenario) -> None:
-        """Inject a scenario's faults into the running cluster, and update known_hosts."""
+        """Inject a scenario's faults into the running cluster, and update the SSH files."""
         scenario.apply(self.world)
         self.world.timeline.notify_watchers()
-        known_hosts = format_known_hosts(self.world, self.port)
-        inventory.write_private_file(self.run_directory / KNOWN_HOSTS_FILE, known_hosts)
+        inventory.write_host_files(self.world, self.run_directory, self.port)
 
     def reset_world(self) -> None:
         """Rebuild the simulated cluster in its current phase, as if it was repaired by hand."""

@@ -25,10 +25,9 @@ AGENT_PROCESSES = frozenset({"kubelet", "containerd", "kube-proxy"})
 def get_static_pod_processes(host: Host) -> frozenset[str]:
     """Return the static pods of a server, which depend on its roles."""
     # Only the cloud controller manager also runs on a server without an API server.
-    disabled = (
-        set() if host.machine.has_api_server else API_PROCESSES - {"cloud-controller-manager"}
-    )
-    return STATIC_POD_PROCESSES - disabled - (set() if host.machine.has_etcd else {"etcd"})
+    processes = {"cloud-controller-manager", "kube-proxy"}
+    processes |= API_PROCESSES if host.machine.has_api_server else set()
+    return frozenset(processes | {"etcd"} if host.machine.has_etcd else processes)
 
 
 def start_rke2_server(world: World, host: Host) -> asyncio.Task[int]:

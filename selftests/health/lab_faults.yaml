@@ -138,7 +138,7 @@ not_breaking:
       [ssh-silent, ssh-refused, ssh-auth-denied, host-key-changed, host-key-unknown, sudo-denied,
        bastion-down, bastion-rate-limited, tool-missing, api-forbids, ops-kubeconfig-server,
        ops-kubeconfig-foreign, ops-kubeconfig-expired, ops-kubeconfig-missing, gitops-logged-out,
-       port-forward-refused, rbd-fails]
+       port-forward-refused, rbd-fails, node-reports-other-cluster]
   - reason: One of the suite's own commands or requests is disturbed, to test how it reads results.
     faults:
       [command-hangs, command-slow, command-killed, exit-status, flood, stderr-flood, stderr-noise,

@@ -81,6 +81,9 @@ breaking:
   pods-moved: {finds: H20.driver, parameters: {label: component=nodeplugin, source: rke-platform01, target: rke-platform02}}
   pod-terminating: {finds: H17.terminating, parameters: k8s-app=kube-dns, later: true}
   pods-pending: {finds: H31.no-endpoint, parameters: k8s-app=kube-dns}
+  # The network plugin, whichever it is.
+  cni-crash-loop: {finds: H17.crash-loop}
+  cni-missing: {finds: H25.missing}
   # Cilium.
   cilium-not-installed: {finds: H25.missing}
   cilium-scaled-to-zero: {finds: H25.missing}
@@ -209,4 +212,8 @@ not_breaking:
     faults:
       [login-prints, speaks-spanish, api-slow, decoy-address, keepalived-included, policies-late,
        csi-silent, gitops-manages, gitops-new-commit, volume-mounted, daemonset-pod-on-cp,
-       unmanaged-pod, emptydir-pod, node-stranger]
+       unmanaged-pod, emptydir-pod, node-stranger, node-extra]
+  - reason: >-
+      Only what a Node says about itself is wrong. This tests that discovery does not trust it,
+      and a run with an inventory does not connect to that address.
+    faults: [node-reports-address]

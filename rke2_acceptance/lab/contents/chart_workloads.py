@@ -91,7 +91,8 @@ def _iterate_add_ons(layout: Layout) -> Iterator[Workload]:
     placement = Placement.SERVERS_TOO if is_site else Placement.UNTAINTED
     name, image = "rke2-metrics-server", f"{RANCHER_REGISTRY}hardened-k8s-metrics-server:v0.8.0"
     pod = build_template(name, {"app": name}, image, "metrics-server", scratch=("tmp",))
-    yield Workload(pod, placement, 1)
+    if layout.has(Part.METRICS_SERVER):
+        yield Workload(pod, placement, 1)
     name = "rke2-snapshot-controller"
     image = f"{RANCHER_REGISTRY}hardened-snapshot-controller:v8.3.0"
     yield Workload(build_template(name, {_NAME_LABEL: name}, image), placement, 1)

@@ -40,6 +40,7 @@ def list_bundled_charts(layout: Layout) -> list[HelmRelease]:
     return [
         HelmRelease(name, f"{name}-{version}", app_version)
         for name, (version, app_version) in (cni_charts | _DEFAULT_CHARTS).items()
+        if name != "rke2-metrics-server" or layout.has(Part.METRICS_SERVER)
     ]
 
 

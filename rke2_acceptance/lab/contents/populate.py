@@ -76,7 +76,7 @@ def _iterate_namespaces(layout: Layout, phase: Phase) -> Iterator[str]:
 
 def _register_nodes(world: World, servers: list[Host], agents: list[Host], first: datetime) -> None:
     """Create the Node and the Lease of each host, and its CiliumNode if Cilium is installed."""
-    members = {member.node: member.name for member in world.etcd[0].members}
+    members = {member.node: member.name for etcd in world.etcd for member in etcd.members}
     for index, host in enumerate([*servers, *agents]):
         is_server = index < len(servers)
         created = first + timedelta(minutes=min(6 * index, 18) if is_server else 28)

@@ -42,8 +42,9 @@ class Workloads:
             names += _API_SERVER_PODS if host.machine.runs_api_server else ()
             for name in (*names, "cloud-controller-manager"):
                 yield self._build_static_pod(name, host)
-        for host in self._servers + self._agents:
-            yield self._build_static_pod("kube-proxy", host)
+        if self._layout.has(Part.KUBE_PROXY):
+            for host in self._servers + self._agents:
+                yield self._build_static_pod("kube-proxy", host)
         for release in charts.list_bundled_charts(self._layout):
             yield self._build_helm_install_pod(release.name)
         for workload in iterate_chart_workloads(self._layout, self._phase):

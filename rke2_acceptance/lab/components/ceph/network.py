@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Network, ip_network
+from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.host import Host, LinkState
@@ -35,6 +35,8 @@ class CephLan:
     unplugged: bool = False
     # The gateway's address on the Ceph network.
     gateway_address: str = GATEWAY_CEPH_ADDRESS
+    # The network of the nodes, whose traffic the gateway forwards.
+    node_network: str = "10.72.0.0/23"
     # The open ports of each monitor, by address.
     monitor_ports: dict[str, set[int]] = field(
         default_factory=lambda: {MONITOR_ADDRESS: set(MONITOR_PORTS)}
@@ -101,12 +103,18 @@ def is_gateway(host: Host) -> bool:
     return host.machine.role is MachineRole.GATEWAY
 
 
+def get_router_address(world: World, host: Host) -> str:
+    """Return the address of the gateway, or else the first address of the host's subnet."""
+    if world.layout.gateway:
+        return world.layout.gateway.address
+    return str(world.layout.get_subnet(host.machine.address).network_address + 1)
+
+
 def list_routes(world: World, host: Host) -> list[dict[str, object]]:
     """Return the host's main routing table as `ip -j -4 route` lists it."""
     lan, link = world.ceph_lan, {"protocol": "kernel", "scope": "link"}
-    host_address, gateway = host.machine.address, world.layout.gateway
-    subnet = ip_network(world.layout.node_lan or f"{host_address}/24", strict=False)
-    router = gateway.address if gateway else str(subnet.network_address + 1)
+    host_address, router = host.machine.address, get_router_address(world, host)
+    subnet = world.layout.get_subnet(host_address)
     via, device = ("203.0.113.1", WAN_INTERFACE) if is_gateway(host) else (router, "eth0")
     rows: list[dict[str, object]] = [
         {"dst": "default", "gateway": via, "dev": device, "protocol": "static", "flags": []},

@@ -10,7 +10,6 @@ from rke2_acceptance.lab.components.ceph.network import (
     CephLan,
     is_gateway,
 )
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 _METAINFO = {"version": "1.0.9", "release_name": "Old Doc Yak #3", "json_schema_version": 1}
@@ -31,7 +30,7 @@ async def nft(call: Invocation) -> int:
 def build_gateway_ruleset(lan: CephLan) -> list[KubeObject]:
     """Return the gateway's nftables objects, as the nat_gateway role renders them."""
     nodes, wan = (
-        _build_match("saddr", _build_prefix(layout.NODE_LAN_CIDR)),
+        _build_match("saddr", _build_prefix(lan.node_network)),
         _build_match("oifname", WAN_INTERFACE),
     )
     state = {"op": "in", "left": {"ct": {"key": "state"}}, "right": ["established", "related"]}

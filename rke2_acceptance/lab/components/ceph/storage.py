@@ -60,6 +60,7 @@ class StorageState:
 
 def set_up_storage(world: World) -> None:
     """Create the storage objects and programs that exist at the current runbook phase."""
+    world.ceph_lan.node_network = world.layout.node_lan or world.ceph_lan.node_network
     if not (world.layout.has(Part.CEPH) and world.phase.has_reached(Phase.F)):
         return
     # This image belongs to another claim. Checks must look only for their own image.

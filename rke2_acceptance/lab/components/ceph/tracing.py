@@ -1,6 +1,10 @@
 """A simulation of traceroute and tracepath to the Ceph network (captures: ceph-way.out)."""
 
-from rke2_acceptance.lab.components.ceph.network import is_ceph_address, is_gateway
+from rke2_acceptance.lab.components.ceph.network import (
+    get_router_address,
+    is_ceph_address,
+    is_gateway,
+)
 from rke2_acceptance.lab.tools.call import UNRECOGNIZED_OPTION_TEMPLATE, Invocation, UsageError
 
 
@@ -61,7 +65,7 @@ def _trace_hops(call: Invocation, target: str, max_hops: int) -> tuple[list[str]
     The address is empty for a hop that does not reply. The index is None if no router reports the
     target as unreachable.
     """
-    lan, gateway = call.world.ceph_lan, call.world.layout.gateway.address
+    lan, gateway = call.world.ceph_lan, get_router_address(call.world, call.host)
     hops = [] if is_gateway(call.host) else [gateway]
     if lan.can_reach_monitor(call.world, call.host, target):
         return [*hops, target], None

@@ -71,7 +71,7 @@ def build_cilium_configmap(seed: Seed, layout: Layout, created: datetime) -> Kub
         "enable-hubble": str(layout.has(Part.HUBBLE)).lower(),
         "enable-ipv6": str(bool(layout.pod_cidr_v6)).lower(),
         "ipam": "kubernetes" if is_bundled else "cluster-pool",
-        "kube-proxy-replacement": "false",
+        "kube-proxy-replacement": str(not layout.has(Part.KUBE_PROXY)).lower(),
         "routing-mode": "tunnel",
         "tunnel-protocol": "vxlan",
     }

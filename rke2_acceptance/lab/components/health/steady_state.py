@@ -28,12 +28,9 @@ def set_up_steady_state(world: World) -> None:
             host.files.add_directory(directory)
     _add_scheduled_snapshots(world)
     _add_leader_leases(world)
-    _put_object(
-        world,
-        "APIService",
-        "v1beta1.metrics.k8s.io",
-        status=_build_condition_status("Available", "True"),
-    )
+    if world.layout.has(Part.METRICS_SERVER):
+        status = {"conditions": [{"type": "Available", "status": "True"}]}
+        _put_object(world, "APIService", "v1beta1.metrics.k8s.io", status=status)
     if world.layout.cni is Cni.CILIUM:
         _put_object(world, "CiliumIdentity", "4711")
     if world.phase.has_reached(Phase.G):
@@ -116,11 +113,6 @@ def _copy_snapshot_to_bastion(world: World, name: str, created_at: datetime) -> 
     files.add_directory(directory, 0o700, machine.user)
     files.add_file(f"{directory}/{name}", _SNAPSHOT_CONTENT, 0o600, machine.user)
     files.update_entry(f"{directory}/{name}", modified=created_at.timestamp())
-
-
-def _build_condition_status(kind: str, status: str) -> dict[str, Any]:
-    """Build a Kubernetes status that contains a single condition."""
-    return {"conditions": [{"type": kind, "status": status}]}
 
 
 def _put_object(

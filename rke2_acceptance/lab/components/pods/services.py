@@ -30,6 +30,10 @@ _BUILT_IN_SERVICES: tuple[tuple[str, int, dict[str, str], list[tuple[str, int, s
     ("hubble-peer", 13, {"k8s-app": "cilium"}, [("peer-service", 443, "TCP", 4244)]),
     ("hubble-ui", 14, {"k8s-app": "hubble-ui"}, [("http", 80, "TCP", 8081)]),
 )
+_REQUIRED_PARTS = {
+    "rke2-metrics-server": Part.METRICS_SERVER,
+    **dict.fromkeys(("hubble-relay", "hubble-peer", "hubble-ui"), Part.HUBBLE),
+}
 _LABELS_BY_OFFSET = {
     1: {"component": "apiserver", "provider": "kubernetes"},
     10: {"k8s-app": "kube-dns"},
@@ -48,7 +52,7 @@ def build_built_in_services(
     for name, offset, selector, ports in _BUILT_IN_SERVICES:
         if not world.phase.has_reached(Phase.B if offset in _LABELS_BY_OFFSET else Phase.E):
             continue
-        if name.startswith("hubble-") and not layout.has(Part.HUBBLE):
+        if name in _REQUIRED_PARTS and not layout.has(_REQUIRED_PARTS[name]):
             continue
         namespace = "kube-system" if selector else "default"
         metadata = build_metadata(

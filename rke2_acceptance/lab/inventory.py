@@ -21,7 +21,6 @@ from rke2_acceptance.lab.components.preconditions import checkouts, proxmox, wor
 from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERSIONS
 from rke2_acceptance.lab.model.layout import (
     CEPH_CSI_VERSION,
-    CILIUM_VERSION,
     ETCD_VERSION,
     Layout,
     Machine,
@@ -165,7 +164,7 @@ def _build_versions(layout: Layout, source: Cluster | None) -> dict[str, str]:
     versions = {
         "rke2": layout.rke2_version,
         "etcd": ETCD_VERSION,
-        "cilium": CILIUM_VERSION,
+        "cilium": layout.cilium_version,
         "ceph-csi-rbd": CEPH_CSI_VERSION,
         "kubernetes": layout.rke2_version.partition("+")[0],
         **TOOL_VERSIONS,
@@ -179,7 +178,7 @@ def _build_versions(layout: Layout, source: Cluster | None) -> dict[str, str]:
 def _build_network(layout: Layout, source: Cluster | None) -> dict[str, Any]:
     """Build the inventory's `network` table."""
     vip = source.network.vip if source else layout.vip
-    network = {
+    network: dict[str, Any] = {
         "vip": vip and f"{vip}/{layout.vip_prefix_length}",
         "node_lan": layout.node_lan,
         "pods": ",".join(filter(None, (layout.pod_cidr, layout.pod_cidr_v6))),
@@ -189,6 +188,8 @@ def _build_network(layout: Layout, source: Cluster | None) -> dict[str, Any]:
         "api_port": API_PORT,
         "supervisor_port": SUPERVISOR_PORT,
     }
+    if source and not layout.has(Part.RUNBOOK_SITE):
+        network["ceph"] = source.network.ceph and str(source.network.ceph)
     if source:
         endpoint = layout.endpoint and str(layout.endpoint)
         network |= {"endpoint": endpoint, "cni": layout.cni.value, "domain": layout.domain}
@@ -196,10 +197,13 @@ def _build_network(layout: Layout, source: Cluster | None) -> dict[str, Any]:
 
 
 def _build_part_tables(world: World) -> dict[str, Any]:
-    """Build the tables for the site, Ceph, Argo CD and Proxmox, which have the lab's own values."""
+    """Build the tables for the site, Ceph, Argo CD and Proxmox.
+
+    A runbook site has the lab's own values. Any other cluster keeps those of its inventory.
+    """
     layout = world.layout
     tables: dict[str, Any] = {}
-    names = {}
+    names = dict(layout.names)
     if layout.has(Part.RUNBOOK_SITE):
         infrastructure = checkouts.build_infrastructure_history(layout)
         names["etcd_snapshot"] = "pre-addons-fase6"
@@ -224,6 +228,11 @@ def _build_part_tables(world: World) -> dict[str, Any]:
             for hypervisor in layout.hypervisors
             if hypervisor.name not in world.proxmox.nodes_without_access
         }
+    if layout.ceph:
+        monitors, ports = list(map(str, layout.ceph.monitors)), list(layout.ceph.ports)
+        tables["ceph"] = asdict(layout.ceph) | {"monitors": monitors, "ports": ports}
+    if not layout.has(Part.RUNBOOK_SITE):
+        return _drop_empty(tables | {"names": names})
     if layout.has(Part.CEPH):
         names |= {"ceph_secret": storage.CSI_SECRET[1], "rbd_host": layout.admin_host.name}
     if layout.has(Part.CEPH) and layout.gateway:
@@ -234,7 +243,7 @@ def _build_part_tables(world: World) -> dict[str, Any]:
             "pool": storage.CEPH_POOL,
             "storage_class": storage.STORAGE_CLASS,
         }
-        tables["tofu"] = layout.has(Part.RUNBOOK_SITE) and tofu_plan.INVENTORY_VALUES
+        tables["tofu"] = tofu_plan.INVENTORY_VALUES
     if layout.has(Part.ARGOCD):
         names |= gitops.INVENTORY_VALUES
     return _drop_empty(tables | {"names": names})

@@ -7,7 +7,6 @@ import pytest
 from rke2_acceptance.lab.api.builders import build_metadata
 from rke2_acceptance.lab.components.pods.in_container import run_in_pod
 from rke2_acceptance.lab.components.pods.objects import PodTemplate, build_pod
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams
 from selftests.components.captured import load_captures
@@ -28,7 +27,7 @@ def add_pod(world, image, name="client", address="10.64.3.200"):
 
 def exec_in_pod(world, pod, *argv):
     """Run a program in the pod."""
-    shell = Shell.login(world, world.first_control_plane, layout.SSH_USER)
+    shell = Shell.login(world, world.first_control_plane, "ubuntu")
     streams = Streams()
     rc = asyncio.run(run_in_pod(shell, streams, pod, "main", list(argv)))
     return CommandResult(
@@ -46,7 +45,7 @@ def test_nslookup_matches_the_captures_and_times_out_without_dns(image, prefix):
             CAPTURED[f"{prefix}nslookup {name}"],
         )
         assert result == CommandResult(
-            real.rc, real.stdout.replace("127.0.0.53", layout.CLUSTER_DNS_IP), "", known=True
+            real.rc, real.stdout.replace("127.0.0.53", "10.68.0.10"), "", known=True
         )
     result = exec_in_pod(world, client, "nslookup", "nope.default.svc.cluster.local")
     assert result.rc == 1

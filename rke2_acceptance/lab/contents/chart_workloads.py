@@ -8,8 +8,9 @@ from typing import Any, Final
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.builders import CONTROL_PLANE_ROLE_KEY, ETCD_ROLE_KEY
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
+from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
 from rke2_acceptance.lab.components.pods.objects import PodTemplate
-from rke2_acceptance.lab.contents.charts import SYSTEM_NAMESPACE, get_cilium_version
+from rke2_acceptance.lab.contents.charts import SYSTEM_NAMESPACE
 from rke2_acceptance.lab.model.layout import CEPH_CSI_VERSION, Layout
 from rke2_acceptance.lab.model.phase import Phase
 
@@ -126,7 +127,7 @@ def _iterate_cni(cni: Cni) -> Iterator[Workload]:
 
 def _iterate_cilium(layout: Layout) -> Iterator[Workload]:
     """Yield the workloads of the runbook's Cilium, or of the one that RKE2 bundles."""
-    is_site, version = layout.has(Part.RUNBOOK_SITE), get_cilium_version(layout)
+    is_site, version = layout.has(Part.RUNBOOK_SITE), layout.cilium_version
     prefix = "quay.io/cilium/" if is_site else f"{RANCHER_REGISTRY}mirrored-cilium-"
 
     def describe(name: str, **extra_fields: Any) -> PodTemplate:
@@ -148,7 +149,7 @@ def _describe_kube_vip(layout: Layout) -> Workload:
     environment = {
         "vip_arp": "true",
         "port": "6443",
-        "vip_interface": "eth0",
+        "vip_interface": layout.interface,
         "cp_enable": "true",
         "cp_namespace": SYSTEM_NAMESPACE,
         "vip_leaderelection": "true",
@@ -183,7 +184,8 @@ def _iterate_ceph_csi() -> Iterator[Workload]:
 
 def _iterate_argocd(layout: Layout) -> Iterator[Workload]:
     """Yield the components of Argo CD."""
+    namespace = get_argocd_namespace(layout)
     for component in _ARGOCD_COMPONENTS:
         name, image = f"argocd-{component}", "quay.io/argoproj/argocd:v3.4.8"
-        pod = build_template(name, {_NAME_LABEL: name}, image, component, namespace="argocd")
+        pod = build_template(name, {_NAME_LABEL: name}, image, component, namespace=namespace)
         yield Workload(replace(pod, is_restricted=layout.cis_profile), Placement.UNTAINTED, 1)

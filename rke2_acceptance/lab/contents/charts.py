@@ -9,12 +9,16 @@ from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.builders import build_object, format_timestamp
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.cilium.releases import HelmRelease
-from rke2_acceptance.lab.model.layout import CEPH_CSI_VERSION, CILIUM_VERSION, Layout
+from rke2_acceptance.lab.model.layout import (
+    BUNDLED_CILIUM_VERSION,
+    CEPH_CSI_VERSION,
+    CILIUM_VERSION,
+    Layout,
+)
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
 
 SYSTEM_NAMESPACE: Final = "kube-system"
-_BUNDLED_CILIUM_VERSION: Final = "1.19.6"
 # Each chart has its own version and that of its application.
 _DEFAULT_CHARTS: Final = {
     "rke2-coredns": ("1.46.201", "1.13.1"),
@@ -28,7 +32,7 @@ _DEFAULT_CHARTS: Final = {
 _CHARTS_BY_CNI: Final = {
     Cni.CANAL: {"rke2-canal": ("v3.32.1-build2026071000", "v3.32.1")},
     Cni.CALICO: dict.fromkeys(("rke2-calico", "rke2-calico-crd"), ("v3.32.100", "v3.32.1")),
-    Cni.CILIUM: {"rke2-cilium": (f"{_BUNDLED_CILIUM_VERSION}00", _BUNDLED_CILIUM_VERSION)},
+    Cni.CILIUM: {"rke2-cilium": (f"{BUNDLED_CILIUM_VERSION}00", BUNDLED_CILIUM_VERSION)},
     Cni.FLANNEL: {"rke2-flannel": ("v0.28.400", "v0.28.4")},
     Cni.OTHER: {},
 }
@@ -37,6 +41,8 @@ _CHARTS_BY_CNI: Final = {
 def list_bundled_charts(layout: Layout) -> list[HelmRelease]:
     """Return the charts that RKE2 installs. The runbook installs its network plugin itself."""
     cni_charts = {} if layout.has(Part.RUNBOOK_SITE) else _CHARTS_BY_CNI[layout.cni]
+    if "rke2-cilium" in cni_charts:
+        cni_charts = {"rke2-cilium": (f"{layout.cilium_version}00", layout.cilium_version)}
     return [
         HelmRelease(name, f"{name}-{version}", app_version)
         for name, (version, app_version) in (cni_charts | _DEFAULT_CHARTS).items()
@@ -47,17 +53,12 @@ def list_bundled_charts(layout: Layout) -> list[HelmRelease]:
 def list_installed_releases(layout: Layout, phase: Phase) -> list[HelmRelease]:
     """Return the Helm releases that exist at this phase."""
     releases = list_bundled_charts(layout) if phase.has_reached(Phase.B) else []
-    if layout.has(Part.RUNBOOK_SITE) and phase.has_reached(Phase.E):
+    if layout.has(Part.RUNBOOK_SITE) and layout.cni is Cni.CILIUM and phase.has_reached(Phase.E):
         releases.append(HelmRelease("cilium", f"cilium-{CILIUM_VERSION}", CILIUM_VERSION))
     if layout.has(Part.CEPH) and phase.has_reached(Phase.F):
         chart = f"ceph-csi-rbd-{CEPH_CSI_VERSION}"
         releases.append(HelmRelease("ceph-csi-rbd", chart, CEPH_CSI_VERSION))
     return releases
-
-
-def get_cilium_version(layout: Layout) -> str:
-    """Return the version of the runbook's Cilium, or of the one that RKE2 bundles."""
-    return CILIUM_VERSION if layout.has(Part.RUNBOOK_SITE) else _BUNDLED_CILIUM_VERSION
 
 
 def is_bootstrap_chart(name: str) -> bool:

@@ -8,6 +8,7 @@ from rke2_acceptance.lab.api import builders
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import cni
 from rke2_acceptance.lab.cluster.pod_security import ENFORCE_LABEL
+from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
 from rke2_acceptance.lab.components.cilium import cilium, custom_resources
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.components.pods import services
@@ -71,7 +72,7 @@ def _iterate_namespaces(layout: Layout, phase: Phase) -> Iterator[str]:
     if phase.has_reached(Phase.E) and layout.cni is Cni.CALICO:
         yield from ("calico-system", "tigera-operator")
     if phase.has_reached(Phase.G) and layout.has(Part.ARGOCD):
-        yield from ("argocd", "platform")
+        yield from (get_argocd_namespace(layout), "platform")
 
 
 def _register_nodes(world: World, servers: list[Host], agents: list[Host], first: datetime) -> None:

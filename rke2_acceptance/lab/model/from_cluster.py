@@ -10,6 +10,7 @@ from rke2_acceptance.inventory.access import Login, Rke2Paths
 from rke2_acceptance.inventory.cluster import Cluster, Node, Role, Vm
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.model.layout import (
+    BUNDLED_CILIUM_VERSION,
     MAX_NODES,
     RUNBOOK_OPERATIONS,
     Layout,
@@ -29,6 +30,9 @@ def build_layout(cluster: Cluster) -> Layout:
             f"but the lab simulates at most {MAX_NODES}"
         )
     layout = _LayoutBuilder(cluster).build()
+    if not cluster.has(Part.RUNBOOK_SITE):
+        version = cluster.versions.get("cilium", BUNDLED_CILIUM_VERSION).removeprefix("v")
+        layout = replace(layout, cilium_version=version, names=cluster.names, ceph=cluster.ceph)
     for name, count in Counter(machine.name for machine in layout.all_machines).items():
         if count > 1:
             raise ValueError(f"{cluster.source}: two machines in the lab would be named {name}")

@@ -8,7 +8,7 @@ from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 
 from rke2_acceptance.inventory.access import Endpoint, Rke2Paths
-from rke2_acceptance.inventory.cluster import Keepalived
+from rke2_acceptance.inventory.cluster import Ceph, Keepalived
 from rke2_acceptance.inventory.parts import Cni, Part
 
 MAX_NODES = 300
@@ -22,22 +22,10 @@ RUNBOOK_OPERATIONS = {
     "snapshots": "~/rke2-snapshots",
 }
 
-VIP = "10.72.0.20"
-VIP_PREFIX_LENGTH = 23
-NODE_LAN_CIDR = "10.72.0.0/23"
-LAN_BROADCAST = "10.72.1.255"
-POD_CIDR = "10.64.0.0/14"
-SERVICE_CIDR = "10.68.0.0/16"
-KUBERNETES_SERVICE_IP = "10.68.0.1"
-CLUSTER_DNS_IP = "10.68.0.10"
-CLUSTER_DOMAIN = "cluster.local"
-TLS_SAN = (VIP, "10.72.0.21", "10.72.0.22", "10.72.0.23")
-RKE2_VERSION = "v1.36.3+rke2r1"
 CEPH_CSI_VERSION = "3.17.1"
 ETCD_VERSION = "3.6.14"
 CILIUM_VERSION = "1.20.1"
-SSH_USER = "ubuntu"
-SSH_USER_HOME = f"/home/{SSH_USER}"
+BUNDLED_CILIUM_VERSION = "1.19.6"
 
 
 class MachineRole(StrEnum):
@@ -158,6 +146,9 @@ class Layout:
         server_taint: The key, value and effect of the taint that every server has, if any.
         keepalived: The settings of keepalived, or None if they are not the runbook's kind.
         operations: The named paths on the admin host, as an inventory states them.
+        cilium_version: The version of Cilium, provided that it is the network plugin.
+        names: The inventory's `names` table. A runbook site has the lab's own names instead.
+        ceph: The inventory's `ceph` table. A runbook site has the lab's own Ceph instead.
     """
 
     bastion: Machine | None
@@ -190,6 +181,9 @@ class Layout:
     )
     keepalived: Keepalived | None = RUNBOOK_KEEPALIVED
     operations: dict[str, str] = field(default_factory=RUNBOOK_OPERATIONS.copy, hash=False)
+    cilium_version: str = CILIUM_VERSION
+    names: dict[str, str] = field(default_factory=dict, hash=False)
+    ceph: Ceph | None = None
 
     def has(self, part: Part) -> bool:
         """Return whether the cluster has the part."""

@@ -302,7 +302,8 @@ class World:
 
     def is_on_ceph_network(self, address: str) -> bool:
         """Return whether the cluster has Ceph and the address is in its network."""
-        return self.layout.has(Part.CEPH) and ":" not in address and is_ceph_address(address)
+        is_monitor = address in self.ceph_lan.monitor_ports
+        return self.layout.has(Part.CEPH) and (is_monitor or is_ceph_address(address))
 
     def _connect_to_backend(self, port: int) -> ConnectionAttempt:
         """Pass a connection on to the first server that passes the load balancer's health check.

@@ -6,6 +6,7 @@ from datetime import timedelta
 from rke2_acceptance.lab.api.builders import format_timestamp
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
 from rke2_acceptance.lab.components.argocd import gitops
+from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
 from rke2_acceptance.lab.components.ceph.storage import create_pending_secret
 from rke2_acceptance.lab.components.cilium.cli.command import connect_to_object_store
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
@@ -66,10 +67,14 @@ async def argocd(call: Invocation) -> int:
     if subcommand == "version":
         call.print_lines(f"argocd-server: {state.server_version}+{_BUILD_COMMIT}")
         return 0
-    create_pending_secret(call.world, store, gitops.NAMESPACE, gitops.REPOSITORY_SECRET)
+    create_pending_secret(
+        call.world, store, get_argocd_namespace(call.world.layout), gitops.REPOSITORY_SECRET
+    )
     if options.get("-o") != "json":
         call.record_unsupported("argocd repo list as a table")
-    secrets = store.select("Secret", gitops.NAMESPACE, gitops.REPOSITORY_SECRET_LABELS)
+    secrets = store.select(
+        "Secret", get_argocd_namespace(call.world.layout), gitops.REPOSITORY_SECRET_LABELS
+    )
     rows = [
         _build_repository_row(call, secret, hard_refresh=options.get("--refresh") == "hard")
         for secret in secrets
@@ -97,7 +102,9 @@ def _build_repository_row(
     """Return the entry that `argocd repo list` prints for a repository Secret."""
     state = call.world.gitops
     status, message = state.connection_state
-    if not _has_running_pod(call.world.objects, gitops.NAMESPACE, _REPO_SERVER_LABELS):
+    if not _has_running_pod(
+        call.world.objects, get_argocd_namespace(call.world.layout), _REPO_SERVER_LABELS
+    ):
         status, message = "Failed", _REPO_SERVER_DOWN_ERROR
     attempted_at = gitops.get_pod_time(call.world, "argocd-server-")
     if state.connection_cached or not hard_refresh:

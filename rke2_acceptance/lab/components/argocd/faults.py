@@ -6,7 +6,7 @@ from rke2_acceptance.lab.api.builders import format_timestamp
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.manifest import ARGOCD_MANIFEST_PATH
 from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
-from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR
+from rke2_acceptance.lab.components.preconditions.bastion import get_checkout_dir
 from rke2_acceptance.lab.faults.registry import FaultError, fault
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
@@ -95,7 +95,7 @@ def inject_gitops_manifest(world: World, how: str = "changed") -> None:
     """Remove the pinned manifest, or make it differ from the reviewed one."""
     if how not in _MANIFEST_VARIANTS:
         raise FaultError(f"`how` is one of {', '.join(_MANIFEST_VARIANTS)}, not `{how}`")
-    files, path = world.bastion.files, f"{CHECKOUT_DIR}/{ARGOCD_MANIFEST_PATH}"
+    files, path = world.bastion.files, f"{get_checkout_dir(world)}/{ARGOCD_MANIFEST_PATH}"
     if not files.exists(path):
         return
     if how == "absent":

@@ -15,7 +15,8 @@ from rke2_acceptance.lab.components.argocd.manifest import (
     build_argocd_manifest,
     get_manifest_sha256,
 )
-from rke2_acceptance.lab.components.preconditions.bastion import CHECKOUT_DIR
+from rke2_acceptance.lab.components.argocd.state import NAMESPACE, get_argocd_namespace
+from rke2_acceptance.lab.components.preconditions.bastion import get_checkout_dir
 from rke2_acceptance.lab.components.preconditions.checkouts import build_infrastructure_history
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
 from rke2_acceptance.lab.model.phase import Phase
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.lab.model.world import World
 
-NAMESPACE: Final = "argocd"
 ROOT_APPLICATION: Final = "root"
 TARGET_NAMESPACE: Final = "platform"
 REPOSITORY_SECRET_LABELS: Final = {"argocd.argoproj.io/secret-type": "repository"}
@@ -85,27 +85,33 @@ def set_up_argocd(world: World) -> None:
     if world.layout.has(Part.RUNBOOK_SITE) and world.phase.has_reached(Phase.E):
         # The checkout is cloned in phase E and already contains the manifest.
         world.bastion.files.add_file(
-            f"{CHECKOUT_DIR}/{ARGOCD_MANIFEST_PATH}",
+            f"{get_checkout_dir(world)}/{ARGOCD_MANIFEST_PATH}",
             build_argocd_manifest().encode(),
             owner=world.bastion.machine.user,
         )
     if not world.phase.has_reached(Phase.G):
         return
     world.bastion.files.add_binary("/usr/local/bin/argocd", "argocd")
-    store = world.objects
+    store, namespace = world.objects, get_argocd_namespace(world.layout)
     store.put(
-        build_secret(world, NAMESPACE, ADMIN_SECRET, {"password": "bGFiLW9ubHktbm8tcGFzc3dvcmQ="})
+        build_secret(world, namespace, ADMIN_SECRET, {"password": "bGFiLW9ubHktbm8tcGFzc3dvcmQ="})
     )
     login = {
         "username": encode_base64("box-daxter"),
         "password": encode_base64("lab-only-no-token-at-all"),
     }
     data = {"type": encode_base64("git"), "url": encode_base64(REPOSITORY_URL), **login}
-    credential = build_secret(world, NAMESPACE, REPOSITORY_SECRET, data)
+    credential = build_secret(world, namespace, REPOSITORY_SECRET, data)
     credential["metadata"]["labels"] = dict(REPOSITORY_SECRET_LABELS)
-    world.storage.pending_secrets[NAMESPACE, REPOSITORY_SECRET] = credential
+    world.storage.pending_secrets[namespace, REPOSITORY_SECRET] = credential
     store.put(_build_application(world))
     store.read_hooks["Application"] = partial(_refresh_application_status, world)
+
+
+def _get_root_key(world: World) -> tuple[str, str, str]:
+    """Return the kind, namespace and name of the root Application."""
+    name = world.layout.names.get("argocd_application", ROOT_APPLICATION)
+    return "Application", get_argocd_namespace(world.layout), name
 
 
 def add_tracked_configmap(world: World) -> None:
@@ -131,7 +137,7 @@ def add_tracked_configmap(world: World) -> None:
 
 def _build_resource_statuses(world: World, status: str) -> list[KubeObject]:
     """Return the Application's resources, with this status for the tracked ConfigMap."""
-    application = world.objects.peek("Application", NAMESPACE, ROOT_APPLICATION) or {}
+    application = world.objects.peek(*_get_root_key(world)) or {}
     rows = application.get("status", {}).get("resources", [])
     return [
         row | {"status": status} if _CONFIGMAP_RESOURCE.items() <= row.items() else row
@@ -220,8 +226,8 @@ def set_status(world: World, **status: object) -> None:
 
 def _patch_application(world: World, patch: KubeObject) -> None:
     """Merge the patch into Argo CD's root Application, if that exists."""
-    if world.objects.peek("Application", NAMESPACE, ROOT_APPLICATION) is not None:
-        world.objects.merge("Application", NAMESPACE, ROOT_APPLICATION, patch)
+    if world.objects.peek(*_get_root_key(world)) is not None:
+        world.objects.merge(*_get_root_key(world), patch)
         world.timeline.notify_watchers()
 
 
@@ -230,10 +236,10 @@ def _refresh_application_status(world: World, application: KubeObject) -> None:
 
     A running controller reconciles continuously, against the current spec.
     """
-    pod = world.objects.peek("Pod", NAMESPACE, _CONTROLLER_POD)
+    pod = world.objects.peek("Pod", get_argocd_namespace(world.layout), _CONTROLLER_POD)
     is_running = pod is not None and pod["status"].get("phase") == "Running"
     if (
-        application["metadata"]["name"] == ROOT_APPLICATION
+        application["metadata"]["name"] == _get_root_key(world)[2]
         and "status" in application
         and world.gitops.reconciles
         and is_running
@@ -251,7 +257,7 @@ def get_pod_time(world: World, name_prefix: str) -> datetime:
 
     The timestamps that the pod writes come from that clock.
     """
-    for pod in world.objects.iterate("Pod", NAMESPACE):
+    for pod in world.objects.iterate("Pod", get_argocd_namespace(world.layout)):
         if pod["metadata"]["name"].startswith(name_prefix):
             return world.now(world.hosts.get(pod["spec"].get("nodeName", "")))
     return world.now()
@@ -260,16 +266,14 @@ def get_pod_time(world: World, name_prefix: str) -> datetime:
 def _build_application(world: World) -> KubeObject:
     """Build the initial Kubernetes object for Argo CD's root Application."""
     created_at, uid = world.seed.created_at, world.seed.derive_uuid("application", ROOT_APPLICATION)
-    revision = {"revision": build_infrastructure_history().commits[-1]}
+    revision = {"revision": build_infrastructure_history(world.layout).commits[-1]}
     first = {
         "deployedAt": format_timestamp(created_at),
         "id": 0,
         "initiatedBy": {"automated": True},
     }
     automated = {"prune": True, "selfHeal": True}
-    return build_object(
-        "Application", NAMESPACE, ROOT_APPLICATION, created_at, uid, generation=1
-    ) | {
+    return build_object(*_get_root_key(world), created_at, uid, generation=1) | {
         "spec": {
             "destination": {
                 "namespace": TARGET_NAMESPACE,
@@ -280,7 +284,7 @@ def _build_application(world: World) -> KubeObject:
             "syncPolicy": {"automated": automated, "syncOptions": ["CreateNamespace=true"]},
         },
         "status": {
-            "controllerNamespace": NAMESPACE,
+            "controllerNamespace": get_argocd_namespace(world.layout),
             "health": {"status": "Healthy"},
             "history": [first | revision],
             "operationState": _build_operation_state(world, is_self_heal=False),
@@ -293,7 +297,10 @@ def _build_application(world: World) -> KubeObject:
 
 def _build_operation_state(world: World, *, is_self_heal: bool) -> KubeObject:
     """Return the `operationState` of a successful self-heal, or of the initial sync."""
-    now, revision = get_pod_time(world, _CONTROLLER_POD), build_infrastructure_history().commits[-1]
+    now, revision = (
+        get_pod_time(world, _CONTROLLER_POD),
+        build_infrastructure_history(world.layout).commits[-1],
+    )
     now -= timedelta(minutes=0 if is_self_heal else 5)
     sync: KubeObject = {"prune": True, "revision": revision}
     result: KubeObject = {"revision": revision, "source": dict(_APPLICATION_SOURCE)}

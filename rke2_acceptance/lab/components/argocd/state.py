@@ -4,8 +4,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.model.layout import Layout
 
 ARGOCD_VERSION: Final = "v3.4.8"
+NAMESPACE: Final = "argocd"
+
+
+def get_argocd_namespace(layout: Layout) -> str:
+    """Return the namespace in which Argo CD runs."""
+    return layout.names.get("argocd_namespace", NAMESPACE)
 
 
 @dataclass(slots=True)

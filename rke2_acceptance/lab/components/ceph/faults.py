@@ -163,7 +163,7 @@ def inject_ceph_monitor_down(world: World, monitor: str = ceph_lan.MONITOR_ADDRE
 @fault("tofu-plan-missing", "there is no saved plan on ops01")
 def inject_tofu_plan_missing(world: World) -> None:
     """Remove the saved plan, as if `tofu plan` had been run without -out."""
-    world.bastion.files.remove(tofu_plan.PLAN_PATH)
+    world.bastion.files.remove(tofu_plan.get_plan_path(world))
 
 
 @fault(
@@ -173,7 +173,7 @@ def inject_tofu_plan_variant(world: World, how: str) -> None:
     """Replace the saved plan with one made from other variables or another state."""
     require_choice("how", how, tofu_plan.PLAN_VARIANTS)
     world.bastion.files.add_file(
-        tofu_plan.PLAN_PATH,
+        tofu_plan.get_plan_path(world),
         tofu_plan.build_plan_file(world, how),
         0o600,
         world.bastion.machine.user,

@@ -114,11 +114,11 @@ def list_routes(world: World, host: Host) -> list[dict[str, object]]:
     """Return the host's main routing table as `ip -j -4 route` lists it."""
     lan, link = world.ceph_lan, {"protocol": "kernel", "scope": "link"}
     host_address, router = host.machine.address, get_router_address(world, host)
-    subnet = world.layout.get_subnet(host_address)
-    via, device = ("203.0.113.1", WAN_INTERFACE) if is_gateway(host) else (router, "eth0")
+    subnet, interface = world.layout.get_subnet(host_address), world.layout.interface
+    via, device = ("203.0.113.1", WAN_INTERFACE) if is_gateway(host) else (router, interface)
     rows: list[dict[str, object]] = [
         {"dst": "default", "gateway": via, "dev": device, "protocol": "static", "flags": []},
-        {"dst": str(subnet), "dev": "eth0", **link, "prefsrc": host_address, "flags": []},
+        {"dst": str(subnet), "dev": interface, **link, "prefsrc": host_address, "flags": []},
     ]
     if is_gateway(host) and lan.has_interface:
         down = [] if lan.has_link else ["linkdown"]

@@ -63,6 +63,8 @@ def set_up_storage(world: World) -> None:
     world.ceph_lan.node_network = world.layout.node_lan or world.ceph_lan.node_network
     if not (world.layout.has(Part.CEPH) and world.phase.has_reached(Phase.F)):
         return
+    if ceph := world.layout.ceph:
+        world.ceph_lan.monitor_ports = {str(monitor): set(ceph.ports) for monitor in ceph.monitors}
     # This image belongs to another claim. Checks must look only for their own image.
     world.storage.images = ["csi-vol-0b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9"]
     world.bastion.files.add_binary("/usr/bin/rbd", "rbd")
@@ -109,7 +111,9 @@ def encode_secret_for_etcd(world: World, secret: KubeObject) -> bytes:
 
 def _build_storage_class(world: World) -> KubeObject:
     """Build the Kubernetes StorageClass object for Ceph RBD volumes."""
-    parameters = {"clusterID": CEPH_FSID, "pool": CEPH_POOL, "imageFeatures": "layering"}
+    ceph = world.layout.ceph
+    name, pool = (ceph.storage_class, ceph.pool) if ceph else (STORAGE_CLASS, CEPH_POOL)
+    parameters = {"clusterID": CEPH_FSID, "pool": pool, "imageFeatures": "layering"}
     for step in ("provisioner", "controller-expand", "node-stage"):
         key = f"csi.storage.k8s.io/{step}-secret"
         parameters |= {f"{key}-name": CSI_SECRET[1], f"{key}-namespace": CSI_SECRET[0]}
@@ -118,9 +122,7 @@ def _build_storage_class(world: World) -> KubeObject:
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
         "metadata": build_metadata(
-            STORAGE_CLASS,
-            world.seed.derive_uuid("storageclass", STORAGE_CLASS),
-            world.seed.created_at,
+            name, world.seed.derive_uuid("storageclass", name), world.seed.created_at
         ),
         "parameters": parameters,
         "provisioner": CSI_DRIVER,

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.components.ceph.network import GATEWAY_CEPH_ADDRESS
 from rke2_acceptance.lab.components.program_helpers import format_compact_json
-from rke2_acceptance.lab.model import layout
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import KubeObject
@@ -15,9 +14,6 @@ if TYPE_CHECKING:
 
 WORKING_DIR = "~/wetopi-infrastructure/tofu/proxmox/environments/prod"
 PLAN_FILE_NAME = "ceph-leg.tfplan"
-PLAN_PATH = (
-    f"{layout.SSH_USER_HOME}/wetopi-infrastructure/tofu/proxmox/environments/prod/{PLAN_FILE_NAME}"
-)
 GATEWAY_NAME = "wetopi-natgw01"
 GATEWAY_RESOURCE = f'module.vm["{GATEWAY_NAME}"].proxmox_virtual_environment_vm.this'
 INVENTORY_VALUES = {
@@ -48,6 +44,11 @@ PLAN_VARIANTS = (
     "replaces",
     "two-nics",
 )
+
+
+def get_plan_path(world: World) -> str:
+    """Return the absolute path of the saved plan on the bastion."""
+    return f"{world.bastion.machine.home}{WORKING_DIR.removeprefix('~')}/{PLAN_FILE_NAME}"
 
 
 def extract_plan_json(content: bytes) -> bytes | None:
@@ -183,4 +184,8 @@ def build_plan_file(world: World, variant: str = "") -> bytes:
 
     `variant` is empty for the expected plan, or one of `PLAN_VARIANTS`.
     """
-    return _ZIP_MAGIC + format_compact_json(build_plan_document(world, variant)).encode() + b"\n"
+    text = format_compact_json(build_plan_document(world, variant))
+    if gateway := world.layout.gateway:
+        # The resource's address stays, because the lab's inventory names it.
+        text = text.replace(f'"{GATEWAY_NAME}"', f'"{gateway.name}"')
+    return _ZIP_MAGIC + text.encode() + b"\n"

@@ -19,7 +19,6 @@ from rke2_acceptance.lab.components.cilium.custom_resources import (
 )
 from rke2_acceptance.lab.components.cilium.flows import FLOW_BUFFER_CAPACITY, FlowEvent
 from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
@@ -109,7 +108,7 @@ def _print_status(call: Invocation, server: str, *, as_json: bool) -> None:
         status: KubeObject = {key: str(int(number)) for key, number in counters.items() if number}
         status |= {"num_connected_nodes": len(connected), "num_unavailable_nodes": len(missing)}
         status |= {"unavailable_nodes": missing} if missing else {}
-        status |= {"version": f"hubble-relay v{layout.CILIUM_VERSION}+gb9b8ea0"}
+        status |= {"version": f"hubble-relay v{call.world.layout.cilium_version}+gb9b8ea0"}
         status |= {"flows_rate": rate} if rate else {}
         call.print_lines(format_compact_json(status))
         return

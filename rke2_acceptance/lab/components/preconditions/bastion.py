@@ -16,9 +16,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
 
 
-CHECKOUT_DIR = "/home/ubuntu/wetopi-infrastructure"
-
-
 def get_checkout_dir(world: World) -> str:
     """Return the directory of the infrastructure checkout on the bastion."""
     return f"{world.bastion.machine.home}/wetopi-infrastructure"
@@ -59,7 +56,9 @@ def provision_checkout(world: World) -> None:
     )
     world.operations.repositories[world.bastion.name, checkout] = clone
     if world.phase.has_reached(Phase.F) and world.layout.has(Part.CEPH):
-        files.add_file(tofu_plan.PLAN_PATH, tofu_plan.build_plan_file(world), 0o600, user)
+        files.add_file(
+            tofu_plan.get_plan_path(world), tofu_plan.build_plan_file(world), 0o600, user
+        )
     world.operations.releases = list_installed_releases(world.layout, world.phase)
 
 

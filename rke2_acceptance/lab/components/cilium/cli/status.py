@@ -18,7 +18,6 @@ from rke2_acceptance.lab.components.cilium.cli.command import connect_to_object_
 from rke2_acceptance.lab.components.cilium.custom_resources import is_on_pod_network
 from rke2_acceptance.lab.components.pods.in_container import find_pod_host
 from rke2_acceptance.lab.components.program_helpers import parse_go_flags
-from rke2_acceptance.lab.model import layout
 from rke2_acceptance.lab.tools.clocks import parse_time_interval
 
 if TYPE_CHECKING:
@@ -174,7 +173,7 @@ class _CiliumStatus:
         agent_status = self.agent_statuses[name] = {
             "cilium": {
                 "state": "Ok",
-                "msg": f"{layout.CILIUM_VERSION} (v{layout.CILIUM_VERSION}-5c4bd2f1)",
+                "msg": f"{world.layout.cilium_version} (v{world.layout.cilium_version}-5c4bd2f1)",
             },
             "cluster": {"ciliumHealth": {"state": "Ok"}, "self": f"default/{host.name}"},
             "controllers": [],

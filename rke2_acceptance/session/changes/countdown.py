@@ -17,6 +17,7 @@ from rke2_acceptance.queries.requests import (
     format_kube_request,
 )
 from rke2_acceptance.session.outcomes import RunInterruptedError
+from rke2_acceptance.transport.adaptation import adapt_command
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -66,16 +67,19 @@ def format_announcement(
     for section in plan:
         if section.gate and section.gate.id in authorization.scope:
             yield f"{section.key}  {section.gate.title}"
-            yield from (f"  {render_placeholders(line)}" for line in _summarize_changes(section))
+            yield from (
+                f"  {render_placeholders(line)}" for line in _summarize_changes(section, cluster)
+            )
     yield f"{COMMAND.gates} --plan with the same selection shows every command."
 
 
-def _summarize_changes(section: PlanSection) -> Iterator[str]:
+def _summarize_changes(section: PlanSection, cluster: Cluster) -> Iterator[str]:
     """Yield lines for a gate's changes, its expected outages and its undo."""
     for change in section.changes:
         for host, command in _list_host_commands([change]):
             if not _UNDO_TIMER_PATTERN.search(command):
-                yield f"{change.change}, {host}: {_shorten_command(command)}"
+                text = adapt_command(cluster, host, _shorten_command(command))
+                yield f"{change.change}, {host}: {text}"
     notes = (entry for entry in section.entries if isinstance(entry, PlanNote))
     yield from (f"expected: {note.text}" for note in notes if note.outage)
     yield from _describe_undo(section)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.samples import SampleFile
 from rke2_acceptance.components.restore.snapshot.shared_state import RestoreState
+from rke2_acceptance.drills.advice import adapt_log_fields
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
 from rke2_acceptance.drills.availability.sampler import Sampler
@@ -67,7 +68,7 @@ class DrillManager:
 
     @property
     def locks(self) -> DrillLocks:
-        """Return the lock, the STOP file and the latch on the bastion."""
+        """Return the lock, the STOP file and the latch on the admin host."""
         if self._locks is None:
             run = self.run
             owner = {
@@ -162,7 +163,9 @@ class DrillManager:
         run = self.run
 
         def log(title: str, /, **fields: Any) -> bool:
-            if written := run.log_step(title, gate=gate_id, **fields):
+            if written := run.log_step(
+                title, gate=gate_id, **adapt_log_fields(run.cluster, fields)
+            ):
                 progress.show_step(fields)
             return written
 
@@ -184,6 +187,7 @@ class DrillManager:
             record_deviation=record_deviation,
             add_note=run.notes.append,
             checks=DRILL_HEALTH_CHECKS,
+            list_hosts_behind=run.client.bastion.list_hosts_behind,
             show_line=lambda line: progress.show_step(build_display_fields(line)),
         )
         progress = self.progress = DrillProgress(run.live, lambda: context.interrupt_message)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.components.argocd.drift_edit import EDIT_STEP, ConfigMapEdit
 from rke2_acceptance.components.workers.cordon import check_node_schedulable
 from rke2_acceptance.components.workers.drain_drill import build_uncordon_step, build_uncordon_undo
+from rke2_acceptance.drills.advice import adapt_log_fields
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks
@@ -128,7 +129,9 @@ def create_undo_context(run: RunState, drill: UnfinishedDrill) -> DrillContext:
         clear_cache=run.client.clear_cache,
         locks=DrillLocks(run.cluster, run.client, {}),
         authorization=authorization,
-        log=partial(run.log_step, of=drill.run),
+        log=lambda title, /, **fields: run.log_step(
+            title, of=drill.run, **adapt_log_fields(run.cluster, fields)
+        ),
         get_pending_signal=lambda: None,
         show_progress=run.live.show_progress,
         record_deviation=lambda _why: None,

@@ -17,6 +17,7 @@ from rke2_acceptance.components.nodes.readiness import check_nodes_ready
 from rke2_acceptance.components.restore.seal import format_manual_unseal_hint
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
 from rke2_acceptance.components.workers.cordon import check_node_schedulable
+from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import (
     format_cause_lines,
@@ -146,7 +147,7 @@ def _report_cluster(
     )
     # The findings' usual hints would be wrong in the middle of a restore.
     restoring = any(drill.installed_start_guard or drill.is_frozen for drill in drills)
-    advice = [] if restoring else [problem.hint for problem in problems]
+    advice = [] if restoring else [adapt_advice(run.cluster, problem.hint) for problem in problems]
     details = (
         format_cause_lines(observation)
         if isinstance(observation, _LeftoverFinding)
@@ -200,7 +201,8 @@ def _suggest_next_steps(drill: UnfinishedDrill, cluster: Cluster) -> Iterator[st
         yield f"call the lead, who decides on the runbook's recovery options ({drill.gate})"
     elif worker and drill.started_drain:
         yield Fix(f"uncordon {worker.name}, unless another operator has cordoned it since")
-        yield Fix(f"on {cluster.first_control_plane.name}: `{KUBECTL} uncordon {worker.name}`")
+        command = f"on {cluster.api_servers[0].name}: `{KUBECTL} uncordon {worker.name}`"
+        yield adapt_advice(cluster, Fix(command))
     elif drill.changed_api_objects:
         yield from _suggest_secret_check(drill)
     elif drill.installed_start_guard:

@@ -1,0 +1,34 @@
+"""Adapts the commands in advice and in the log to the node on which they run."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.queries.findings import Diagnose, Fix
+from rke2_acceptance.transport.adaptation import adapt_command
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+
+_COMMAND_ON_HOST = re.compile(r"(?P<prefix>\b[Oo]n (?P<host>[\w.-]+): )(?P<command>.*)")
+
+
+def adapt_advice(cluster: Cluster, advice: str) -> str:
+    """Return the advice with each `on NODE: COMMAND` as it must be typed on that node."""
+    names = {node.name for node in cluster.nodes}
+
+    def adapt(match: re.Match[str]) -> str:
+        if match["host"] not in names:
+            return match[0]
+        return match["prefix"] + adapt_command(cluster, match["host"], match["command"])
+
+    adapted = _COMMAND_ON_HOST.sub(adapt, advice)
+    return type(advice)(adapted) if isinstance(advice, Diagnose | Fix) else adapted
+
+
+def adapt_log_fields(cluster: Cluster, fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of a step with its command as the host receives it."""
+    if "command" in fields and any(node.name == fields.get("host") for node in cluster.nodes):
+        return fields | {"command": adapt_command(cluster, fields["host"], fields["command"])}
+    return fields

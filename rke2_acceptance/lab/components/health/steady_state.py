@@ -28,9 +28,10 @@ def set_up_steady_state(world: World) -> None:
             host.files.add_directory(directory)
     _add_scheduled_snapshots(world)
     _add_leader_leases(world)
-    if world.layout.has(Part.METRICS_SERVER):
+    aggregated = ["v1beta1.metrics.k8s.io"] if world.layout.has(Part.METRICS_SERVER) else []
+    for name in ("v1.", "v1.apps", *aggregated):
         status = {"conditions": [{"type": "Available", "status": "True"}]}
-        _put_object(world, "APIService", "v1beta1.metrics.k8s.io", status=status)
+        _put_object(world, "APIService", name, status=status)
     if world.layout.cni is Cni.CILIUM:
         _put_object(world, "CiliumIdentity", "4711")
     if world.phase.has_reached(Phase.G):

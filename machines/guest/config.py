@@ -26,6 +26,7 @@ class Config:
     node_name: str
     node_ip: str
     node_labels: tuple[tuple[str, str], ...] = ()
+    arguments: tuple[str, ...] = ()
 
     @property
     def api_service(self) -> str:
@@ -56,7 +57,18 @@ def load_config(path: Path) -> Config:
         node_name=socket.gethostname(),
         node_ip=get_primary_address("eth0"),
         node_labels=tuple(_parse_label(text) for text in values.get("node-label", ())),
+        arguments=_list_arguments(values),
     )
+
+
+def _list_arguments(values: dict[str, object]) -> tuple[str, ...]:
+    """Return the settings as command-line flags, with tokens masked as RKE2 masks them."""
+    arguments: list[str] = []
+    for key, value in values.items():
+        for item in value if isinstance(value, list) else [value]:
+            text = str(item).lower() if isinstance(item, bool) else str(item)
+            arguments += [f"--{key}", "********" if key.endswith("token") else text]
+    return tuple(arguments)
 
 
 def _parse_label(text: object) -> tuple[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import http.client
+import json
 import platform
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -40,6 +41,7 @@ class Node:
             ApiError, OSError, http.client.HTTPException: The API request failed.
         """
         name = self._config.node_name
+        role = "server" if "node-role.kubernetes.io/control-plane" in labels else "agent"
         metadata: Json = {
             "name": name,
             "labels": {
@@ -55,6 +57,7 @@ class Node:
             "annotations": {
                 "rke2.io/hostname": name,
                 "rke2.io/internal-ip": self._config.node_ip,
+                "rke2.io/node-args": json.dumps([role, *self._config.arguments]),
                 **annotations,
             },
         }

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 from functools import partial
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME
@@ -29,6 +30,19 @@ def takes_value(argument: str) -> bool:
 def may_take_value(argument: str) -> bool:
     """Return whether the argument is an option without a value that is not known to be a flag."""
     return argument.startswith("-") and "=" not in argument and argument not in _FLAGS
+
+
+def split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
+    """Return the positional arguments, and the options with their values.
+
+    A word after an option that is not known to be a flag is taken for that option's value.
+    """
+    positional: list[str] = []
+    options: list[str] = []
+    for previous, argument in pairwise(["", *arguments]):
+        is_value = may_take_value(previous)
+        (options if is_value or argument.startswith("-") else positional).append(argument)
+    return positional, options
 
 
 def print_help(

@@ -22,6 +22,7 @@ Check a running cluster without changing it. CHECK is the id or the name of a ch
 PATH holds custom checks that are marked `health`. pytest's options, such as -v, work too.
 Exit status: 0 healthy; 1 a check failed or could not run; 2 interrupted or past the deadline;
 3 the log cannot be written; 4 the run was refused."""
+_TARGET_OPTIONS: Final = ("--ssh", "--ssh-config", "--forget", "--inventory", "--lab", "--reports")
 _PRINTED_FILES: Final = {"--print-schema": "schema.json", "--print-alert-rules": "alerts.yaml"}
 _PRINT_OPTIONS: Final = {
     "--print-schema": {"action": "store_true", "help": "print the JSON Schema"},
@@ -66,5 +67,5 @@ def _print_help() -> int:
     cells = [f"{check.id:<4}{check.name:<27}" for check in CHECKS]
     rows = (cells[start : start + 3] for start in range(0, len(cells), 3))
     epilog = "\n".join(["checks:", *(f"  {''.join(row).rstrip()}" for row in rows)])
-    options = select_options("--inventory", "--lab", "--reports", *HEALTH_OPTIONS) | _PRINT_OPTIONS
+    options = select_options(*_TARGET_OPTIONS, *HEALTH_OPTIONS) | _PRINT_OPTIONS
     return print_help("health [OPTIONS] [CHECK…] [PATH…]", _DESCRIPTION, options, epilog)

@@ -7,10 +7,9 @@ from __future__ import annotations
 
 import argparse
 import os
-from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.cli.arguments import may_take_value, print_help, select_options
+from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
 from rke2_acceptance.cli.selectors import find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError, quote, wants_help
 from rke2_acceptance.gates import GATES, STEPS
@@ -35,7 +34,7 @@ _PLAN_HELP: Final = f"""\
 Print every command that `run` would send, and to which host. Nothing is contacted.
 {_SELECTION_HELP}"""
 _PING_HELP: Final = """\
-Log in to the bastion and to every node, and say why a host is unreachable.
+Log in to every host of the cluster, and say why a host is unreachable.
 No gate runs and nothing is recorded. Exit status: 0 if every host is reachable."""
 _ADOPT_HELP: Final = """\
 Start the apply log of a cluster that is already running. Gates that only read are run now.
@@ -67,8 +66,8 @@ def plan(arguments: list[str]) -> int:
 def ping(arguments: list[str]) -> int:
     """Test the connection to every host, and return the exit status."""
     if wants_help(arguments):
-        return _print_help("ping", _PING_HELP)
-    if positional := _split_positional(arguments)[0]:
+        return _print_help("ping", _PING_HELP, "--ssh", "--ssh-config")
+    if positional := split_positional(arguments)[0]:
         raise UsageError(
             f"ping tests every host and takes only options, not {quote(positional[0])}"
         )
@@ -89,7 +88,7 @@ def translate_selection(arguments: list[str]) -> list[str]:
     Raises:
         UsageError: A word is no phase, gate or path, or phases are given together with `-m`.
     """
-    positional, options = _split_positional(arguments)
+    positional, options = split_positional(arguments)
     phases: list[Step] = []
     gate_ids: list[str] = []
     paths: list[str] = []
@@ -122,7 +121,7 @@ def translate_adoption(arguments: list[str]) -> list[str]:
         given, remaining = parser.parse_known_args(arguments)
     except argparse.ArgumentError as error:
         raise UsageError(str(error)) from None
-    positional, options = _split_positional(remaining)
+    positional, options = split_positional(remaining)
     adoptions = [word for word in positional if "=" in word]
     phases = ",".join(word for word in positional if "=" not in word)
     if phases or not adoptions or any(vars(given).values()):
@@ -139,19 +138,6 @@ def translate_adoption(arguments: list[str]) -> list[str]:
             else f"{phases}={given.by}: {given.record}"
         )
     return [*(f"--adopt={adoption}" for adoption in adoptions), *options]
-
-
-def _split_positional(arguments: list[str]) -> tuple[list[str], list[str]]:
-    """Return the positional arguments, and the options with their values.
-
-    A word after an option that is not known to be a flag is taken for that option's value.
-    """
-    positional: list[str] = []
-    options: list[str] = []
-    for previous, argument in pairwise(["", *arguments]):
-        is_value = may_take_value(previous)
-        (options if is_value or argument.startswith("-") else positional).append(argument)
-    return positional, options
 
 
 def _require_path(word: str) -> str:

@@ -33,6 +33,7 @@ class Subcommand(NamedTuple):
 
 SUBCOMMANDS: Final = {
     "health": Subcommand("cli.health:main", "check a running cluster without changing it"),
+    "init": Subcommand("cli.init:main", "discover a running cluster and write its inventory"),
     "run": Subcommand("cli.runbook:run", "run gates of the bring-up runbook, or custom checks"),
     "plan": Subcommand("cli.runbook:plan", "print the commands that `run` would send; send none"),
     "ping": Subcommand("cli.runbook:ping", "test the SSH connection to every host"),
@@ -46,7 +47,8 @@ SUBCOMMANDS: Final = {
 _LOG_COMMANDS: Final = ("show", "dod", "verify", "render")
 _EXAMPLES: Final = (
     ("health --lab", "try it on the simulated cluster"),
-    ("health --inventory=cluster.yaml", "check a real cluster"),
+    ("health --ssh my-server", "check a real cluster"),
+    ("init --ssh my-server", "write its inventory to cluster.yaml"),
     ("run 0 --inventory=cluster.yaml", "run the gates of phase 0"),
     ("plan C.5 --inventory=cluster.yaml", "see what a drill would do"),
     ("explain etcd-quota", "see what a check means"),
@@ -82,7 +84,7 @@ def format_overview() -> str:
                 "Without a command, the arguments go to pytest, as in `-m gate_c`; see `pytest "
                 "--help`."
             ),
-            f"An inventory to start from: {SUITE_DIR / 'inventories' / 'wetopi.yaml'}",
+            f"Example inventories: {SUITE_DIR / 'inventories'}",
         ]
     )
 

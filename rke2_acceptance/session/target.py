@@ -32,15 +32,21 @@ _LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
 
 def load_cluster(config: pytest.Config) -> Cluster | None:
-    """Return the cluster from the chosen inventory, which is read once, or None without one."""
+    """Return the cluster, which is read or discovered once, or None if none was named."""
+    if CLUSTER not in config.stash and config.option.ssh and not invocation.is_listing_only(config):
+        from rke2_acceptance.session import discovering
+
+        config.stash[CLUSTER] = discovering.discover(config)
+        config.stash[INVENTORY_SOURCE] = f"discovered through {config.option.ssh}"
+        config.pluginmanager.register(discovering)
     if CLUSTER not in config.stash and (chosen := invocation.find_inventory(config)):
         from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 
         path, source = chosen
         with convert_to_usage_error(InventoryError):
             cluster = load_inventory(path)
-        if ssh_config := getattr(config.option, "ssh_config", None):
-            cluster = replace(cluster, ssh_config=Path(ssh_config).expanduser().absolute())
+        if ssh_config := invocation.get_ssh_config(config):
+            cluster = replace(cluster, ssh_config=ssh_config)
         config.stash[CLUSTER] = cluster
         config.stash[INVENTORY_SOURCE] = f"{path} (from {source})"
     return config.stash.get(CLUSTER, None)

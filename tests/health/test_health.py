@@ -13,6 +13,7 @@ from rke2_acceptance.health.checks import (
     encryption,
     etcd,
     etcd_performance,
+    inventory,
     jobs,
     keepalived,
     kernel,
@@ -257,6 +258,12 @@ def test_api_servers(health: HealthContext) -> None:
 def test_namespaces(health: HealthContext) -> None:
     """No namespace is stuck in Terminating."""
     health.require(capacity.check_namespaces(health))
+
+
+@check("H37")
+def test_inventory(health: HealthContext) -> None:
+    """The cluster is what its inventory says, or what an earlier discovery found."""
+    health.require(inventory.check_inventory(health))
 
 
 @check("H40")

@@ -117,6 +117,12 @@ CHECKS: Final = (
         "down not-ready errors terminated client-errors aggregated vip",
     ),
     Check("H36", "namespaces", "capacity", "terminating"),
+    Check(
+        "H37",
+        "inventory",
+        "inventory",
+        "node-added node-gone role address cni network profile part-added part-gone",
+    ),
     Check("H40", "kernel-tables", "kernel", "pids file-descriptors conntrack"),
     Check(
         "H41",

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import os
+import shlex
 from pathlib import Path
 from typing import Final
 
 import pytest
 
-from rke2_acceptance.inventory.installation import SUITE_DIR, find_project_root
+from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR, find_project_root
 
 DEFAULT_INVENTORY: Final = Path("inventories/default.yaml")
 NO_INVENTORY_MESSAGE: Final = (
     f"no target: name the cluster with --inventory=PATH, $RKE2_INVENTORY or {DEFAULT_INVENTORY}\n"
+    f"To check a running cluster without an inventory: {COMMAND_NAME} health --ssh HOST\n"
     "To rehearse without a cluster: --lab"
 )
 FIXTURES_PACKAGE: Final = "rke2_acceptance._fixtures"
 """The private name under which the files of `fixtures/` are loaded."""
 _COMMAND_PLUGIN: Final = "rke2_acceptance.session.commands.launcher"
+_COMMAND_OPTIONS: Final = ("ping", "clear_latch", "release_lock", "write_inventory")
 _SUITE_TEST_DIRECTORIES: Final = ("tests", "selftests")
 
 
@@ -25,7 +28,10 @@ def find_inventory(config: pytest.Config) -> tuple[Path, str] | None:
     """Return the inventory file and how it was chosen, or None if there is none.
 
     `--lab` overrides `--inventory`, because the lab's plugin stores its inventory in that option.
+    With `--ssh` there is none, even if `$RKE2_INVENTORY` is set.
     """
+    if config.option.ssh is not None:
+        return None
     option: str | None = config.option.inventory
     if config.option.lab:
         return (Path(option), "--lab") if option else None
@@ -39,12 +45,36 @@ def find_inventory(config: pytest.Config) -> tuple[Path, str] | None:
     return None
 
 
+def get_ssh_config(config: pytest.Config) -> Path | None:
+    """Return the file that `--ssh-config` names, or None for the user's own configuration."""
+    name = getattr(config.option, "ssh_config", None)
+    return Path(os.path.expanduser(name)).absolute() if name else None  # noqa: PTH111
+
+
+def format_inventory_required(config: pytest.Config) -> str:
+    """Return the error for `--ssh` together with something other than the health checks."""
+    option = config.option
+    words = [COMMAND_NAME, "init", f"--ssh={option.ssh}"]
+    if option.lab:
+        words += [
+            "--lab",
+            *[f"--lab-inventory={option.lab_inventory}"] * bool(option.lab_inventory),
+        ]
+    elif ssh_config := getattr(option, "ssh_config", None):
+        words.append(f"--ssh-config={ssh_config}")
+    return (
+        "--ssh works with health, ping and init. Gates, drills and plans need an inventory.\n"
+        f"To write one: {shlex.join(words)}"
+    )
+
+
 def has_cluster_options(config: pytest.Config) -> bool:
     """Return whether the command line has an option that refers to a cluster."""
     option = config.option
     texts = (option.inventory, option.clear_latch, option.release_lock, option.authorize)
+    discovery = (option.ssh, option.write_inventory)
     switches = (option.lab, option.scenario, option.ping, option.plan, option.gate, option.adopt)
-    return any(switches) or any(text is not None for text in (*texts, option.ssh))
+    return any(switches) or any(text is not None for text in (*texts, *discovery))
 
 
 def is_suite_run(config: pytest.Config) -> bool:
@@ -124,4 +154,4 @@ def uses_cluster(item: pytest.Item) -> bool:
 
 def list_command_options(config: pytest.Config) -> list[str]:
     """Return the given options that contact hosts but run no gate, such as `ping`."""
-    return [name for name in ("ping", "clear_latch", "release_lock") if config.getoption(name)]
+    return [name for name in _COMMAND_OPTIONS if config.getoption(name)]

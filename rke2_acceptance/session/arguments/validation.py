@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from typing import TYPE_CHECKING
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.parsing import (
     format_option_name,
@@ -30,18 +32,21 @@ _NEVER_EMPTY_OPTIONS = (
     "inventory",
     "ssh",
     "ssh_config",
+    "write_inventory",
     "lab_inventory",
     "reports",
     "clear_latch",
     "release_lock",
 )
+_INVENTORY_OPTIONS = ("gate", "authorize", "adopt", "attest", "clear_latch", "release_lock")
+_SSH_HOST_PATTERN = re.compile(r"(ssh://)?(\w[\w.@-]*@)?[\w\[][\w.:\[\]-]{0,252}", re.ASCII)
 _CUSTOM_CHECK_OPTIONS = ("hosts", "connection", "sudo", "sudo_user", "ansible_inventory")
 _DISABLED_PLUGIN_PREFIXES = ("no:rke2_acceptance.", "no:fixtures.session.", "no:lab.plugin")
 
 
 def require_valid_options(config: pytest.Config) -> None:
     """Raise `UsageError` for the first invalid option, or else for all unsafe options together."""
-    for check in (_check_options_consistent, _check_options_complete):
+    for check in (_check_options_consistent, _check_ssh_options, _check_options_complete):
         for mistake in check(config):
             raise pytest.UsageError(mistake)
     if not invocation.is_listing_only(config) and (refused := list(_check_options_safe(config))):
@@ -100,6 +105,32 @@ def _check_options_consistent(config: pytest.Config) -> Iterator[str]:
         yield f"{' and '.join(commands + listing_options)} do different things: choose one"
     if gate_ids := [gate.id for gate in GATES if gate.id in config.args]:
         yield f"{gate_ids[0]} is a gate, not a file. Type: --gate={','.join(gate_ids)}"
+
+
+def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
+    """Yield a message for each misuse of `--ssh` or of the options that go with it."""
+    option = config.option
+    if (path := invocation.get_ssh_config(config)) and not os.access(path, os.R_OK):
+        yield f"--ssh-config: {path} does not exist or cannot be read"
+    if option.ssh is None:
+        for name in filter(config.getoption, ("forget", "write_inventory")):
+            yield f"{format_option_name(name)} needs --ssh=HOST"
+        return
+    if not _SSH_HOST_PATTERN.fullmatch(option.ssh):
+        yield f"--ssh={sanitize(option.ssh, 60)}: expected an SSH alias, a host or user@host"
+    if option.inventory and not option.lab:
+        yield "--ssh and --inventory both name a cluster: choose one"
+    if option.plan:
+        refusal = invocation.format_inventory_required(config)
+        yield f"--plan contacts nothing, so it cannot discover a cluster.\n{refusal}"
+    has_selection = (
+        re.search(r"(?<!not )\bhealth\b", option.markexpr)
+        or invocation.list_command_options(config)
+        or invocation.list_custom_paths(config)
+        or any("health" in path for path in config.args)
+    )
+    if not has_selection or any(map(config.getoption, _INVENTORY_OPTIONS)):
+        yield invocation.format_inventory_required(config)
 
 
 def _check_options_complete(config: pytest.Config) -> Iterator[str]:

@@ -1,0 +1,40 @@
+"""`rke2-acceptance init`: translates its arguments into those of `pytest --write-inventory`.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
+from rke2_acceptance.cli.usage import UsageError, quote, wants_help
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.session.commands import launcher
+
+_DEFAULT_FILE: Final = "cluster.yaml"
+_DESCRIPTION: Final = f"""\
+Log in to a server, discover its cluster, and write the result as an inventory.
+FILE is {_DEFAULT_FILE} by default, and is never overwritten. The cluster is only read.
+Exit status: 0 written; 1 not written, or a node could not be verified; 4 the run was refused."""
+_PRINT_OPTION: Final = {
+    "--print-schema": {"action": "store_true", "help": "print the JSON Schema of inventories"}
+}
+
+
+def main(arguments: list[str]) -> int:
+    """Write the inventory, and return the exit status."""
+    if wants_help(arguments):
+        options = select_options("--ssh", "--ssh-config", "--lab", "--lab-inventory")
+        return print_help("init --ssh HOST [OPTIONS] [FILE]", _DESCRIPTION, options | _PRINT_OPTION)
+    if "--print-schema" in arguments:
+        from rke2_acceptance.inventory.schema.json_schema import format_json_schema
+
+        print(format_json_schema().rstrip())
+        return 0
+    files, options = split_positional(arguments)
+    if not any(option.partition("=")[0] == "--ssh" for option in options):
+        raise UsageError(f"init needs a server to log in to: {COMMAND_NAME} init --ssh HOST [FILE]")
+    if files[1:]:
+        raise UsageError(f"init writes one file, but {quote(files[1])} names a second")
+    return launcher.main([f"--write-inventory={files[0] if files else _DEFAULT_FILE}", *options])

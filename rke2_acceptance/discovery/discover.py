@@ -1,0 +1,196 @@
+"""Discovers a cluster in two rounds: the login server first, and then all nodes and the API."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.discovery import keepalived
+from rke2_acceptance.discovery.aliases import read_aliases
+from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
+from rke2_acceptance.discovery.login_server import LoginServer, query_login_server
+from rke2_acceptance.discovery.nodes import apply_host_facts, build_nodes, reject_if_wrong_machine
+from rke2_acceptance.health.detection import network, parts
+from rke2_acceptance.inventory.access import Endpoint, Login
+from rke2_acceptance.inventory.cluster import Cluster, Network, Node, Role
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.transport.errors import TransportError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rke2_acceptance.transport.remote_client import RemoteClient
+
+_MAX_NAME_LENGTH: Final = 40
+
+
+@dataclass(frozen=True, slots=True)
+class Discovery:
+    """A discovered cluster.
+
+    Attributes:
+        cluster: The cluster. Its `discovery_errors` say which detections failed.
+        uid: The UID of its namespace kube-system.
+    """
+
+    cluster: Cluster
+    uid: str
+
+
+def build_seed(host: str, ssh_config: Path | None, *, rehearsal: bool = False) -> Cluster:
+    """Return a cluster that consists of the login server alone, and is named after it."""
+    words = re.findall(r"[a-z0-9]+", host.removeprefix("ssh://").rpartition("@")[2].lower())
+    name = "-".join(words)[:_MAX_NAME_LENGTH].rstrip("-") or "server"
+    pods, services = IPv4Network("10.42.0.0/16"), IPv4Network("10.43.0.0/16")
+    return Cluster(
+        name=f"lab-{name}" if rehearsal else name,
+        source=Path(),
+        sha256="",
+        rehearsal=rehearsal,
+        versions={},
+        bastion=None,
+        # The address is the server's own view of its API, and is reached through the login.
+        nodes=(Node(host, "127.0.0.1", Role.CONTROL_PLANE, login=Login(alias=host)),),
+        network=Network(None, 32, None, pods, services, (), cni=Cni.OTHER),
+        keepalived=None,
+        worker_label=None,
+        control_plane_taint=None,
+        stop_method=None,
+        limits=Limits(),
+        gateway=None,
+        controller={},
+        images=dict(DEFAULT_IMAGES),
+        parts=frozenset(),
+        entry_node=host,
+        ssh_config=ssh_config,
+        discovered=True,
+    )
+
+
+def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
+    """Discover the cluster of the seed's server, through a client that was created for the seed.
+
+    Raises:
+        InconclusiveError: The server did not tell which nodes there are.
+    """
+    seed = _use_nodes(seed, seed.nodes, client)
+    server = query_login_server(seed, client)
+    nodes = build_nodes(server, seed.nodes[0].login, read_aliases(seed.ssh_config))
+    cluster, configured_cni = _apply_server_settings(seed, server, nodes[0])
+    cluster = _use_nodes(cluster, nodes, client)
+
+    own, *others = cluster.nodes
+    requests = {
+        node.name: build_facts_request(cluster, node.name)
+        for node in others
+        if not node.unreachable_reason
+    }
+    uses_keepalived = server.facts.uses("keepalived")
+    config_request = [keepalived.build_config_request(cluster, own.name)] if uses_keepalived else []
+    results = client.send([*requests.values(), *parts.list_requests(cluster), *config_request])
+
+    facts, nodes = {own.name: server.facts}, list(cluster.nodes)
+    for index, node in enumerate(nodes):
+        try:
+            if node.name in requests:
+                facts[node.name] = read_host_facts(results[requests[node.name]])
+                nodes[index] = apply_host_facts(node, facts[node.name])
+        except InconclusiveError as error:
+            # An unreachable node stays as it is, and the checks report it.
+            nodes[index] = reject_if_wrong_machine(node, str(error))
+        if nodes[index].unreachable_reason:
+            facts.pop(node.name, None)
+    client.extend(cluster := replace(cluster, nodes=tuple(nodes)))
+    return Discovery(_detect_parts(cluster, configured_cni, facts, client), server.cluster_uid)
+
+
+def _use_nodes(cluster: Cluster, nodes: Iterable[Node], client: RemoteClient) -> Cluster:
+    """Return the cluster with these nodes, and hand it to the client. root needs no sudo."""
+    client.extend(cluster := replace(cluster, nodes=tuple(nodes)))
+    nodes = list(cluster.nodes)
+    for index, node in enumerate(nodes):
+        # The first command on the node reports an alias that cannot be resolved.
+        with suppress(TransportError):
+            if node.login.alias and node.login.address is None:
+                is_root = client.bastion.get_peer(node.name).user == "root"
+                nodes[index] = replace(node, login=replace(node.login, sudo=not is_root))
+    client.extend(cluster := replace(cluster, nodes=tuple(nodes)))
+    return cluster
+
+
+def _apply_server_settings(
+    seed: Cluster, server: LoginServer, own: Node
+) -> tuple[Cluster, Cni | None]:
+    """Return the cluster with the login server's settings, and the CNI that RKE2 installs."""
+    reported = next(node for node in server.nodes if node.name == own.name)
+    if not reported.runs_api_server:
+        # The ranges, the profile and the CNI are settings of the servers with a control plane.
+        reported = next((node for node in server.nodes if node.runs_api_server), reported)
+    settings = network.read_server_settings(reported)
+    endpoint = network.find_shared_endpoint(server.nodes)
+    cluster_network = replace(
+        seed.network,
+        pods=settings.pods,
+        pods_v6=settings.pods_v6,
+        services=settings.services,
+        services_v6=settings.services_v6,
+        domain=settings.domain,
+        tls_san=network.list_certificate_names(server.nodes),
+        endpoint=Endpoint(str(endpoint)) if endpoint else None,
+    )
+    cluster = replace(
+        seed,
+        network=cluster_network,
+        cis_profile=settings.cis_profile,
+        disabled=settings.disabled,
+        entry_node=own.name,
+    )
+    return cluster, settings.cni
+
+
+def _detect_parts(
+    cluster: Cluster, configured_cni: Cni | None, facts: dict[str, HostFacts], client: RemoteClient
+) -> Cluster:
+    """Return the cluster with its CNI, its parts and its VIP.
+
+    A part whose detection fails is assumed to be there, so that its checks are not left out.
+    """
+    errors = []
+    try:
+        installed = parts.detect_installed(cluster, client)
+    except InconclusiveError as error:
+        errors.append(_describe_failure("which CNI and which parts are installed", error))
+        installed = parts.Installed((), frozenset({Part.CEPH, Part.ARGOCD}), None)
+    cni, found, vip = installed.get_cni(configured_cni), set(installed.parts), installed.kube_vip
+    if cni is Cni.CILIUM:
+        found.add(Part.CILIUM)
+    try:
+        if not vip and (vip := keepalived.find_vip(cluster, facts, client)):
+            found.add(Part.KEEPALIVED)
+    except InconclusiveError as error:
+        errors.append(_describe_failure("which address keepalived holds", error))
+    endpoint = cluster.network.endpoint or (Endpoint(str(vip)) if vip else None)
+    return replace(
+        cluster,
+        network=replace(cluster.network, cni=cni, vip=vip, endpoint=endpoint),
+        parts=frozenset(found),
+        discovery_errors=tuple(errors),
+    )
+
+
+def _describe_failure(question: str, error: InconclusiveError) -> Finding:
+    """Return the finding for a detection that failed, with the advice of its cause."""
+    cause = Finding(str(error))
+    return Finding(
+        f"discovery could not find out {question}",
+        details=[cause.observed, *cause.details],
+        hint=cause.hint,
+    )

@@ -1,0 +1,62 @@
+"""Finds the address that keepalived holds for the Kubernetes API."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import IPv4Address
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.health.detection.nodes import parse_host
+from rke2_acceptance.queries.commands import KEEPALIVED_CONF
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import require_success
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rke2_acceptance.discovery.hosts import HostFacts
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import Client
+
+
+def build_config_request(cluster: Cluster, host: str) -> HostCommand:
+    """Return the command that reads keepalived.conf, which may hold a password."""
+    return HostCommand(host, f"sudo -n cat {KEEPALIVED_CONF}", cluster.limits.command, secret=True)
+
+
+def find_vip(
+    cluster: Cluster, facts: Mapping[str, HostFacts], client: Client
+) -> IPv4Address | None:
+    """Return keepalived's address for the API, or None if no server uses keepalived for that.
+
+    Raises:
+        InconclusiveError: keepalived is in use, but its configuration cannot be read.
+    """
+    servers = [
+        node.name
+        for node in cluster.control_planes
+        if node.name in facts and facts[node.name].uses("keepalived")
+    ]
+    if not servers:
+        return None
+    request = build_config_request(cluster, servers[0])
+    configured = parse_virtual_addresses(require_success(client.send([request])[request]).text)
+    # The addresses may be in an included file. The server that holds one still shows it.
+    own = {address for node in cluster.nodes for address in node.ip_addresses}
+    held = {address for name in servers for address in facts[name].addresses}
+    for name in cluster.network.tls_san:
+        is_virtual = name in configured or (not configured and str(name) in held)
+        if isinstance(name, IPv4Address) and is_virtual and name not in own:
+            return name
+    # The certificate may name only a DNS name, which then leads to the only virtual address.
+    endpoint = cluster.network.endpoint
+    has_name = endpoint is not None and isinstance(parse_host(endpoint.host), str)
+    return configured[0] if has_name and len(configured) == 1 else None
+
+
+def parse_virtual_addresses(text: str) -> list[IPv4Address]:
+    """Return the IPv4 addresses in the `virtual_ipaddress` blocks of a keepalived.conf."""
+    blocks = re.findall(r"virtual_ipaddress\s*\{([^{}]*)\}", re.sub(r"[#!].*", "", text))
+    texts = re.findall(r'(?m)^[ \t]*"?([0-9.]+)', "\n".join(blocks))
+    addresses = dict.fromkeys(map(parse_host, texts))
+    return [address for address in addresses if isinstance(address, IPv4Address)]

@@ -1,0 +1,145 @@
+"""Turns reported nodes into the nodes of a `Cluster`, and verifies them on their hosts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.health.detection.nodes import NAME_PATTERN
+from rke2_acceptance.inventory.access import Login, Rke2Paths
+from rke2_acceptance.inventory.cluster import Node, Role
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.queries.results import ParseError, excerpt
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.discovery.aliases import Aliases
+    from rke2_acceptance.discovery.hosts import HostFacts
+    from rke2_acceptance.discovery.login_server import LoginServer
+    from rke2_acceptance.health.detection.nodes import ReportedNode
+
+
+def build_nodes(server: LoginServer, login: Login, aliases: Aliases) -> list[Node]:
+    """Return the cluster's nodes: the login server, the other servers, and then the agents.
+
+    Raises:
+        InconclusiveError: The login server is not one of the usable nodes.
+    """
+    reported = sorted(server.nodes, key=lambda node: (node.role is Role.WORKER, node.name))
+    nodes = [_build_node(node, number) for number, node in enumerate(reported, start=1)]
+    own = _find_login_node(nodes, server.facts, str(login.alias))
+    others = (
+        node if node.unreachable_reason else replace(node, login=_get_login(node, login, aliases))
+        for node in _reject_duplicates([node for node in nodes if node.name != own.name], own)
+    )
+    return [replace(own, login=login), *others]
+
+
+def reject(node: Node, problem: str) -> Node:
+    """Return the node as one that is never contacted, and without the addresses it reported."""
+    reason = Finding(
+        f"{node.name} is not checked: {problem}",
+        where=node.name,
+        cause=f"{node.name} is not checked",
+        hint=Diagnose(f"kubectl get node {node.name} -o yaml"),
+    )
+    # The top-level domain `invalid` never resolves.
+    return replace(
+        node,
+        address="unknown.invalid",
+        other_addresses=(),
+        login=Login(),
+        unreachable_reason=reason,
+    )
+
+
+def reject_if_wrong_machine(node: Node, reason: str) -> Node:
+    """Return the node as rejected if a command failed because its host is another machine."""
+    finding = Finding(reason)
+    return reject(node, finding.observed) if finding.code == FindingCode.OTHER_MACHINE else node
+
+
+def apply_host_facts(node: Node, facts: HostFacts) -> Node:
+    """Return the node with its RKE2 prefix, or rejected if the host is not that node."""
+    if facts.machine_id != node.machine_id:
+        return reject(node, f"the host at {node.address} is another machine, by its machine ID")
+    # An alias may lead to the right machine although the node reports the address of another one.
+    if node.login.address is None and facts.addresses and str(node.address) not in facts.addresses:
+        return reject(node, f"it reports the address {node.address}, which it does not have")
+    try:
+        prefix = facts.read_prefix("rke2-agent" if node.role is Role.WORKER else "rke2-server")
+    except ParseError as error:
+        return reject(node, str(error))
+    paths = node.paths or Rke2Paths()
+    return replace(node, paths=replace(paths, prefix=prefix or paths.prefix))
+
+
+def _build_node(reported: ReportedNode, number: int) -> Node:
+    """Return the node without a login, or rejected if it reports something unsafe."""
+    is_server = reported.role is Role.CONTROL_PLANE
+    node = Node(
+        reported.name,
+        reported.name,
+        reported.role,
+        has_etcd=reported.runs_etcd or not is_server,
+        has_api_server=reported.runs_api_server or not is_server,
+    )
+    if not NAME_PATTERN.fullmatch(node.name):
+        problem = f"its name {excerpt(node.name)} is not a DNS name"
+        return reject(replace(node, name=f"invalid-node-{number}"), problem)
+    try:
+        node = replace(node, machine_id=reported.read_machine_id())
+        address, *others = reported.read_addresses()
+        paths = reported.read_paths()
+    except ParseError as error:
+        return reject(node, str(error))
+    return replace(node, address=address, other_addresses=tuple(others), paths=paths)
+
+
+def _find_login_node(nodes: list[Node], facts: HostFacts, alias: str) -> Node:
+    """Return the node that the login server is. Clones of one image can share a machine ID."""
+    matches = [
+        node
+        for node in nodes
+        if node.role is Role.CONTROL_PLANE and node.machine_id == facts.machine_id
+    ]
+    if len(matches) > 1:
+        matches = [node for node in matches if str(node.address) in facts.addresses]
+    hint = Fix("pass --ssh another server of the cluster")
+    if len(matches) != 1:
+        observed = f"{alias} cannot be found among its cluster's servers by its machine ID"
+        raise InconclusiveError(Finding(observed, hint=hint))
+    node = apply_host_facts(matches[0], facts) if matches[0].ip_addresses else matches[0]
+    if node.unreachable_reason:
+        raise InconclusiveError(Finding(node.unreachable_reason, hint=hint))
+    return node
+
+
+def _reject_duplicates(nodes: list[Node], own: Node) -> Iterator[Node]:
+    """Yield the nodes, rejecting those that cannot be told from another one.
+
+    If nodes share only an address, the machine ID of the host there shows whose it is.
+    """
+    claims = Counter((node.address, node.machine_id) for node in nodes)
+    for node in nodes:
+        if node.unreachable_reason:
+            yield node
+        elif node.address in own.ip_addresses:
+            yield reject(node, f"it reports {node.address}, which is the address of {own.name}")
+        elif claims[node.address, node.machine_id] > 1:
+            yield reject(
+                node, f"another node reports the same machine ID and address {node.address}"
+            )
+        else:
+            yield node
+
+
+def _get_login(node: Node, login: Login, aliases: Aliases) -> Login:
+    """Return the operator's own alias for the node, or else the first login at its address."""
+    if (alias := aliases.find(node.name, str(node.address))) and alias != login.alias:
+        return Login(alias=alias)
+    return replace(login, address=str(node.address))

@@ -1,0 +1,158 @@
+"""H37: the cluster still is what its inventory says, or what an earlier discovery saw."""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
+from rke2_acceptance.health.api_findings import needs_api
+from rke2_acceptance.health.detection import parts
+from rke2_acceptance.health.detection.network import read_server_settings
+from rke2_acceptance.health.detection.nodes import ReportedNode
+from rke2_acceptance.health.gate_findings import convert_message
+from rke2_acceptance.health.queries.objects import get_objects, request_lists
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.text import sanitize
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request
+
+
+def list_requests(cluster: Cluster) -> Iterable[Request]:
+    """Return the first requests of this check."""
+    if cluster.discovered:
+        return []
+    return [*request_lists(cluster, ReportedNode), *parts.list_requests(cluster)]
+
+
+def check_inventory(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield each difference between the cluster and its inventory or its earlier state."""
+    if ctx.cluster.discovered:
+        yield from _check_discovery(ctx.cluster)
+    else:
+        yield from _check_nodes(ctx)
+        yield from _check_settings_and_parts(ctx)
+
+
+def _check_discovery(cluster: Cluster) -> Iterator[Finding]:
+    """Yield what discovery could not find out, and what has gone since an earlier run."""
+    reasons = (node.unreachable_reason for node in cluster.nodes if node.unreachable_reason)
+    for reason in dict.fromkeys([*cluster.discovery_errors, *reasons]):
+        yield from convert_message("H37.unknown", "cluster", reason, cluster, level=Level.UNKNOWN)
+    for entry in cluster.vanished:
+        kind, _, name = entry.partition(" ")
+        yield Finding(
+            f"H37.{kind}-gone",
+            name,
+            f"an earlier run saw this {kind}, and now it is gone",
+            fix=(f"If it was removed on purpose, run this command once with --forget={name}.",),
+        )
+
+
+@needs_api
+def _check_nodes(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the nodes that were added or removed, or that have another role or address."""
+    reported = {node.name: node for node in get_objects(ctx, ReportedNode)}
+    for node in ctx.cluster.nodes:
+        if node.name in reported:
+            yield from _compare_node(ctx, node, reported.pop(node.name))
+        else:
+            message, causes = "is in the inventory but not in the cluster", (node_cause(node.name),)
+            yield _build_finding(
+                ctx, "node-gone", node.name, f"{node.name} {message}", symptom_of=causes
+            )
+    for name in reported:
+        yield _build_finding(
+            ctx,
+            "node-added",
+            name,
+            f"{name} is in the cluster but not in the inventory",
+            level=Level.WARN,
+            cause=f"unlisted node {name}",
+            waivable_as=(("H16", "nodes"), ("H16", name), ("H16.unlisted", name)),
+        )
+
+
+def _compare_node(ctx: HealthContext, node: Node, reported: ReportedNode) -> Iterator[Finding]:
+    """Yield a finding if the node's role or its addresses are not those of the inventory."""
+    observed, expected = _describe_role(reported), _describe_role(node)
+    if observed != expected:
+        message = f"{node.name} is {observed}"
+        yield _build_finding(ctx, "role", node.name, message, expected=f"expected {expected}")
+    addresses = [_normalize_address(text) for text in reported.internal_addresses]
+    if missing := [str(address) for address in node.ip_addresses if str(address) not in addresses]:
+        message = f"{node.name} has the address {' and '.join(addresses) or 'none'}"
+        expected = f"expected {' and '.join(missing)}"
+        yield _build_finding(ctx, "address", node.name, message, expected=expected)
+
+
+@needs_api
+def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield each of the ranges, the domain, the profile, the CNI and the parts that differs."""
+    cluster, network = ctx.cluster, ctx.cluster.network
+    servers = [node for node in get_objects(ctx, ReportedNode) if node.runs_api_server]
+    configured = None
+    for server in servers:
+        settings = read_server_settings(server)
+        configured = settings.cni
+        for key in ("pods", "pods_v6", "services", "services_v6", "domain"):
+            observed, expected = getattr(settings, key), getattr(network, key)
+            if observed != expected:
+                message = f"network.{key} is {observed or 'not set'} in the cluster"
+                expected = f"expected {expected or 'none'}"
+                yield _build_finding(ctx, "network", f"network.{key}", message, expected=expected)
+        if settings.cis_profile != cluster.cis_profile:
+            message = f"{server.name} runs with{'' if settings.cis_profile else 'out'} profile: cis"
+            expected = f"expected it to run with{'' if cluster.cis_profile else 'out'} it"
+            yield _build_finding(ctx, "profile", server.name, message, expected=expected)
+    installed = parts.detect_installed(cluster, ctx.client)
+    cni = installed.get_cni(configured)
+    # A CNI that is missing altogether is a fault that the checks of the workloads report.
+    if cni not in {network.cni, Cni.OTHER} and network.cni not in installed.cnis:
+        message = f"the CNI is {cni.value}"
+        yield _build_finding(ctx, "cni", "network.cni", message, expected=f"expected {network.cni}")
+    yield from _compare_parts(ctx, installed)
+
+
+def _compare_parts(ctx: HealthContext, installed: parts.Installed) -> Iterator[Finding]:
+    """Yield the parts that are installed but not listed, and those that are listed but gone."""
+    for part in parts.WORKLOAD_PARTS:
+        is_installed, is_listed = part in installed.parts, ctx.cluster.has(part)
+        if is_installed and not is_listed:
+            message = f"{part.description} is installed but not in `parts`, so it is not checked"
+            yield _build_finding(ctx, "part-added", part.value, message, level=Level.WARN)
+        # The runbook installs the parts one phase at a time, and its gates verify them.
+        elif is_listed and not is_installed and not ctx.cluster.has(Part.RUNBOOK_SITE):
+            message = f"{part.description} is in the inventory but not installed"
+            yield _build_finding(ctx, "part-gone", part.value, message)
+
+
+def _build_finding(
+    ctx: HealthContext, kind: str, subject: str, message: str, **fields: Any
+) -> Finding:
+    """Return a finding about a difference, with the advice to correct one side or the other."""
+    fix = (f"If the cluster was changed on purpose, update {ctx.cluster.source}.",)
+    return Finding(f"H37.{kind}", subject, message, urgency=Urgency.AT_RISK, fix=fix, **fields)
+
+
+def _describe_role(node: Node | ReportedNode) -> str:
+    """Return the node's role as it completes the sentence "The node is ..."."""
+    if node.role is Role.WORKER:
+        return "an agent"
+    if not node.runs_api_server:
+        return "an etcd-only server"
+    return "a server with etcd" if node.runs_etcd else "a server without etcd"
+
+
+def _normalize_address(text: str) -> str:
+    """Return a reported address in its canonical form, or shortened if it is not an address."""
+    try:
+        return sanitize(str(ip_address(text)), 60)
+    except ValueError:
+        return sanitize(text, 60)

@@ -1,0 +1,136 @@
+"""The plugin for `--ssh`, which discovers the run's cluster instead of reading an inventory."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.discovery import inventory_file, memory
+from rke2_acceptance.discovery.discover import build_seed, discover_cluster
+from rke2_acceptance.discovery.login_server import ApiUnavailableError
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, get_hint_label
+from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.connect import create_client
+from rke2_acceptance.session.marks import get_gate_or_check
+from rke2_acceptance.session.output import terminal
+from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.output.sanitize import sanitize_output
+from rke2_acceptance.session.state import CLIENT, CLUSTER, COMMAND_FAILED, RUN
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Iterable
+
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+def discover(config: pytest.Config) -> Cluster:
+    """Return the cluster of the server that `--ssh` names, and keep the client for the run.
+
+    If discovery fails, every check of the returned cluster is UNKNOWN, so that the run still has a
+    log, metrics and a notification.
+    """
+    option, reports = config.option, Path(config.option.reports)
+    if option.write_inventory and (
+        obstacle := inventory_file.find_obstacle(Path(option.write_inventory).expanduser())
+    ):
+        raise pytest.UsageError(obstacle)
+    seed = build_seed(option.ssh, invocation.get_ssh_config(config), rehearsal=option.lab)
+    live = LiveLine()
+    client = config.stash[CLIENT] = create_client(seed, live)
+    config.add_cleanup(client.close)
+    try:
+        discovery = discover_cluster(seed, client)
+    except InconclusiveError as error:
+        cluster = _build_undiscovered_cluster(seed, error, memory.recall(seed, reports))
+    else:
+        if invocation.list_command_options(config):
+            cluster = replace(discovery.cluster, name=memory.get_cluster_name(discovery, reports))
+        else:
+            cluster = memory.remember(discovery, reports, option.forget)
+    finally:
+        live.clear()
+    client.extend(cluster)
+    client.pop_evidence()
+    return cluster
+
+
+def _build_undiscovered_cluster(
+    seed: Cluster, error: InconclusiveError, earlier: Cluster | None
+) -> Cluster:
+    """Return what stands for a cluster that could not be discovered.
+
+    While only the API is down, the nodes of the last run are checked, because that is when the
+    checks of etcd, disks and certificates matter most.
+    """
+    reason = Finding(str(error))
+    reason = Finding(reason, cause=reason.cause or "discovery failed")
+    machine_id = error.machine_id if isinstance(error, ApiUnavailableError) else ""
+    if earlier and earlier.node(earlier.admin_host).machine_id == machine_id:
+        details = [*reason.details, "the nodes of the last discovery were checked instead"]
+        return replace(earlier, discovery_errors=(Finding(reason, details=details),))
+    cluster = earlier or replace(
+        seed,
+        name=f"{seed.name}-undiscovered",
+        # Nothing is known to be absent, so the checks of these parts must not be left out.
+        parts=frozenset({Part.CILIUM, Part.HUBBLE, Part.CEPH, Part.ARGOCD}),
+    )
+    nodes = tuple(replace(node, unreachable_reason=reason) for node in cluster.nodes)
+    return replace(cluster, nodes=nodes, discovery_errors=(reason,))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session: pytest.Session) -> bool | None:
+    """Write the inventory instead of collecting tests, and do not ping an unknown cluster."""
+    config = session.config
+    errors = config.stash[CLUSTER].discovery_errors
+    is_undiscovered = all(node.unreachable_reason for node in config.stash[CLUSTER].nodes)
+    if not (config.option.write_inventory or (config.option.ping and is_undiscovered)):
+        return None
+    from rke2_acceptance.session.commands.init import run_init_command
+
+    with terminal.show_command_output_only(session):
+        if config.option.ping:
+            print_problems(config, errors)
+        config.stash[COMMAND_FAILED] = config.option.ping or not run_init_command(config)
+    return True
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_finish(session: pytest.Session) -> Generator[None]:
+    """Refuse gates and drills that a path or `-k` has selected."""
+    yield
+    for item in session.items:
+        claim = get_gate_or_check(item)
+        if claim and (claim.needs_authorization or not claim.is_custom):
+            raise pytest.UsageError(invocation.format_inventory_required(session.config))
+
+
+def pytest_runtestloop(session: pytest.Session) -> None:
+    """Hand the open connections to the run, which the session's own hook has just started."""
+    if run := session.config.stash.get(RUN, None):
+        run.client = client = session.config.stash[CLIENT]
+        client.bastion.show_progress = run.live.show_progress
+        for line in client.bastion.describe_unknown_host_keys():
+            run.add_note(line)
+
+
+def print_problems(config: pytest.Config, problems: Iterable[str]) -> None:
+    """Print each problem with its details and its advice, and then all unknown host keys."""
+    for problem in map(Finding, dict.fromkeys(problems)):
+        headline = ", ".join(filter(None, (problem.observed, problem.expected)))
+        print_line(config, f"UNKNOWN  {headline}")
+        advice = (f"{get_hint_label(problem.hint)}: {step}" for step in problem.hint.splitlines())
+        for line in (*problem.details, *advice):
+            print_line(config, f"         {line}")
+    for line in config.stash[CLIENT].bastion.describe_unknown_host_keys():
+        print_line(config, line)
+
+
+def print_line(config: pytest.Config, line: str) -> None:
+    """Print a line that may contain text from a host."""
+    config.pluginmanager.getplugin("terminalreporter").write_line(sanitize_output(line))

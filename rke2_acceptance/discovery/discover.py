@@ -25,7 +25,7 @@ from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.transport.errors import TransportError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from rke2_acceptance.transport.remote_client import RemoteClient
 
@@ -87,29 +87,65 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
     cluster, configured_cni = _apply_server_settings(seed, server, nodes[0])
     cluster = _use_nodes(cluster, nodes, client)
 
-    own, *others = cluster.nodes
+    facts = {nodes[0].name: server.facts}
+    cluster = _query_nodes(cluster, cluster.nodes[1:], facts, client)
+    if retried := list(_list_nodes_with_foreign_alias(cluster, nodes, facts)):
+        by_name = {node.name: node for node in (*cluster.nodes, *retried)}
+        cluster = _query_nodes(replace(cluster, nodes=(*by_name.values(),)), retried, facts, client)
+    usable = {node.name for node in cluster.nodes if not node.unreachable_reason}
+    facts = {name: host_facts for name, host_facts in facts.items() if name in usable}
+    return Discovery(_detect_parts(cluster, configured_cni, facts, client), server.cluster_uid)
+
+
+def _query_nodes(
+    cluster: Cluster, nodes: Iterable[Node], facts: dict[str, HostFacts], client: RemoteClient
+) -> Cluster:
+    """Add the facts of these nodes to `facts`, and return the cluster with what they show.
+
+    The requests of `_detect_parts` are sent in the same round.
+    """
     requests = {
         node.name: build_facts_request(cluster, node.name)
-        for node in others
+        for node in nodes
         if not node.unreachable_reason
     }
-    uses_keepalived = server.facts.uses("keepalived")
-    config_request = [keepalived.build_config_request(cluster, own.name)] if uses_keepalived else []
-    results = client.send([*requests.values(), *parts.list_requests(cluster), *config_request])
+    batch = [*requests.values(), *parts.list_requests(cluster)]
+    if facts[cluster.admin_host].uses("keepalived"):
+        batch.append(keepalived.build_config_request(cluster, cluster.admin_host))
+    # For a node with a machine ID, the transport uses sudo to compare the CA. Behind an alias that
+    # has to wait until the node has also shown the address that it reports.
+    unguarded = (
+        replace(node, machine_id=None) if node.name in requests and not node.login.address else node
+        for node in cluster.nodes
+    )
+    client.extend(replace(cluster, nodes=tuple(unguarded)))
+    results = client.send(batch)
 
-    facts, nodes = {own.name: server.facts}, list(cluster.nodes)
-    for index, node in enumerate(nodes):
+    def apply_result(node: Node) -> Node:
         try:
-            if node.name in requests:
-                facts[node.name] = read_host_facts(results[requests[node.name]])
-                nodes[index] = apply_host_facts(node, facts[node.name])
+            facts[node.name] = read_host_facts(results[requests[node.name]])
         except InconclusiveError as error:
             # An unreachable node stays as it is, and the checks report it.
-            nodes[index] = reject_if_wrong_machine(node, str(error))
-        if nodes[index].unreachable_reason:
-            facts.pop(node.name, None)
-    client.extend(cluster := replace(cluster, nodes=tuple(nodes)))
-    return Discovery(_detect_parts(cluster, configured_cni, facts, client), server.cluster_uid)
+            return reject_if_wrong_machine(node, str(error))
+        return apply_host_facts(node, facts[node.name])
+
+    checked = (apply_result(node) if node.name in requests else node for node in cluster.nodes)
+    client.extend(cluster := replace(cluster, nodes=tuple(checked)))
+    return cluster
+
+
+def _list_nodes_with_foreign_alias(
+    cluster: Cluster, nodes: Iterable[Node], facts: dict[str, HostFacts]
+) -> Iterator[Node]:
+    """Yield the nodes whose alias has led to another machine, with a login by address instead.
+
+    Two clusters often have nodes of the same name, and only one can have the alias.
+    """
+    login = cluster.node(cluster.admin_host).login
+    for node in nodes:
+        host = facts.get(node.name)
+        if host and host.machine_id != node.machine_id and not node.login.address:
+            yield replace(node, login=replace(login, address=str(node.address)))
 
 
 def _use_nodes(cluster: Cluster, nodes: Iterable[Node], client: RemoteClient) -> Cluster:

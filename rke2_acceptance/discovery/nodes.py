@@ -66,7 +66,7 @@ def reject_if_wrong_machine(node: Node, reason: str) -> Node:
 def apply_host_facts(node: Node, facts: HostFacts) -> Node:
     """Return the node with its RKE2 prefix, or rejected if the host is not that node."""
     if facts.machine_id != node.machine_id:
-        return reject(node, f"the host at {node.address} is another machine, by its machine ID")
+        return reject(node, "its login leads to a host with another machine ID")
     # An alias may lead to the right machine although the node reports the address of another one.
     if node.login.address is None and facts.addresses and str(node.address) not in facts.addresses:
         return reject(node, f"it reports the address {node.address}, which it does not have")

@@ -99,12 +99,7 @@ def test_hostile_nodes_are_unknown_and_get_no_sudo(lab, tmp_path):
         {"node-reports-other-cluster": {"node": "agent-3", "cloned": False}},
     )
     result = lab.health("server-1", "--check=clocks,node-certificates")
-    unknown = {
-        finding["subject"]
-        for check in result["checks"]
-        for finding in check["findings"]
-        if finding["level"] == "UNKNOWN"
-    }
+    unknown = {entry["subject"] for entry in result["findings"] if entry["level"] == "UNKNOWN"}
     assert (result["exit_code"], unknown) == (1, {"agent-1", "agent-2", "agent-3"})
 
     path = tmp_path / "cluster.yaml"

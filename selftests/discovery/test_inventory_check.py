@@ -34,6 +34,7 @@ def test_each_difference_is_a_finding(lab):
     )
     assert result.levels == {
         "H37.network network.pods": "FAIL",
+        "H37.network network.services": "FAIL",
         "H37.profile rke-cp01": "FAIL",
         "H37.role rke-cp02": "FAIL",
         "H37.address rke-cp03": "FAIL",

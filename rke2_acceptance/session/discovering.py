@@ -39,6 +39,7 @@ def discover(config: pytest.Config) -> Cluster:
         obstacle := inventory_file.find_obstacle(Path(option.write_inventory).expanduser())
     ):
         raise pytest.UsageError(obstacle)
+    config.hook.rke2_phase_starting(config=config, phase="checks")
     seed = build_seed(option.ssh, invocation.get_ssh_config(config), rehearsal=option.lab)
     live = LiveLine()
     client = config.stash[CLIENT] = create_client(seed, live)

@@ -33,7 +33,8 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
     """
     config, check = item.config, attempt.gate
     attempt.host = get_host_name(item)
-    if _CHECKS_STARTED not in config.stash:
+    # Discovery has just read the complete cluster, and its results and connections are reused.
+    if _CHECKS_STARTED not in config.stash and not run.cluster.discovered:
         config.stash[_CHECKS_STARTED] = True
         config.hook.rke2_phase_starting(config=config, phase="checks")
         run.client.clear_cache()

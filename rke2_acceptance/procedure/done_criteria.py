@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from enum import StrEnum
 
+from rke2_acceptance.inventory.parts import Part
+
 
 class CriterionKind(StrEnum):
     """Whether a criterion is proved by gates, is a known gap, or is only documented."""
@@ -21,3 +23,4 @@ class Criterion:
     gates: tuple[str, ...] = ()  # The gates whose verdicts are the evidence.
     kind: CriterionKind = CriterionKind.GATES
     note: str = ""  # A comment on the criterion.
+    requires: frozenset[Part] = frozenset()  # Without these, its other gates do not prove it.

@@ -27,6 +27,7 @@ class Procedure:
         step_titles: The steps in running order, each with a few words that describe it.
         gates: The gates in running order, by ID.
         previous_steps: For each step that waits for another, that other step.
+        step_requirements: The parts that all gates of a step require, besides their own.
         done_criteria: The rows of its Definition of Done.
         rules: Whatever the order of the gates cannot express.
     """
@@ -34,14 +35,28 @@ class Procedure:
     step_titles: Mapping[Step, str]
     gates: dict[str, Gate]
     previous_steps: Mapping[Step, Step] = field(default_factory=dict)
+    step_requirements: Mapping[Step, frozenset[Part]] = field(default_factory=dict)
     done_criteria: Sequence[Criterion] = ()
     rules: Rules = field(default_factory=Rules)
 
+    def get_required_parts(self, gate: Gate) -> frozenset[Part]:
+        """Return the parts that the gate and its step require."""
+        return gate.requires | self.step_requirements.get(gate.phase, frozenset())
+
     def expand(
-        self, nodes: Mapping[str, Sequence[str]], parts: frozenset[Part] = ALL_PARTS
+        self,
+        nodes: Mapping[str, Sequence[str]],
+        parts: frozenset[Part] = ALL_PARTS,
+        refusals: Mapping[str, str] | None = None,
     ) -> TaskGraph:
-        """Return the tasks for a cluster with these node names by role and these parts."""
-        return TaskGraph(self, nodes, parts)
+        """Return the tasks for one cluster.
+
+        Args:
+            nodes: Its node names by role. Without `api-server`, every server is an API server.
+            parts: The parts that it has.
+            refusals: For each drill that is not safe on it, the reason.
+        """
+        return TaskGraph(self, nodes, parts, refusals or {})
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +74,33 @@ class Task:
 
 
 class TaskGraph:
-    """The tasks of a procedure on one cluster. It has no gate that needs a missing part."""
+    """The tasks of a procedure on one cluster.
+
+    Attributes:
+        gates: The gates that apply to the cluster, in running order.
+        left_out: For each other gate, the reason why it does not apply.
+        refusals: The part of `left_out` that is about drills which are not safe on the cluster.
+    """
 
     def __init__(
-        self, procedure: Procedure, nodes: Mapping[str, Sequence[str]], parts: frozenset[Part]
+        self,
+        procedure: Procedure,
+        nodes: Mapping[str, Sequence[str]],
+        parts: frozenset[Part],
+        refusals: Mapping[str, str],
     ) -> None:
-        self.procedure, self.rules, self.nodes = procedure, procedure.rules, nodes
-        self.gates = tuple(gate for gate in procedure.gates.values() if gate.requires <= parts)
+        self.procedure, self.rules = procedure, procedure.rules
+        self.nodes, self.parts = nodes, parts
+        self.left_out: dict[str, str] = {}
+        self.refusals: dict[str, str] = {}
+        for gate in procedure.gates.values():
+            if reason := self.explain_missing_parts(procedure.get_required_parts(gate)):
+                self.left_out[gate.id] = reason
+            elif reason := refusals.get(gate.id):
+                self.left_out[gate.id] = self.refusals[gate.id] = reason
+        self.gates = tuple(
+            gate for gate in procedure.gates.values() if gate.id not in self.left_out
+        )
         self.steps = tuple(dict.fromkeys(gate.phase for gate in self.gates))
         self.positions = {gate.id: position for position, gate in enumerate(self.gates)}
         self._step_prerequisites: dict[Step, tuple[Gate, ...]] = {}
@@ -88,12 +123,22 @@ class TaskGraph:
         """Return the step that checks the cluster after a killed drill or a restore by hand."""
         return self.rules.recheck_step or self.steps[0]
 
+    def explain_missing_parts(self, required: frozenset[Part]) -> str | None:
+        """Return a sentence about the most basic part that the cluster lacks, or None if none."""
+        if not (missing := required - self.parts):
+            return None
+        if Part.RUNBOOK_SITE in missing:
+            return "this cluster was not brought up with the built-in runbook"
+        return f"this cluster has no {next(part for part in Part if part in missing).description}"
+
     def get_gate(self, key: str) -> Gate:
         """Return the procedure's gate for an ID or a task's key, or raise `KeyError`."""
         return self.procedure.gates[key.partition("[")[0]]
 
     def list_nodes(self, gate: Gate) -> Sequence[str]:
         """Return the nodes on which a per-node gate runs, or none for a cluster-wide gate."""
+        if gate.scope is GateScope.API_SERVER and gate.scope.value not in self.nodes:
+            return self.nodes.get(GateScope.CONTROL_PLANE.value, ())
         return self.nodes.get(gate.scope.value, ())
 
     def list_keys(self, gate: Gate) -> list[str]:

@@ -19,6 +19,10 @@ class Rules:
     `has_workers` always means that the log has seen workers join the cluster.
 
     Attributes:
+        allows_adoption: Whether `--adopt` can record steps that were done before the log began.
+        checks_again_before_drills: Whether a drill's read-only prerequisites are added to its run,
+            whatever the log says about them.
+        stop_instruction: What a failure means if it blocks no step that is still to come.
         covered_roles: The gates with one verdict for all nodes of a role, which expires when
             another node joins.
         repeated_gates: The gates that first pass before all of their nodes exist, by the step
@@ -44,6 +48,9 @@ class Rules:
             both are being adopted.
     """
 
+    allows_adoption: bool = False
+    checks_again_before_drills: bool = False
+    stop_instruction: str = "Do not go on until this is fixed."
     covered_roles: Mapping[str, GateScope] = MappingProxyType({})
     repeated_gates: Mapping[Step, tuple[str, ...]] = MappingProxyType({})
     whole_steps: Mapping[Step, str] = MappingProxyType({})

@@ -313,7 +313,7 @@ def _format_stop_instruction(gate: gates.Gate | None, log: LogState) -> str:
         return ""
     phase = log.build_graph().find_blocked_step(gate)
     if phase is None or log.rules.is_past(phase, has_workers=has_workers):
-        return "Do not go on with the runbook."
+        return log.rules.stop_instruction
     return f"Do not start phase {phase.value}."
 
 

@@ -13,7 +13,6 @@ from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.text import format_count, format_times
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.procedure.done_criteria import CriterionKind
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.cards import (
@@ -212,14 +211,15 @@ def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Ca
 def format_done_summary(progress: DoneProgress) -> str:
     """Return the progress of the Definition of Done, such as `12 of 16 rows met`.
 
-    Rows that no gate can meet are not among the 16. They are counted after it, as in `1 explicit
-    gap`.
+    Rows that no gate can meet on this cluster are not among the 16. They are counted after it, as
+    in `1 explicit gap`.
     """
     states = Counter(item.state for item in progress.items)
-    possible = sum(item.criterion.kind is CriterionKind.GATES for item in progress.items)
+    uncounted = (CriterionState.GAP, CriterionState.DOCUMENTED, CriterionState.LEFT_OUT)
+    possible = sum(item.state not in uncounted for item in progress.items)
     others = (
         f"{states[state]} {state}"
-        for state in (CriterionState.DEFERRED, CriterionState.GAP, CriterionState.DOCUMENTED)
+        for state in (CriterionState.DEFERRED, *uncounted)
         if states[state]
     )
     return ", ".join([f"{states[CriterionState.MET]} of {possible} rows met", *others])

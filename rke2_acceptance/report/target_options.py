@@ -11,7 +11,15 @@ from rke2_acceptance.inventory.installation import COMMAND
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-_TARGET_OPTIONS: Final = ("--lab", "--lab-nodes", "--inventory", "--reports")
+_TARGET_OPTIONS: Final = (
+    "--lab",
+    "--lab-nodes",
+    "--lab-inventory",
+    "--inventory",
+    "--ssh",
+    "--ssh-config",
+    "--reports",
+)
 # One option: `--gate=C.2,C.3`, `--attest="G.4=two words"` or `'--adopt=b=two words'`.
 _OPTION: Final = r"""(?: (?:'--[^']*'|--[\w-]+(?:=(?:"[^"]*"|[^\s`;)]*[^\s`;),.]))?))"""
 

@@ -4,6 +4,7 @@ The evidence for a criterion is the verdicts of its gates. The runbook notes tha
 two of the criteria, so those are never shown as met.
 """
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.done_criteria import Criterion, CriterionKind
 
 DONE_CRITERIA: tuple[Criterion, ...] = (
@@ -17,7 +18,10 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
         "or a rollback to pre-rke2-apply",
     ),
     Criterion(
-        "35.1", "no customer workload on control planes", ("C.7", "C.8", "D.2", "D.3", "D2.sched")
+        "35.1",
+        "no customer workload on control planes",
+        ("C.7", "C.8", "D.2", "D.3", "D2.sched"),
+        requires=frozenset({Part.AGENTS, Part.SERVER_TAINT}),
     ),
     Criterion(
         "35.1",
@@ -29,7 +33,12 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
     Criterion("35.2", "pod to pod and pod to service", ("D2.connectivity",)),
     Criterion("35.2", "DNS", ("D2.dns", "D2.dns-utils")),
     Criterion("35.2", "Hubble sees flows", ("D2.hubble", "D2.flows")),
-    Criterion("35.2", "no CIDRs overlap", ("0.7", "F1.f", "D2.ciliumnodes")),
+    Criterion(
+        "35.2",
+        "no CIDRs overlap",
+        ("0.7", "F1.f", "D2.ciliumnodes"),
+        requires=frozenset({Part.RUNBOOK_SITE}),
+    ),
     Criterion(
         "35.2",
         "Ceph is reachable from the nodes",
@@ -40,6 +49,7 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
         "DSR shown by packet capture",
         kind=CriterionKind.GAP,
         note="edge and DSR come after phase G",
+        requires=frozenset({Part.RUNBOOK_SITE, Part.CILIUM}),
     ),
     Criterion(
         "35.3",
@@ -60,5 +70,6 @@ DONE_CRITERIA: tuple[Criterion, ...] = (
         "rollback proved",
         kind=CriterionKind.DOCUMENTED,
         note="the Git revert is exercised only in a real incident",
+        requires=frozenset({Part.RUNBOOK_SITE, Part.ARGOCD}),
     ),
 )

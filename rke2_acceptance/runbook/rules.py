@@ -30,6 +30,8 @@ _F6_NOT_DONE_OPTION: Final = "--adopt=f6=not done: NAME, reason"
 class BringUpRules(Rules):
     """The rules for a cluster that is brought up with the runbook."""
 
+    allows_adoption = True
+    stop_instruction = "Do not go on with the runbook."
     covered_roles = MappingProxyType(
         dict.fromkeys(_GATES_FOR_ALL_SERVERS, GateScope.CONTROL_PLANE)
         | dict.fromkeys(_GATES_FOR_ALL_WORKERS, GateScope.WORKER)

@@ -41,6 +41,7 @@ class RunState:
     selected: list[tuple[Gate, Node | None, str]]
     operator: str
     command: str = "pytest"
+    left_out: list[str] = field(default_factory=list)
     live: LiveLine = field(default_factory=LiveLine)
     timeouts: SharedTimeouts = field(default_factory=SharedTimeouts)
     verdicts: dict[str, Verdict] = field(default_factory=dict)
@@ -91,7 +92,8 @@ class RunState:
                 raise InconclusiveError(result.stderr_text or f"exited with status {result.rc}")
 
         try:
-            if self.mode == "real":
+            # A run without an inventory leaves nothing behind on the cluster.
+            if self.mode == "real" and not self.cluster.discovered:
                 anchors.store_anchor_on_bastion(self.ledger, datetime.now(UTC), send)
         except (InconclusiveError, LedgerError) as error:
             self.add_note(f"{bastion} has no copy of the log's last hash: {error}")

@@ -16,15 +16,16 @@ import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.gates import GateScope
 from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME, IS_INSTALLED, PACKAGE_DIR
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.changes.drills import DrillManager, parse_window_seconds
 from rke2_acceptance.session.leftovers import other_runs
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check, get_node
-from rke2_acceptance.session.order import adopting, attesting
+from rke2_acceptance.session.order import adopting, attesting, leaving_out
 from rke2_acceptance.session.run import Run
-from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -46,6 +47,7 @@ def start_run(config: pytest.Config, gates: list[pytest.Item], signals: SignalHa
     texts = attesting.parse_attest_options(option.attest)
     try:
         run = Run(cluster, target.open_ledger(config), selected, get_operator_name(option.operator))
+        run.left_out = config.stash.get(LEFT_OUT_GATES, [])
         attesting.require_drills_attestable(
             texts, scope if option.authorize else (), run.ledger.read()
         )
@@ -81,6 +83,12 @@ def _record_start(run: Run, report: str | None) -> None:
     run.notes += run.ledger.notes
     run.notes += other_runs.describe_local_runs(run)
     run.liveness.acquire()
+    unusual = {
+        "refused": run.graph.refusals,
+        "left_out": run.left_out,
+        "api_servers": list(run.graph.nodes.get(GateScope.API_SERVER.value, ())),
+        "discovered": run.cluster.discovered,
+    }
     run.ledger.append(
         LineKind.RUN_START,
         cluster=run.cluster.name,
@@ -91,8 +99,12 @@ def _record_start(run: Run, report: str | None) -> None:
         command=run.command,
         gates=[key for _, _, key in run.selected],
         nodes=run.nodes_by_role,
+        parts=sorted(part.value for part in run.graph.parts),
         report=report,
+        **{name: value for name, value in unusual.items() if value},
     )
+    if not all(gate.is_custom for gate, _, _ in run.selected):
+        leaving_out.report_left_out_failures(run)
 
 
 def get_operator_name(explicit_name: str | None) -> str:

@@ -33,3 +33,9 @@ def require_current_run(config: pytest.Config) -> Run:
         hint = Fix("take the fixture as an argument of the test")
         raise InconclusiveError(Finding("this run is not connected to a cluster", hint=hint))
     return config.stash[RUN]
+
+
+COLLECTED_ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
+"""All collected tests, including those that are not selected."""
+LEFT_OUT_GATES: pytest.StashKey[list[str]] = pytest.StashKey()
+"""The IDs of the selected gates that do not apply to the cluster."""

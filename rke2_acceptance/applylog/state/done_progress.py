@@ -12,6 +12,7 @@ from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure import done_criteria
+from rke2_acceptance.procedure.procedure import TaskGraph
 
 
 class CriterionState(StrEnum):
@@ -22,6 +23,7 @@ class CriterionState(StrEnum):
     UNMET = "unmet"
     GAP = "explicit gap"
     DOCUMENTED = "documented, not exercised"
+    LEFT_OUT = "left out"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,7 @@ class CriterionResult:
     criterion: done_criteria.Criterion
     state: CriterionState
     evidence: tuple[GateEvidence, ...]
+    left_out_reason: str = ""
 
     @property
     def unsatisfied(self) -> tuple[GateEvidence, ...]:
@@ -93,13 +96,18 @@ class DoneProgress:
 def compute_done_progress(log: LogState) -> DoneProgress:
     """Return how much of the Definition of Done the log shows to be met."""
     graph = log.build_graph()
+    evaluator = StatusEvaluator(log, graph)
     by_gate: dict[str, list[GateEvidence]] = {}
-    for status in StatusEvaluator(log, graph).list_statuses():
+    for status in evaluator.list_statuses():
         proof = GateEvidence(
             status.key, status.record, status.counts_as_done, status.invalid_reason or status.caveat
         )
         by_gate.setdefault(status.gate.id, []).append(proof)
-    items = tuple(_evaluate_criterion(row, by_gate) for row in graph.procedure.done_criteria)
+    # Removing a part from the inventory must not complete the Definition of Done.
+    for record in evaluator.list_left_out_failures():
+        note = f"left out since: {graph.left_out[record.gate]}"
+        by_gate.setdefault(record.gate, []).append(GateEvidence(record.key, record, note=note))
+    items = tuple(_evaluate_criterion(row, by_gate, graph) for row in graph.procedure.done_criteria)
     unsatisfied = [
         proof for proofs in by_gate.values() for proof in proofs if not proof.is_satisfied
     ]
@@ -108,13 +116,17 @@ def compute_done_progress(log: LogState) -> DoneProgress:
 
 
 def _evaluate_criterion(
-    criterion: done_criteria.Criterion, by_gate: Mapping[str, Sequence[GateEvidence]]
+    criterion: done_criteria.Criterion,
+    by_gate: Mapping[str, Sequence[GateEvidence]],
+    graph: TaskGraph,
 ) -> CriterionResult:
     """Return whether the gate results meet one criterion of the definition of done."""
+    gates = [gate for gate in criterion.gates if gate in by_gate or gate not in graph.left_out]
+    has_left_out_failure = any(gate in graph.left_out for gate in gates)
+    if not has_left_out_failure and (reason := _explain_left_out(criterion, graph)):
+        return CriterionResult(criterion, CriterionState.LEFT_OUT, (), reason)
     # A gate that this suite does not have keeps its row unmet.
-    proofs = tuple(
-        proof for gate in criterion.gates for proof in by_gate.get(gate, [GateEvidence(gate)])
-    )
+    proofs = tuple(proof for gate in gates for proof in by_gate.get(gate, [GateEvidence(gate)]))
     if criterion.kind is not done_criteria.CriterionKind.GATES:
         return CriterionResult(criterion, CriterionState[criterion.kind.name], proofs)
     if not proofs or not all(proof.is_satisfied for proof in proofs):
@@ -123,3 +135,13 @@ def _evaluate_criterion(
     return CriterionResult(
         criterion, CriterionState.DEFERRED if is_deferred else CriterionState.MET, proofs
     )
+
+
+def _explain_left_out(criterion: done_criteria.Criterion, graph: TaskGraph) -> str | None:
+    """Return why the criterion cannot be shown on this cluster, or None if it can."""
+    reasons = [graph.explain_missing_parts(criterion.requires)]
+    # The other gates of a row do not stand in for a drill that is refused.
+    reasons += map(graph.refusals.get, criterion.gates)
+    if all(gate in graph.left_out for gate in criterion.gates):
+        reasons += map(graph.left_out.get, criterion.gates)
+    return next(filter(None, reasons), None)

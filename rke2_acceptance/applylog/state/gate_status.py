@@ -93,6 +93,14 @@ class StatusEvaluator:
         """Return the status of every task, in running order."""
         return [self.get_status(task.key) for task in self._graph.tasks]
 
+    def list_left_out_failures(self) -> list[GateRecord]:
+        """Return the FAIL records of gates that have been left out since they ran."""
+        return [
+            record
+            for record in self._current.records.values()
+            if record.verdict is Verdict.FAIL and record.gate in self._graph.left_out
+        ]
+
     def get_status(self, key: str) -> GateStatus:
         """Return the status of the gate with that key."""
         name, _, rest = key.partition("[")
@@ -147,7 +155,8 @@ class StatusEvaluator:
         Nothing is due until the phase's own read-only gates pass: a node that has not joined
         properly is reported by them, and repeating more gates would only report it twice.
         """
-        earlier = map(self.get_status, self._rules.repeated_gates.get(phase, ()))
+        repeated = self._rules.repeated_gates.get(phase, ())
+        earlier = (self.get_status(name) for name in repeated if name in self._graph.positions)
         due = [
             status.gate
             for status in earlier

@@ -14,8 +14,10 @@ from rke2_acceptance.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.applylog.record import GateRecord, LineKind, LogLine
 from rke2_acceptance.applylog.state import checkpoint, history
 from rke2_acceptance.applylog.state.excerpt import LogExcerpt
+from rke2_acceptance.applylog.state.logged_cluster import LoggedCluster
 from rke2_acceptance.applylog.state.undos import UndoTracker
 from rke2_acceptance.applylog.state.valid_records import ValidRecords
+from rke2_acceptance.procedure.gate import GateScope
 from rke2_acceptance.procedure.procedure import TaskGraph
 from rke2_acceptance.procedure.rules import Rules
 from rke2_acceptance.queries.milestones import BEGIN
@@ -34,6 +36,7 @@ class LogState:
         self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
         self.checks: dict[str, GateRecord] = {}
+        self._cluster: LoggedCluster | None = None
 
     @classmethod
     def from_lines(cls, lines: Iterable[LogLine]) -> Self:
@@ -63,6 +66,21 @@ class LogState:
             self.health.add(check)
         elif line.kind is LineKind.STEP and str(line.fields.get("step")).startswith(BEGIN):
             self.health.drills += 1
+        elif line.kind is LineKind.RUN_START:
+            self._update_cluster(LoggedCluster.from_fields(line.fields))
+
+    def _update_cluster(self, cluster: LoggedCluster) -> None:
+        """Remember the run's cluster, but let no discovery override what an inventory said.
+
+        Discovery cannot know that a cluster was brought up with the runbook.
+        """
+        if not cluster.is_discovered or self._cluster is None or self._cluster.is_discovered:
+            self._cluster = cluster
+
+    @property
+    def cluster(self) -> LoggedCluster:
+        """Return what the last run logged about the cluster."""
+        return self._cluster or LoggedCluster()
 
     @property
     def lines(self) -> list[LogLine]:
@@ -72,12 +90,15 @@ class LogState:
     @property
     def rules(self) -> Rules:
         """Return the rules of the cluster's procedure."""
-        return gates.select_procedure().rules
+        return gates.select_procedure(self.cluster.parts).rules
 
     def build_graph(self) -> TaskGraph:
         """Return the cluster's tasks, according to what the last run logged about it."""
         nodes = history.get_nodes_by_role(self.lines, self.latest_records)
-        return gates.select_procedure().expand(nodes)
+        if self.cluster.api_servers:
+            nodes[GateScope.API_SERVER.value] = list(self.cluster.api_servers)
+        parts = self.cluster.parts
+        return gates.select_procedure(parts).expand(nodes, parts, self.cluster.refusals)
 
     @property
     def open_undos(self) -> tuple[GateRecord, ...]:

@@ -15,6 +15,7 @@ import jinja2
 from rke2_acceptance.applylog import anchors, describe
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.escaping import escape_invisible
+from rke2_acceptance.applylog.record import parse_name_set
 from rke2_acceptance.applylog.state import done_progress, drill_history, history
 from rke2_acceptance.applylog.state.excerpt import MAX_RECENT_LINES
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
@@ -25,6 +26,7 @@ from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.report.freshness import split_checks_by_cluster
+from rke2_acceptance.report.left_out import describe_left_out, describe_left_out_failures
 from rke2_acceptance.report.pages import cluster_diagram, drills, evidence
 from rke2_acceptance.report.pages.run_history import RunHistory
 
@@ -109,6 +111,8 @@ def render_run_page(
     `context` holds `at`, `head` and whatever pytest adds.
     """
     past = RunHistory(history.group_by_run(log.lines), {})
+    start = past.runs[run].start if run in past.runs else None
+    left_out = parse_name_set(start.fields.get("left_out") if start else None)
     return _render_page(
         "run.html",
         log,
@@ -116,6 +120,7 @@ def render_run_page(
         cards,
         past=past,
         run=past.runs.get(run),
+        left_out=describe_left_out(log.build_graph(), left_out),
         done=done_progress.compute_done_progress(log),
         **context,
     )
@@ -125,7 +130,7 @@ def render_log_page(
     cluster_name: str, log: LogState, past: RunHistory, *, at: datetime, head: LogHead
 ) -> str:
     """Return the HTML page of a cluster's whole log, with evidence for the current verdicts."""
-    statuses = list_gate_statuses(log)
+    statuses, graph = list_gate_statuses(log), log.build_graph()
     checks, replaced_checks = split_checks_by_cluster(log)
     records = [*(status.record for status in statuses if status.record), *checks]
     listed_keys = {status.key for status in statuses}
@@ -139,7 +144,9 @@ def render_log_page(
         at=at,
         head=head,
         statuses=statuses,
-        phases=log.build_graph().steps,
+        phases=graph.steps,
+        left_out=describe_left_out(graph),
+        left_out_failures=describe_left_out_failures(log, graph).values(),
         checks=checks,
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),

@@ -121,7 +121,7 @@ class _PlanBuilder:
 
     def _plan_log_anchor(self) -> Iterator[PlanSection]:
         """Yield the section that stores the log's last hash on the bastion of a real cluster."""
-        if self._cluster.rehearsal:
+        if self._cluster.rehearsal or self._cluster.discovered:
             return
         bastion, limit = self._cluster.admin_host, self._cluster.limits.command
         command = anchors.build_append_command(make_placeholder("anchor"), self._cluster.name)

@@ -15,10 +15,11 @@ from rke2_acceptance.queries.requests import (
     TcpProbe,
     format_kube_request,
 )
+from rke2_acceptance.report.left_out import format_left_out_lines
 from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
 from rke2_acceptance.session.order.prerequisites import build_graph
-from rke2_acceptance.session.state import CLUSTER
+from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -50,6 +51,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     request_count, graph = 0, build_graph(config.stash[CLUSTER])
     yield ""
     yield from _LEGEND
+    yield from format_left_out_lines(graph, config.stash.get(LEFT_OUT_GATES, ()))
     if config.option.adopt:
         attested = [item for item in items if (gate := get_gate(item)) and gate.adoptable]
         items = [item for item in items if item not in attested]

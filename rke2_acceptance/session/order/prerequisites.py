@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.gates import GateScope, get_gate, select_procedure
 from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.parts import Part
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping
@@ -20,14 +21,26 @@ if TYPE_CHECKING:
 
 def build_graph(cluster: Cluster | None) -> TaskGraph:
     """Return the cluster's tasks. Without a cluster, every gate has one task."""
-    return select_procedure().expand(group_nodes_by_role(cluster) if cluster else {})
+    if cluster is None:
+        return select_procedure().expand({})
+    parts, nodes = frozenset(filter(cluster.has, Part)), group_nodes_by_role(cluster)
+    if cluster.api_servers != cluster.control_planes:
+        nodes[GateScope.API_SERVER.value] = [node.name for node in cluster.api_servers]
+    procedure = select_procedure(parts)
+    refusals = {
+        gate.id: reason
+        for gate in procedure.gates.values()
+        if gate.find_refusal and (reason := gate.find_refusal(cluster))
+    }
+    return procedure.expand(nodes, parts, refusals)
 
 
 def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
-    """Return the nodes on which a per-node gate runs, or none for a cluster-wide gate."""
-    if gate.scope is GateScope.CLUSTER:
+    """Return the nodes on which a per-node gate runs, or none for any other gate."""
+    graph = build_graph(cluster)
+    if gate.id in graph.left_out:
         return ()
-    return cluster.workers if gate.scope is GateScope.WORKER else cluster.control_planes
+    return tuple(map(cluster.node, graph.list_nodes(graph.get_gate(gate.id))))
 
 
 def lookup_gate_by_key(key: str) -> Gate:

@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.cluster import Node
 from rke2_acceptance.inventory.installation import COMMAND, SUITE_DIR
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.checks.with_suite import list_custom_checks
-from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
+from rke2_acceptance.session.marks import get_gate, get_gate_key
+from rke2_acceptance.session.order.leaving_out import list_checks_before_drills
 from rke2_acceptance.session.order.prerequisites import (
     build_graph,
     get_gate_nodes,
     lookup_gate_by_key,
 )
-from rke2_acceptance.session.state import CLUSTER, SUITE_ACTIVE
+from rke2_acceptance.session.state import CLUSTER, COLLECTED_ITEMS, SUITE_ACTIVE
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -34,16 +34,14 @@ if TYPE_CHECKING:
 
 _PHASE_MARKEXPR: Final = re.compile(r"gate_\w+( or gate_\w+)*( and not \w+)*")
 REQUESTED_PATHS: pytest.StashKey[list[str]] = pytest.StashKey()
-COLLECTED_ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 
 
 def parametrize_gate_nodes(metafunc: pytest.Metafunc, gate: Gate, cluster: Cluster | None) -> None:
-    """Parametrize a per-node gate with its nodes, or with a placeholder without an inventory."""
-    if cluster is None:
+    """Parametrize a per-node gate with its nodes, or with a placeholder if it has none."""
+    if not (nodes := get_gate_nodes(gate, cluster) if cluster else ()):
         metafunc.parametrize("node", [None], ids=[f"each-{gate.scope.value}"])
         return
     host = ["host"] * uses_suite_fixture(metafunc.definition, "host")
-    nodes = get_gate_nodes(gate, cluster)
     cases = [pytest.param(node, *[node.name] * len(host), id=node.name) for node in nodes]
     metafunc.parametrize(["node", *host], cases, indirect=host)
 
@@ -51,8 +49,6 @@ def parametrize_gate_nodes(metafunc: pytest.Metafunc, gate: Gate, cluster: Clust
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Apply `--gate` before pytest applies `-m`, `-k` and `--lf`."""
-    # Drop the per-worker gates if the cluster has no workers.
-    items[:] = [item for item in items if isinstance(get_node(item), Node | None)]
     for item in filter(get_gate, items):
         item.extra_keyword_matches.add(get_gate_key(item))
     config.stash[COLLECTED_ITEMS] = list(items)
@@ -114,6 +110,10 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     )
     wanted = parse_gate_ids(option.gate, "--gate") or [
         gate.id for gate in GATES if gate.phase.marker in phases
+    ]
+    wanted = [
+        *wanted,
+        *list_checks_before_drills(build_graph(config.stash.get(CLUSTER, None)), wanted),
     ]
     text = collection_path.read_text("utf-8", "replace")
     gate_ids = re.findall(r'@gate\("([^"]+)"\)', text)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.applylog.describe import format_api_label
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.drills.recovery import RECOVERY_LABELS
@@ -29,6 +30,7 @@ class DrillProgress:
 
     live: LiveLine
     on_interrupt: Callable[[], str]
+    has_vip: bool = True
     recovery_line: tuple[str, str] | None = None
     _connection_states: dict[str, str] = field(default_factory=dict)
     _last_change_at: float = 0.0
@@ -67,8 +69,9 @@ class DrillProgress:
         """Format the status line with the API's availability and the effect of Ctrl-C."""
         states = set(self._connection_states.values())
         state = "DOWN" if "down" in states else "up" if states == {"up"} else "unknown"
+        label = format_api_label(has_vip=self.has_vip)
         api = (
-            f"API through the VIP: {state}, {self._get_total_outage():.1f} s of downtime so far.  "
+            f"{label}: {state}, {self._get_total_outage():.1f} s of downtime so far.  "
             if states
             else ""
         )

@@ -22,6 +22,7 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus, format_gate_names
 from rke2_acceptance.report.findings import as_list, format_finding_headline, get_record_findings
+from rke2_acceptance.report.left_out import format_left_out_lines
 from rke2_acceptance.report.run_summary import (
     VERDICT_ORDER,
     describe_selection,
@@ -110,7 +111,8 @@ class Screen:
                 for line, is_implicit in zip(header_lines, implicit, strict=True)
                 if is_implicit or self._verbose
             )
-            self._write([] if self._row_buffer.has_restore else [""])
+        self._write(format_left_out_lines(run.graph, run.left_out))
+        self._write([] if self._row_buffer.has_restore or self._verbose < 0 else [""])
         self.print_new_notes()
 
     def print_new_notes(self) -> None:
@@ -196,14 +198,18 @@ class Screen:
 
     def _describe_satisfied_gate(self, record: GateRecord, nodes: str) -> str:
         """Return the text of the row for a gate that passed, was attested or was deferred."""
-        gate, attestation = gates.find_gate(record.gate), Attestation.from_facts(record.facts)
+        gate = self._run.graph.procedure.gates.get(record.gate)
+        cluster, attestation = self._run.cluster, Attestation.from_facts(record.facts)
         if record.verdict is Verdict.DEFERRED:
             return to_single_line(record.summary).replace("; next: ", "; ")
         title = to_single_line(record.title or "").removesuffix(".")
         if gate and gate.short_title:
             holder = ", ".join(list_vip_holders(record)) or "one node"
             title = gate.short_title.format(
-                servers=len(self._run.cluster.control_planes), nodes=nodes, holder=holder
+                servers=len(cluster.control_planes),
+                members=format_count(len(cluster.etcd_nodes), "voter"),
+                nodes=nodes,
+                holder=holder,
             )
         if record.verdict is Verdict.ATTESTED and attestation:
             today = attestation.at.startswith(f"{datetime.now(UTC):%Y-%m-%d}")

@@ -1,0 +1,54 @@
+"""Says which gates do not apply to a cluster, and why."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.report import layout
+
+if TYPE_CHECKING:
+    from collections.abc import Container, Iterator
+
+    from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.procedure.procedure import TaskGraph
+
+
+def describe_left_out(graph: TaskGraph, gate_ids: Container[str] | None = None) -> list[str]:
+    """Return a line for each reason, such as `C.3, C.5: this cluster has no keepalived`.
+
+    `gate_ids` limits the lines to those gates. A whole phase is named instead of its gates.
+    """
+    by_reason: dict[str, list[str]] = {}
+    for gate_id, reason in graph.left_out.items():
+        if gate_ids is None or gate_id in gate_ids:
+            by_reason.setdefault(reason, []).append(gate_id)
+    return [f"{_format_names(graph, ids)}: {reason}" for reason, ids in by_reason.items()]
+
+
+def format_left_out_lines(
+    graph: TaskGraph, gate_ids: Container[str] | None = None
+) -> Iterator[str]:
+    """Yield the lines of `describe_left_out` for a terminal, with one label for all of them."""
+    for index, text in enumerate(describe_left_out(graph, gate_ids)):
+        yield from layout.wrap_text(" " * 10 if index else "left out: ", text)
+
+
+def _format_names(graph: TaskGraph, gate_ids: list[str]) -> str:
+    """Return the phases that consist entirely of these gates, followed by the other gates."""
+    others = (gate for gate in graph.procedure.gates.values() if gate.id not in gate_ids)
+    partial_phases = {gate.phase for gate in others}
+    phases = [step.value for step in graph.procedure.step_titles if step not in partial_phases]
+    names = [name for name in gate_ids if graph.get_gate(name).phase in partial_phases]
+    whole = [f"phase{'s' if phases[1:] else ''} {', '.join(phases)}"] if phases else []
+    return ", ".join([*whole, *names])
+
+
+def describe_left_out_failures(log: LogState, graph: TaskGraph) -> dict[str, str]:
+    """Return, by key, a warning for each gate that failed and has been left out since."""
+    return {
+        record.key: f"{record.key} was FAIL on {record.started:%Y-%m-%d %H:%M}Z and has not passed "
+        f"since, but it is now left out: {graph.left_out[record.gate]}. If that is a mistake, "
+        "correct the inventory and run it again."
+        for record in StatusEvaluator(log, graph).list_left_out_failures()
+    }

@@ -10,13 +10,14 @@ from rke2_acceptance.gates import (
     Phase,
     list_phase_gates,
     list_phase_prerequisites,
+    select_procedure,
 )
 
 TARGET = Path(__file__).with_name("gates.md")
 _PAGE_HEADER = """\
 # The gates
 
-`make docs` generates this page from `rke2_acceptance/gates/`. The report of a failed gate quotes
+`make docs` generates this page from `rke2_acceptance/runbook/`. The report of a failed gate quotes
 the runbook's STOP clause.
 
 A gate is read-only unless it has one of these marks:
@@ -35,6 +36,26 @@ the run, except for drills. Once workers have joined, phase 0 blocks nothing.
 `-m destructive` also selects phase F6. Verdicts of P1 to P4 from an earlier run never count.
 Before a server is stopped, P1 and P3 are checked again if they are older than their
 [limits](limits.md).
+
+## Gates that are left out
+
+A gate needs the [parts](inventory.md) that its phase and its row name. On a cluster without one of
+them, the gate is left out: it gets no verdict, and the gates that depend on it wait for its own
+prerequisites instead. The console, `--plan`, the reports, `status`, `log dod` and
+`list --inventory=FILE` give the reason. A run is refused with exit status 4 if none of its gates
+applies.
+
+Removing a part does not hide a FAIL. Every later run of gates and `status` warn about it, the log
+records a deviation, and the Definition of Done stays incomplete until that gate passes.
+
+Without the part `runbook-site`, only phases C, D2 and W remain, with titles that fit any cluster:
+
+- They run in any order and need no adoption.
+- A drill's read-only prerequisites are added to its run: C.1 to C.4 for C.5 and C.6, and D2.nodes
+  and D2.coredns for W-1 and W-2. If you select tests by path, include theirs or run them first.
+- C.3 runs on the servers that have an API server.
+- A drill that is not safe on the cluster, such as stopping its only server, is left out too. Naming
+  it with `--gate` is refused with the reason.
 """
 
 
@@ -52,7 +73,9 @@ def _render_phase(phase: Phase) -> Iterator[str]:
     yield f"## Phase {phase.value} (`-m {phase.marker}`)\n"
     if needed := list_phase_prerequisites(phase):
         yield f"Needs {_format_gate_ids([gate.id for gate in needed])}.\n"
-    yield "| gate | claim | also needs |\n|---|---|---|"
+    if parts := select_procedure().step_requirements.get(phase):
+        yield f"Parts: {', '.join(sorted(parts))}.\n"
+    yield "| gate | claim | also needs | parts |\n|---|---|---|---|"
     yield from map(_render_row, list_phase_gates(phase))
     yield ""
 
@@ -70,7 +93,8 @@ def _render_row(gate: Gate) -> str:
     }
     marked = ", ".join(mark for mark, applies in marks.items() if applies)
     claim = gate.title.replace("|", r"\|") + (marked and f" (**{marked}**)")
-    return f"| {gate.id} | {claim} | {_format_gate_ids(gate.depends_on)} |"
+    parts = ", ".join(sorted(gate.requires))
+    return f"| {gate.id} | {claim} | {_format_gate_ids(gate.depends_on)} | {parts} |"
 
 
 def _format_gate_ids(ids: Sequence[str]) -> str:

@@ -5,9 +5,12 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 
 from __future__ import annotations
 
+import argparse
 import ast
+import os
 import textwrap
 from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cli.selectors import find_gate, find_phase
@@ -17,27 +20,31 @@ from rke2_acceptance.gates import (
     STEPS,
     Gate,
     GateScope,
-    list_phase_gates,
+    build_graph,
     list_phase_prerequisites,
     select_procedure,
 )
-from rke2_acceptance.inventory.health.catalog import CHECKS, Check, find_check
+from rke2_acceptance.inventory.health.catalog import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import find_similar
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Container, Iterable, Iterator
 
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.procedure.step import Step
 
 _WIDTH: Final = 100
 _LABEL_WIDTH: Final = 14
 _PHASE_TITLES: Final = select_procedure().step_titles
 _LIST_HELP: Final = f"""\
-usage: {COMMAND_NAME} list [gates|checks|PHASE]
+usage: {COMMAND_NAME} list [gates|checks|PHASE] [--inventory=FILE]
 
 List the gates of the bring-up runbook in the order in which they run, and the health checks.
-With `gates`, `checks` or a phase such as `c`, list only those."""
+With `gates`, `checks` or a phase such as `c`, list only those.
+With --inventory, list what applies to that cluster, and say why the rest is left out."""
 _EXPLAIN_HELP: Final = f"""\
 usage: {COMMAND_NAME} explain ID…
 
@@ -50,18 +57,49 @@ def list_items(arguments: list[str]) -> int:
     if wants_help(arguments):
         print(_LIST_HELP)
         return 0
-    sections: list[str] = []
-    for word in arguments or ("gates", "checks"):
+    words, cluster = _parse_list_arguments(arguments)
+    graph, sections = build_graph(cluster), []
+    for word in words or ("gates", "checks"):
         if word == "gates":
-            sections += map(_format_phase, STEPS)
+            sections += [_format_phase(phase, graph) for phase in graph.steps]
+            sections += ["\n".join(_format_left_out(graph, STEPS))] if graph.left_out else []
         elif word in {"checks", "health"}:
-            sections.append(_format_checks())
+            sections.append(_format_checks(cluster))
         elif phase := find_phase(word):
-            sections.append(_format_phase(phase))
+            sections.append(
+                "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
+            )
         else:
             raise UsageError(f"list takes `gates`, `checks` or a phase, not {quote(word)}")
     print("\n\n".join(sections))
     return 0
+
+
+def _parse_list_arguments(arguments: list[str]) -> tuple[list[str], Cluster | None]:
+    """Return the words that say what to list, and the cluster that `--inventory` describes."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
+    parser.add_argument("--inventory")
+    try:
+        options, words = parser.parse_known_args(arguments)
+    except argparse.ArgumentError as error:
+        raise UsageError(str(error)) from None
+    if options.inventory is None:
+        return words, None
+    from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+
+    try:
+        return words, load_inventory(Path(os.path.expanduser(options.inventory)))  # noqa: PTH111
+    except InventoryError as error:
+        raise UsageError(str(error)) from None
+
+
+def _format_left_out(graph: TaskGraph, phases: Container[Step]) -> Iterator[str]:
+    """Yield the lines that say why gates of these phases do not apply to the cluster."""
+    if graph.left_out:
+        from rke2_acceptance.report.left_out import describe_left_out
+
+        ids = [gate.id for gate in GATES if gate.phase in phases]
+        yield from (_wrap("left out: ", text) for text in describe_left_out(graph, ids))
 
 
 def explain(arguments: list[str]) -> int:
@@ -82,7 +120,7 @@ def _describe(word: str) -> str:
     if check := find_check(word.partition(".")[0]):
         return _format_rows(f"{check.id}: {check.name}", _describe_check(check))
     if phase := find_phase(word):
-        return _format_phase(phase)
+        return _format_phase(phase, build_graph(None))
     names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
     similar = find_similar(word, names)
     raise UsageError(
@@ -102,6 +140,8 @@ def _describe_gate(gate: Gate) -> Iterator[tuple[str, str]]:
     earlier = list_phase_prerequisites(gate.phase) if gate.needs_previous_phase else ()
     phases = dict.fromkeys(f"phase {prerequisite.phase.value}" for prerequisite in earlier)
     yield "requires", ", ".join([*phases, *gate.depends_on])
+    required = select_procedure().get_required_parts(gate)
+    yield "needs parts", ", ".join(part.value for part in Part if part in required)
     yield "runbook", gate.section
     yield "STOP if", gate.stop
     yield "deviation", gate.deviation or ""
@@ -138,25 +178,28 @@ def _format_rows(heading: str, rows: Iterable[tuple[str, str]]) -> str:
     return "\n".join(lines)
 
 
-def _format_phase(phase: Step) -> str:
+def _format_phase(phase: Step, graph: TaskGraph) -> str:
     """Return a phase's heading and a line for each of its gates."""
-    gates = list_phase_gates(phase)
-    width = max(len(gate.id) for gate in gates) + 2
+    gates = graph.list_step_gates(phase)
+    width = max((len(gate.id) for gate in gates), default=0) + 2
     lines = (
         _wrap(f"  {gate.id:<{width}}", f"{gate.title}{' (drill)' if gate.drill else ''}")
         for gate in gates
     )
-    return "\n".join([f"Phase {phase.value}: {_PHASE_TITLES[phase]}", *lines])
+    return "\n".join([f"Phase {phase.value}: {graph.procedure.step_titles[phase]}", *lines])
 
 
-def _format_checks() -> str:
+def _format_checks(cluster: Cluster | None) -> str:
     """Return a heading and a line for each health check."""
+    reasons = {check.id: explain_left_out(cluster, check.id) for check in CHECKS if cluster}
     width = max(len(check.name) for check in CHECKS) + 2
     lines = (
         _wrap(f"  {check.id:<5}{check.name:<{width}}", _read_claims()[check.id].split("\n\n")[0])
         for check in CHECKS
+        if not reasons.get(check.id)
     )
-    return "\n".join(["Health checks", *lines])
+    left_out = (_wrap("left out: ", f"{name}: {why}") for name, why in reasons.items() if why)
+    return "\n".join(["Health checks", *lines, *left_out])
 
 
 def _wrap(prefix: str, text: str) -> str:

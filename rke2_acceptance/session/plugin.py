@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.gates import build_graph
 from rke2_acceptance.session import hookspecs, interrupt_hooks, other_plugins, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import collection, execution
@@ -15,7 +16,6 @@ from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_gate_or_check, get_node
 from rke2_acceptance.session.order import adopting, attesting, leaving_out, selection
-from rke2_acceptance.session.order.prerequisites import build_graph
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, compute_exit_status
 from rke2_acceptance.session.output import html_report, terminal
 from rke2_acceptance.session.state import (

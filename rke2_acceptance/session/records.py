@@ -9,6 +9,7 @@ from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX, UNDO_TITLE
+from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import (
     Finding,
@@ -51,7 +52,9 @@ def build_gate_record(
         section=attempt.gate.section,
         title=attempt.gate.title,
         deviation=attempt.gate.deviation,
-        found=serialize_findings(format_failure_reason(attempt))
+        found=serialize_findings(
+            format_failure_reason(attempt), None if attempt.gate.is_custom else cluster
+        )
         if not verdict.satisfies_dependents
         else {},
     )
@@ -71,11 +74,14 @@ def build_undo_record(drill_record: GateRecord, error: UndoFailedError) -> GateR
     )
 
 
-def serialize_findings(text: str) -> dict[str, Any]:
-    """Return a message's findings as redacted log fields, which supplement the short summary."""
+def serialize_findings(text: str, cluster: Cluster | None = None) -> dict[str, Any]:
+    """Return a message's findings as redacted log fields, which supplement the short summary.
+
+    With a cluster, the commands in the hints are adapted to the nodes on which they are to be run.
+    """
     message = cast("FindingsMessage", format_findings([text]))
     logged = map(Finding, filter(None, message.findings[:_MAX_LOGGED_ITEMS]))
-    findings = [_serialize_finding(finding) for finding in logged]
+    findings = [_serialize_finding(finding, cluster) for finding in logged]
     omitted = len(message.findings[_MAX_LOGGED_ITEMS:])
     parts = _drop_empty_fields(
         findings=findings, since=message.since, consequence=message.consequence, more=omitted
@@ -83,12 +89,12 @@ def serialize_findings(text: str) -> dict[str, Any]:
     return REDACTOR.redact_fields(parts)
 
 
-def _serialize_finding(finding: Finding) -> dict[str, Any]:
+def _serialize_finding(finding: Finding, cluster: Cluster | None) -> dict[str, Any]:
     """Return a finding's fields under the keys of log format 1."""
     return _drop_empty_fields(
         where=finding.where,
         right=finding.expected,
-        look=finding.hint,
+        look=adapt_advice(cluster, finding.hint) if cluster else finding.hint,
         hint_label=get_hint_label(finding.hint) if finding.hint else "",
         cause=finding.cause,
         code=str(finding.code),

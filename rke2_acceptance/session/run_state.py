@@ -11,11 +11,10 @@ from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.gates import is_verdict_reusable
+from rke2_acceptance.gates import build_graph, group_nodes_by_role, is_verdict_reusable
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.polling import SharedTimeouts
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.session.order.prerequisites import build_graph, group_nodes_by_role
 from rke2_acceptance.session.output.live import LiveLine
 
 if TYPE_CHECKING:

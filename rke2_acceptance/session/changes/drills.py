@@ -190,7 +190,9 @@ class DrillManager:
             list_hosts_behind=run.client.bastion.list_hosts_behind,
             show_line=lambda line: progress.show_step(build_display_fields(line)),
         )
-        progress = self.progress = DrillProgress(run.live, lambda: context.interrupt_message)
+        has_vip = run.cluster.network.vip is not None
+        progress = DrillProgress(run.live, lambda: context.interrupt_message, has_vip)
+        self.progress = progress
         return context
 
     def format_signal_response(self) -> str:

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+from rke2_acceptance.gates import group_nodes_by_role
 from rke2_acceptance.inventory.names import expand_host_name
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
-from rke2_acceptance.session.order.prerequisites import group_nodes_by_role
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:

@@ -29,6 +29,7 @@ from rke2_acceptance.drills.dry_run import (
 )
 from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER, make_placeholder
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
+from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.not_queried import NotQueried
 from rke2_acceptance.queries.requests import HostCommand
@@ -40,7 +41,6 @@ from rke2_acceptance.session.leftovers.changed_objects import undo_worker_drill
 from rke2_acceptance.session.leftovers.objects import list_namespace_requests
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
-from rke2_acceptance.session.order.prerequisites import build_graph
 from rke2_acceptance.transport.copy_plan import FileCopy
 
 if TYPE_CHECKING:

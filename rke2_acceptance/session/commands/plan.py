@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
+from rke2_acceptance.gates import build_graph
 from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
@@ -15,11 +16,13 @@ from rke2_acceptance.queries.requests import (
     TcpProbe,
     format_kube_request,
 )
+from rke2_acceptance.report.health.left_out import format_left_out, list_left_out
 from rke2_acceptance.report.left_out import format_left_out_lines
 from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
+from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
-from rke2_acceptance.session.order.prerequisites import build_graph
 from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
+from rke2_acceptance.transport.adaptation import adapt_request
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
     import pytest
 
     from rke2_acceptance.drills.plan import PlanEntry
+    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.queries.requests import Request
 
@@ -48,10 +52,13 @@ def print_plan(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     """Yield the lines of the plan, gate by gate."""
-    request_count, graph = 0, build_graph(config.stash[CLUSTER])
+    cluster, request_count = config.stash[CLUSTER], 0
+    graph = build_graph(cluster)
     yield ""
     yield from _LEGEND
     yield from format_left_out_lines(graph, config.stash.get(LEFT_OUT_GATES, ()))
+    for text in format_left_out(list_left_out(config.stash.get(LEFT_OUT_CHECKS, {}), ())):
+        yield f"left out: {text}"
     if config.option.adopt:
         attested = [item for item in items if (gate := get_gate(item)) and gate.adoptable]
         items = [item for item in items if item not in attested]
@@ -59,11 +66,11 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     health = [item for item in items if item.get_closest_marker("health_check")]
     batch = []
     if health:
-        requests = collect_requests(config.stash[CLUSTER], [get_gate_key(item) for item in health])
+        requests = collect_requests(cluster, [get_gate_key(item) for item in health])
         batch.append(PlanSection(None, "health", requests, is_complete=False))
-    for section in (*build_plan_sections(config.stash[CLUSTER], items), *batch):
+    for section in (*build_plan_sections(cluster, items), *batch):
         yield ""
-        yield from _format_section(section, graph)
+        yield from _format_section(cluster, graph, section)
         planned = (entry for entry in section.entries if isinstance(entry, PlannedRequests))
         request_count += len(section.batch) + sum(len(entry.requests) for entry in planned)
     if checks := [
@@ -76,7 +83,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     yield f"{request_count} requests; nothing was contacted, nothing was logged."
 
 
-def _format_section(section: PlanSection, graph: TaskGraph) -> Iterator[str]:
+def _format_section(cluster: Cluster, graph: TaskGraph, section: PlanSection) -> Iterator[str]:
     """Yield the lines of `--plan` output for one gate or other section."""
     gate = section.gate
     yield f"{section.key}  {gate.title}" if gate else section.key
@@ -88,15 +95,15 @@ def _format_section(section: PlanSection, graph: TaskGraph) -> Iterator[str]:
     if section.batch:
         if gate:
             yield f"  {_BATCH_HEADING}:"
-        yield from _format_batch("-", section.batch, _NESTED_INDENT if gate else _INDENT)
+        yield from _format_batch(cluster, "-", section.batch, _NESTED_INDENT if gate else _INDENT)
     if section.reused:
         yield "  already sent for another gate:"
-        yield from _format_batch("-", section.reused, _NESTED_INDENT)
+        yield from _format_batch(cluster, "-", section.reused, _NESTED_INDENT)
     for conditions, entries in groupby(section.entries, key=_format_conditions):
         if conditions:
             yield f"  {conditions}:"
         for entry in entries:
-            yield from _format_entry(entry, _NESTED_INDENT if conditions else _INDENT)
+            yield from _format_entry(cluster, entry, _NESTED_INDENT if conditions else _INDENT)
     if not section.is_complete:
         yield "  the remaining steps depend on the results"
 
@@ -114,22 +121,25 @@ def _format_conditions(entry: PlanEntry) -> str:
     return render_placeholders(", ".join(parts))
 
 
-def _format_entry(entry: PlanEntry, indent: str) -> Iterator[str]:
+def _format_entry(cluster: Cluster, entry: PlanEntry, indent: str) -> Iterator[str]:
     """Yield the lines of `--plan` output for a note, a change or a batch of reads."""
     if isinstance(entry, PlanNote):
         yield render_placeholders(f"{indent}({entry.text})")
     elif entry.change:
-        yield from _format_batch(f"! {entry.change}:", entry.requests, indent)
+        yield from _format_batch(cluster, f"! {entry.change}:", entry.requests, indent)
     else:
-        yield from _format_batch("-", entry.requests, indent)
+        yield from _format_batch(cluster, "-", entry.requests, indent)
 
 
-def _format_batch(prefix: str, requests: Sequence[Request], indent: str) -> Iterator[str]:
+def _format_batch(
+    cluster: Cluster, prefix: str, requests: Sequence[Request], indent: str
+) -> Iterator[str]:
     """Yield the lines of one batch. A command for several hosts takes only one line."""
     hosts: dict[str, list[str]] = {}
+    origin = "bastion" if cluster.bastion else cluster.admin_host
     for request in requests:
-        hosts.setdefault(_format_request(request), []).append(
-            request.host if isinstance(request, HostCommand) else "bastion"
+        hosts.setdefault(_format_request(adapt_request(cluster, request)), []).append(
+            request.host if isinstance(request, HostCommand) else origin
         )
     for text, names in hosts.items():
         yield render_placeholders(f"{indent}{prefix} {', '.join(names)} {text}")

@@ -26,6 +26,7 @@ from rke2_acceptance.components.secrets.probe_secret import (
     ProbeSecret,
 )
 from rke2_acceptance.drills.notes import format_notes
+from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.queries.kube.namespaces import Namespace, Namespaces
@@ -34,7 +35,6 @@ from rke2_acceptance.queries.requests import KUBERNETES, Request
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.sandbox.removal import ADOPT_STEP_TITLE, NamespaceAdoption, NamespaceToRemove
 from rke2_acceptance.sandbox.sandbox import Sandbox
-from rke2_acceptance.session.order.prerequisites import build_graph
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

@@ -1,13 +1,11 @@
-"""Builds a cluster's graph of tasks, and describes the prerequisites that are not satisfied."""
+"""Describes the prerequisites of a gate that are not satisfied."""
 
 from __future__ import annotations
 
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import GateScope, get_gate, select_procedure
-from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.gates import build_graph, get_gate
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping
@@ -17,22 +15,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.verdicts import Verdict
     from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.procedure.step import Step
-
-
-def build_graph(cluster: Cluster | None) -> TaskGraph:
-    """Return the cluster's tasks. Without a cluster, every gate has one task."""
-    if cluster is None:
-        return select_procedure().expand({})
-    parts, nodes = frozenset(filter(cluster.has, Part)), group_nodes_by_role(cluster)
-    if cluster.api_servers != cluster.control_planes:
-        nodes[GateScope.API_SERVER.value] = [node.name for node in cluster.api_servers]
-    procedure = select_procedure(parts)
-    refusals = {
-        gate.id: reason
-        for gate in procedure.gates.values()
-        if gate.find_refusal and (reason := gate.find_refusal(cluster))
-    }
-    return procedure.expand(nodes, parts, refusals)
 
 
 def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:
@@ -93,11 +75,6 @@ def summarize_unsatisfied(descriptions: Iterable[str]) -> str:
         f"{', '.join(starmap(format_keys, keys_by_gate.items()))} {reason}"
         for reason, keys_by_gate in by_reason.items()
     )
-
-
-def group_nodes_by_role(cluster: Cluster) -> dict[str, list[str]]:
-    """Return the names of the cluster's nodes for each role."""
-    return {role.value: [node.name for node in cluster.nodes if node.role is role] for role in Role}
 
 
 def describe_skipped_phases(phase: Step, graph: TaskGraph, verdicts: Mapping[str, Verdict]) -> str:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.gates import GATES
+from rke2_acceptance.gates import GATES, build_graph
 from rke2_acceptance.inventory.installation import COMMAND, SUITE_DIR
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
@@ -18,11 +18,7 @@ from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.checks.with_suite import list_custom_checks
 from rke2_acceptance.session.marks import get_gate, get_gate_key
 from rke2_acceptance.session.order.leaving_out import list_checks_before_drills
-from rke2_acceptance.session.order.prerequisites import (
-    build_graph,
-    get_gate_nodes,
-    lookup_gate_by_key,
-)
+from rke2_acceptance.session.order.prerequisites import get_gate_nodes, lookup_gate_by_key
 from rke2_acceptance.session.state import CLUSTER, COLLECTED_ITEMS, SUITE_ACTIVE
 
 if TYPE_CHECKING:

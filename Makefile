@@ -47,11 +47,12 @@ bench: .venv/.bench ## compare round trips, time and memory with testinfra and A
 	@.ci/step 'a health run' $(python) -m bench.health
 	@.ci/step 'a health run on 50,000 pods' $(python) -m bench.health_pods
 
-docs: .venv/.stamp ## generate the pages of gates, limits, alerts and the API from the code
+docs: .venv/.stamp ## generate the pages of gates, limits, alerts and the API, and the inventory's schema, from the code
 	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py
 	@.ci/step 'docs/api.md' $(python) docs/api_reference.py
 	@.ci/step 'docs/limits.md' $(python) docs/limit_list.py
 	@.ci/step 'docs/alerts.md' $(python) docs/alert_list.py
+	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.inventory.schema.json_schema
 
 lock: ## regenerate the lock files from pyproject.toml (UPGRADE=1 upgrades versions)
 	@.ci/step 'lock files' .ci/lock "$$(.ci/find-python '$(PYTHON)')"

@@ -1,8 +1,20 @@
 """A small valid inventory, which the loader's tests break in one place at a time."""
 
+from pathlib import Path
+
 import pytest
 
-from rke2_acceptance.inventory.loader import InventoryError, load_inventory
+from rke2_acceptance.inventory.installation import EXAMPLES_DIR
+from rke2_acceptance.inventory.loader import InventoryError, load_inventory, parse_inventory
+
+EXAMPLES = sorted(EXAMPLES_DIR.glob("*.yaml"))
+SOURCE = Path("/site/inventory.yaml")
+MINIMAL = """\
+name: small
+parts: []
+nodes:
+  - {name: one, role: server, address: 192.0.2.1}
+"""
 
 GOOD = """\
 name: example
@@ -126,3 +138,15 @@ def get_load_error(path, hosts=None):
     with pytest.raises(InventoryError) as caught:
         load_inventory(path, hosts_json=hosts)
     return caught.value
+
+
+def parse(text):
+    """Return the cluster that an inventory's text describes."""
+    return parse_inventory(text, SOURCE)
+
+
+def list_errors(text):
+    """Return the lines of the error that an inventory's text must cause, without the file name."""
+    with pytest.raises(InventoryError) as caught:
+        parse(text)
+    return [line.removeprefix(f"{SOURCE}:") for line in str(caught.value).split("\n")]

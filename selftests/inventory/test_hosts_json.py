@@ -152,7 +152,7 @@ def test_an_invalid_address_is_rejected(address, bare, write):
     tree["all"]["children"]["rke_control_plane"]["hosts"]["cp02"]["ansible_host"] = address
     error = get_load_error(write(bare), write(json.dumps(tree), "hosts.json"))
     assert error.key == "all.children.rke_control_plane.hosts.cp02.ansible_host"
-    assert "expected an IPv4 address" in str(error)
+    assert re.search("expected an (IP|IPv4) address", str(error))
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Tests that any file either loads or raises an `InventoryError` with one printable line."""
+"""Tests that any file either loads or raises an `InventoryError` with printable lines."""
 
 import json
 import string
@@ -36,13 +36,13 @@ TREES = st.recursive(
 
 
 def loads(path, hosts=None):
-    """Return whether the inventory loads, and assert that any error is one printable line."""
+    """Return whether the inventory loads, and assert that each error is one printable line."""
     try:
         return bool(load_inventory(path, hosts_json=hosts))
     except InventoryError as error:
-        message = str(error)
-    assert message.isprintable()
-    assert message.startswith((str(path), str(hosts)))
+        lines = str(error).split("\n")
+    assert all(line.isprintable() for line in lines)
+    assert all(line.startswith((str(path), str(hosts), "… and ")) for line in lines)
     return False
 
 

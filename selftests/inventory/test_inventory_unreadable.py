@@ -14,10 +14,11 @@ CONTENTS = {
     b"null\n": "1: found nothing, expected a table (`key: value` lines)",
     b"- a\n": "1: found a list, expected a table (`key: value` lines)",
     b"hello\n": "1: found 'hello', expected a table (`key: value` lines)",
-    b"name: a\nx: gr\xfc\n": "2: found the byte 0xfc, expected UTF-8 text",
-    b"name: a\n\xe2\x82": "2: found the byte 0xe2, expected UTF-8 text",
-    "name: a\n".encode("utf-16"): "1: found the byte 0xff, expected UTF-8 text",
-    b"\xef\xbb\xbfname: a\n": "1: begins with a byte order mark, expected UTF-8 without one",
+    b"name: a\nx: gr\xfc\n": "2: found the byte 0xfc, expected UTF-8 text; save it as UTF-8",
+    b"name: a\n\xe2\x82": "2: found the byte 0xe2, expected UTF-8 text; save it as UTF-8",
+    "name: a\n".encode("utf-16-le"): (
+        "1: looks like UTF-16 without a byte order mark, expected UTF-8; save it as UTF-8"
+    ),
     b"bastion:\n\tname: a\n": "2: found a tab, expected spaces (YAML does not indent with tabs)",
     b"name: a\n# \x1b[31m\n": "2: found the character U+001B, expected printable text",
     b"name: a\n---\nname: b\n": "2: found a second document (`---`), expected one document",

@@ -1,4 +1,4 @@
-"""Tests that each mistake in `mistakes/*.yaml` gives one sentence with file, line and key."""
+"""Tests that each mistake in `mistakes/*.yaml` gives exactly its errors, each with its location."""
 
 from pathlib import Path
 
@@ -57,7 +57,8 @@ def _without(text, dotted):
 def test_mistake(text, replacement, expected, good, write):
     assert text in good
     error = get_load_error(path := write(good.replace(text, replacement, 1)))
-    assert str(error) == f"{path}:{expected}"
+    lines = expected if isinstance(expected, list) else [expected]
+    assert str(error).split("\n") == [f"{path}:{line}" for line in lines]
     assert str(error).startswith(f"{error.file}:{error.line}: {error.key}")
 
 

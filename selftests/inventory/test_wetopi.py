@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from rke2_acceptance.inventory import cluster
+from rke2_acceptance.inventory.access import Endpoint, Login
 from rke2_acceptance.inventory.cluster import Label, Limits, Node, Role, StopMethod, Taint, Vm
 from rke2_acceptance.inventory.loader import load_inventory
 
@@ -21,14 +22,20 @@ def wetopi(monkeypatch):
     return load_inventory(PATH)
 
 
+def login(address, via="wetopi-ops01"):
+    key, known_hosts = Path("/opt/data/.ssh/bigardo"), Path(HOME, ".ssh", "known_hosts")
+    return Login(None, address, 22, "ubuntu", key, known_hosts, sudo=True, via=via)
+
+
 def cp(n, priority, proxmox):
-    vm = Vm(proxmox, 8010 + n)
-    return Node(f"rke-cp0{n}", IPv4Address(f"10.72.0.2{n}"), Role.CONTROL_PLANE, vm, priority)
+    vm, address = Vm(proxmox, 8010 + n), f"10.72.0.2{n}"
+    role = Role.CONTROL_PLANE
+    return Node(f"rke-cp0{n}", IPv4Address(address), role, vm, priority, login(address))
 
 
 def worker(n, proxmox):
-    vm = Vm(proxmox, 8020 + n)
-    return Node(f"rke-platform0{n}", IPv4Address(f"10.72.0.4{n}"), Role.WORKER, vm)
+    vm, address = Vm(proxmox, 8020 + n), f"10.72.0.4{n}"
+    return Node(f"rke-platform0{n}", IPv4Address(address), Role.WORKER, vm, login=login(address))
 
 
 def test_cluster(wetopi):
@@ -51,6 +58,7 @@ def test_the_eight_vms(wetopi):
         known_hosts=Path(HOME, ".ssh", "known_hosts"),
         key=Path("/opt/data/.ssh/bigardo"),
         vm=Vm("ns3249468", 8001),
+        login=login("92.222.245.91", via=None),
     )
     assert wetopi.nodes == (
         cp(1, 150, "ns3243421"),
@@ -76,6 +84,7 @@ def test_network(wetopi):
         ceph=IPv4Network("192.168.96.0/20"),
         api_port=6443,
         supervisor_port=9345,
+        endpoint=Endpoint("10.72.0.20", 6443),
     )
     assert wetopi.keepalived == cluster.Keepalived(
         vrid=51,

@@ -63,6 +63,22 @@ class Section:
         """Return whether an error was reported for the key's value or its spelling."""
         return key in self.values and self.values[key] is None
 
+    def invalidate(self, dotted_key: str) -> None:
+        """Mark a single value in or below this table as invalid. Lists and tables stay readable."""
+        step, _, rest = dotted_key.partition(".")
+        key, _, index = step.removesuffix("]").partition("[")
+        value = self.values.get(key)
+        if index.isdigit() and isinstance(value, tuple):
+            value = value[int(index)]
+        elif (
+            not rest
+            and key in self.definition.keys
+            and not isinstance(value, Section | tuple | dict)
+        ):
+            self.values[key] = None
+        if rest and isinstance(value, Section):
+            value.invalidate(rest)
+
     def get_section(self, key: str) -> Section:
         """Return a nested table. If it is invalid, so are all of its keys."""
         if isinstance(section := self.values.get(key), Section):

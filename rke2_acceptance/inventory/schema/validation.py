@@ -17,6 +17,7 @@ from rke2_acceptance.inventory.schema.runbook_keys import VM_KEYS
 from rke2_acceptance.inventory.schema.structure import Required
 
 Errors: TypeAlias = Iterator[InventoryError]
+_TYPICAL_RUNBOOK_KEYS = ("keepalived", "worker_label", "control_plane_taint")
 
 
 def get_parts(root: Section) -> frozenset[Part]:
@@ -32,8 +33,12 @@ def list_machines(root: Section) -> list[Section]:
 
 
 def validate_inventory(root: Section) -> Errors:
-    """Yield an error for each inconsistency between the values of an inventory."""
+    """Yield an error for each inconsistency between the values of an inventory.
+
+    A value that one rule rejects is invalid for the later rules, so that it is reported once.
+    """
     for validate in (
+        _validate_kind,
         _validate_machines,
         _validate_roles,
         _validate_parts,
@@ -43,11 +48,24 @@ def validate_inventory(root: Section) -> Errors:
         _validate_addresses,
         _validate_site,
         _validate_proxmox_nodes,
+        _validate_runbook_keys,
+        _validate_runbook_nodes,
     ):
-        yield from validate(root)
-    if Part.RUNBOOK_SITE in get_parts(root):
-        yield from _validate_runbook_keys(root)
-        yield from _validate_runbook_nodes(root)
+        for error in list(validate(root)):
+            if error.file == root.location.file:
+                root.invalidate(error.key)
+            yield error
+
+
+def _validate_kind(root: Section) -> Errors:
+    """Require `parts` in a file that was evidently not written for the built-in runbook."""
+    if not any(key in root for key in ("parts", *_TYPICAL_RUNBOOK_KEYS)):
+        yield root.location.missing_key_error(
+            "parts",
+            "add `parts: []`, or list the cluster's optional parts; without this key the file "
+            "describes a site for the built-in runbook, which needs "
+            f"{', '.join(_TYPICAL_RUNBOOK_KEYS)} and more",
+        )
 
 
 def _require_unique(description: str, pairs: Iterable[tuple[Location, Hashable]]) -> Errors:
@@ -201,7 +219,8 @@ def _validate_networks(root: Section) -> Errors:
                 f"found {', '.join(map(str, ranges[:3]))}, expected one IPv4 network and at most "
                 "one IPv6 network"
             )
-    cidrs.sort(key=lambda pair: pair[0].line)
+    # A default comes first, so that the error is located at a key that the file has.
+    cidrs.sort(key=lambda pair: (pair[0].key.removeprefix("network.") in network, pair[0].line))
     for (earlier, first), (later, second) in combinations(cidrs, 2):
         if first.version == second.version and first.overlaps(second):
             is_stated = earlier.key.removeprefix("network.") in network
@@ -298,6 +317,8 @@ def _validate_proxmox_nodes(root: Section) -> Errors:
 
 def _validate_runbook_keys(root: Section) -> Errors:
     """Require the keys that the built-in runbook needs, and say how to do without the runbook."""
+    if Part.RUNBOOK_SITE not in get_parts(root):
+        return
     bastion, ssh = root.get_section("bastion"), root.get_section("ssh")
     missing = [
         (section, name)
@@ -310,8 +331,6 @@ def _validate_runbook_keys(root: Section) -> Errors:
     if bastion.is_present and "alias" not in bastion:
         keys = [key for key in ("user", "known_hosts") if key not in bastion and key not in ssh]
         missing += [(bastion, key) for key in keys]
-    if not missing:
-        return
     remedy = "remove runbook-site from `parts`" if "parts" in root else "add `parts: []`"
     for section, name in missing:
         advice = [
@@ -323,10 +342,14 @@ def _validate_runbook_keys(root: Section) -> Errors:
 
 def _validate_runbook_nodes(root: Section) -> Errors:
     """Require the addresses, quorum, priorities and `tls_san` that the built-in runbook assumes."""
-    servers, network = _list_servers(root), root.get_section("network")
-    # A file that lacks these tables was not written for the runbook, and has been told so.
-    if "parts" not in root and "keepalived" not in root:
+    if Part.RUNBOOK_SITE not in get_parts(root):
         return
+    servers, network = _list_servers(root), root.get_section("network")
+    if network["vip"] and "/" not in network.sources["vip"].node.value:
+        yield network.locate("vip").error(
+            f"found {network['vip'].ip}, expected it with the prefix length that keepalived gives "
+            f"it, such as {network['vip'].ip}/24"
+        )
     for node in root.list_sections("nodes"):
         if node["address"] and not isinstance(node["address"], IPv4Address):
             yield node.locate("address").error(

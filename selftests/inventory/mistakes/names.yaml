@@ -30,4 +30,4 @@
 '  - name: cp02':
   - by: '  - name: CP02'
     says: "23: nodes[1].name: found 'CP02', expected a plain name (lower-case letters, digits, `.`
-      and `-`, at most 63)"
+      and `-`, at most 253)"

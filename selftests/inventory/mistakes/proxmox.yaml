@@ -18,8 +18,8 @@
 
 '    address: 192.0.2.11':
   - by: '    address: https://192.0.2.11:8006'
-    says: "89: proxmox.ns1.address: found 'https://192.0.2.11:8006', expected an IPv4 address or a
-      host name"
+    says: "89: proxmox.ns1.address: found 'https://192.0.2.11:8006', expected an IP address or a
+      DNS name"
 
 "  ns1:\n    address":
   - by: "  ns 1:\n    address"

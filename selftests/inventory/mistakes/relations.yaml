@@ -35,7 +35,7 @@
 '  address: 192.0.2.10':
   - by: '  address: 10.72.0.21'
     says: "8: bastion.address: found 10.72.0.21, which is also nodes[0].address; expected the
-      bastion's own address"
+      bastion's own address, or `ssh: {via: NODE}` instead of `bastion`"
 
 '  vm_id: 8031':
   - by: '  vm_id: 8011'
@@ -78,28 +78,31 @@
 
 '  tls_san: [10.72.0.20, ':
   - by: '  tls_san: ['
-    says: '45: network.tls_san: found no 10.72.0.20, expected the VIP and every control plane
-      (network.vip is missing)'
+    says: "45: network.tls_san: found no 10.72.0.20, expected the VIP and every server
+      (network.vip is missing)"
 
 ', 10.72.0.23]':
   - by: ']'
-    says: '45: network.tls_san: found no 10.72.0.23, expected the VIP and every control plane (cp03
-      is missing)'
+    says: "45: network.tls_san: found no 10.72.0.23, expected the VIP and every server (cp03 is
+      missing)"
   - by: ', 10.72.0.23, 10.72.0.23]'
     says: '45: network.tls_san[4]: found 10.72.0.23, which is also network.tls_san[3] in line 45;
       expected a different address for each'
 
 "control-plane\n    vip_priority: 150\n":
   - by: "worker\n"
-    says: "16: nodes: found 2 control planes, expected an odd number: etcd's quorum needs a
+    says: "16: nodes: found 2 etcd members, expected an odd number: etcd's quorum needs a
       majority"
 
 '    role: worker':
   - by: "    role: control-plane\n    vip_priority: 40"
-    says: "16: nodes: found 4 control planes, expected an odd number: etcd's quorum needs a
-      majority"
+    says:
+      - "16: nodes: found 4 etcd members, expected an odd number: etcd's quorum needs a
+        majority"
+      - "46: network.tls_san: found no 10.72.0.41, expected the VIP and every server (worker01
+        is missing)"
   - by: "    role: worker\n    vip_priority: 1"
-    says: '34: nodes[3].vip_priority: found on a worker, expected on control planes only'
+    says: "34: nodes[3].vip_priority: found on an agent, expected on servers only"
 
 '    vip_priority: 100':
   - by: '    vip_priority: 150'

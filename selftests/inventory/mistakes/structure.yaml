@@ -26,7 +26,9 @@
   - by: "? {a: b}\n: c\ngateway:\n"
     says: '34: found a key that is not plain text, expected `key: value` lines'
   - by: "gateway: []\nx:\n"
-    says: '35: x: unknown key; the closest known key is `proxmox`'
+    says:
+      - "34: gateway: found a list, expected a table (`key: value` lines)"
+      - "35: x: unknown key; the closest known key is `proxmox`"
 
 "name: example\n":
   - by: ''
@@ -34,7 +36,8 @@
 
 "  user: ubuntu\n":
   - by: ''
-    says: '6: bastion.user: required key is missing'
+    says: "6: bastion.user: required key is missing; the built-in runbook needs it, so add `parts:
+      []` for any other cluster"
 
 "    role: worker\n":
   - by: ''
@@ -42,10 +45,11 @@
 
 "stop_method: killall\n":
   - by: ''
-    says: '1: stop_method: required key is missing; expected `killall` (systemctl stop, then
-      rke2-killall.sh: a real outage) or `unit` (systemctl stop alone, which leaves etcd and the API
-      running and proves no outage); there is no default because it decides what a drill does to a
-      server'
+    says: "1: stop_method: required key is missing; expected `killall` (systemctl stop, then
+      rke2-killall.sh: a real outage) or `unit` (systemctl stop alone, which leaves etcd
+      and the API running and proves no outage); there is no default because it decides
+      what a drill does to a server; the built-in runbook needs it, so add `parts: []`
+      for any other cluster"
 
 "versions:\n  rke2: v1.36.3+rke2r1\n":
   - by: "versions:\n"
@@ -60,7 +64,9 @@
 
 "nodes:\n":
   - by: "nodes: {}\nimages2:\n"
-    says: '17: images2: unknown key; the closest known key is `images`'
+    says:
+      - "16: nodes: found a table, expected a list with at least one element"
+      - "17: images2: unknown key; the closest known key is `images`"
 
 '  monitors: [192.168.96.10]':
   - by: '  monitors: []'

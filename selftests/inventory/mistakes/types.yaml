@@ -53,7 +53,7 @@
 
 '    role: worker':
   - by: '    role: etcd'
-    says: "33: nodes[3].role: found 'etcd', expected control-plane or worker"
+    says: "33: nodes[3].role: found 'etcd', expected server or agent"
 
 '  user: ubuntu':
   - by: '  user: Ubuntu; rm'

@@ -89,6 +89,7 @@ def test_one_mistake_is_one_error(addition, expected):
     ("old", "new", "expected"),
     [
         ("[]", "[kube-vip]", "network.vip: required key is missing"),
+        ("[]", "[cilium, cilium-cli]", "found cilium-cli without operations.kubeconfig"),
         ("[]", "[hubble]", "found hubble without cilium"),
         ("[]", "[cilium]\nnetwork: {cni: canal}", "expected cilium because `parts` lists cilium"),
         ("[]", "none", "expected a list such as [a, b], or [] for none"),

@@ -8,6 +8,7 @@ from rke2_acceptance.inventory import document, values
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
+        ("```yaml\nport: 22\n```", "Markdown fence"),
         ('port: "22"', "remove the quotes"),
         ("port: 22\u00a0", r"no-break space \(U\+00A0\)"),
         ("port:\u00a022", "no-break space"),

@@ -54,6 +54,10 @@ def test_the_installed_wheel_runs_gates_and_writes_the_log(tmp_path):
         top_level_names = {
             name.partition("/")[0] for name in archive.namelist() if ".dist-info/" not in name
         }
+        assert {
+            "rke2_acceptance/inventory/schema/inventory.schema.json",
+            "rke2_acceptance/suite/inventories/examples/load-balancer.yaml",
+        } <= set(archive.namelist())
     assert top_level_names == {"rke2_acceptance"}
     bin_dir, work_dir = install_wheel(wheel, tmp_path / "env"), tmp_path / "empty"
     work_dir.mkdir()

@@ -176,12 +176,12 @@ class Reader:
         return tuple(self.read(definition.element, item) for item in value.items())
 
     def _read_map(self, definition: MapOf, value: YamlValue) -> dict[str, Any]:
-        """Read a table whose keys the operator chooses, leaving out the invalid entries."""
+        """Read a table whose keys the operator chooses. An invalid value is None."""
         elements = {}
         for name, entry in value.as_table(report=self.report).entries.items():
             if not re.fullmatch(definition.pattern, name):
                 problem = f"found an unusable name, expected {definition.expected}"
                 self.report(entry.location.error(problem))
-            elif (element := self.read(definition.element, entry)) is not None:
-                elements[name] = element
+            else:
+                elements[name] = self.read(definition.element, entry)
         return elements

@@ -145,9 +145,17 @@ def _validate_parts(root: Section) -> Errors:
     lacks_cilium = not (
         Part.CILIUM in parts or network.is_invalid("cni") or None in (root["parts"] or ())
     )
+    lacks_kubeconfig = not (
+        root.is_invalid("operations") or "kubeconfig" in (root["operations"] or {})
+    )
     for location, part in root.list_located("parts"):
         if part in {Part.HUBBLE, Part.CILIUM_CLI} and lacks_cilium:
             yield location.error(f"found {part} without cilium, expected both or neither")
+        elif part is Part.CILIUM_CLI and lacks_kubeconfig and Part.RUNBOOK_SITE not in parts:
+            yield location.error(
+                "found cilium-cli without operations.kubeconfig, expected the kubeconfig that the "
+                "command uses; health checks Cilium through the API without this part"
+            )
     holders = sorted(parts & {Part.KEEPALIVED, Part.KUBE_VIP})
     if holders and "vip" not in network and Part.RUNBOOK_SITE not in parts:
         advice = f"expected the address that {holders[0]} moves between the servers"
@@ -293,7 +301,8 @@ def _validate_site(root: Section) -> Errors:
 
 def _validate_proxmox_nodes(root: Section) -> Errors:
     """Require each Proxmox node to host an inventory VM and to have a unique name and address."""
-    machines, proxmox = list_machines(root), root["proxmox"] or {}
+    machines = list_machines(root)
+    proxmox = {name: node for name, node in (root["proxmox"] or {}).items() if node}
     names = {machine["name"] for machine in machines}
     hosting = {machine["proxmox_node"] for machine in machines}
     is_hosting_known = not (

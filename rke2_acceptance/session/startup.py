@@ -10,7 +10,7 @@ import subprocess
 import sys
 from importlib.metadata import version
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -83,7 +83,7 @@ def _record_start(run: Run, report: str | None) -> None:
     run.notes += run.ledger.notes
     run.notes += other_runs.describe_local_runs(run)
     run.liveness.acquire()
-    unusual = {
+    unusual: dict[str, Any] = {
         "refused": run.graph.refusals,
         "left_out": run.left_out,
         "api_servers": list(run.graph.nodes.get(GateScope.API_SERVER.value, ())),

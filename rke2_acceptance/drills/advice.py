@@ -11,12 +11,12 @@ from rke2_acceptance.transport.adaptation import adapt_command
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
-_COMMAND_ON_HOST = re.compile(r"(?P<prefix>\b[Oo]n (?P<host>[\w.-]+): )(?P<command>.*)")
+_COMMAND_ON_HOST = re.compile(r"(?P<prefix>\b[Oo]n (?P<host>the node|[\w.-]+): )(?P<command>.*)")
 
 
 def adapt_advice(cluster: Cluster, advice: str) -> str:
     """Return the advice with each `on NODE: COMMAND` as it must be typed on that node."""
-    names = {node.name for node in cluster.nodes}
+    names = {"the node", *(node.name for node in cluster.nodes)}
 
     def adapt(match: re.Match[str]) -> str:
         if match["host"] not in names:

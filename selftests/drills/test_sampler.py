@@ -233,9 +233,7 @@ def test_an_unstable_baseline_fails_immediately():
     probes[SampleTarget.CONTROL].result = ProbeResult(ResultKind.LINK, "the connection was lost")
     with (
         running(probes) as sampling,
-        pytest.raises(
-            InconclusiveError, match=r"connection to the bastion was unstable.*connection was lost"
-        ),
+        pytest.raises(InconclusiveError, match=r"SSH connection was unstable.*connection was lost"),
     ):
         sampling.require_stable_baseline(3600)
 

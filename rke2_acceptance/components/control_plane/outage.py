@@ -26,6 +26,7 @@ from rke2_acceptance.components.etcd.status import (
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.drills.availability.allowance import AllowedGap
+from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
@@ -38,7 +39,7 @@ from rke2_acceptance.inventory.drills.targets import (
     list_stoppable_servers,
 )
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import Finding, check_all
+from rke2_acceptance.queries.findings import Finding, check_all, format_findings
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import require_known
 
@@ -105,6 +106,8 @@ class ControlPlaneOutage(Drill):
         requested = [node for node in cluster.control_planes if node.name == self.target_name]
         refuse_if(find_server_stop_refusal(cluster))
         self.target = requested[0] if requested else self._choose_target()
+        if not cluster.has(Part.RUNBOOK_SITE):
+            self._refuse_if_volumes_are_mounted()
         check_etcd = (
             check_etcd_tolerates_member_loss
             if self.target.runs_etcd
@@ -124,6 +127,14 @@ class ControlPlaneOutage(Drill):
             undo_failed=f"could not confirm that rke2-server on {name} rejoined the cluster",
         )
         return self.target
+
+    def _refuse_if_volumes_are_mounted(self) -> None:
+        """Refuse the drill instead of failing it, because such a server may run workloads."""
+        context = self.context
+        if findings := context.evaluate(
+            lambda: check_killall_is_safe(self.target, context.cluster, context.client)
+        ):
+            raise DrillRefusedError(format_findings(findings))
 
     def _choose_target(self) -> Node:
         """Return the server to stop. A plan can name it only if the cluster has no VIP."""

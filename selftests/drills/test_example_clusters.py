@@ -1,0 +1,117 @@
+"""Tests that the gates of C, D2 and W, drills included, pass on each example cluster."""
+
+import json
+
+import pytest
+
+from rke2_acceptance.inventory.installation import EXAMPLES_DIR
+from rke2_acceptance.lab.child_process import LabProcess
+from selftests.session.suite import log_lines, suite, verdicts
+
+pytestmark = pytest.mark.thorough
+
+EVERYWHERE = {"C.1", "C.2", "C.4", "C.7", "D2.nodes", "D2.coredns", "D2.dns", "D2.sched"}
+DRILLS = {"C.5", "C.6", "W-1", "W-2"}
+TARGETS = {
+    "load-balancer": {"C.6": "server-2", "W-1": "agent-1", "W-2": "agent-2"},
+    "single-server": {},
+    "hardened": {"C.6": "cp-2", "W-1": "worker-a", "W-2": "worker-b"},
+    "split-roles": {"C.6": "api-2", "W-1": "agent-1", "W-2": "agent-2"},
+    "dual-stack": {"C.5": "node1.example.com", "C.6": "node2.example.com"},
+    "edge": {"W-1": "edge-agent-1", "W-2": "edge-agent-2"},
+}
+
+
+def read_log(reports):
+    (log,) = reports.glob("*/apply-log.jsonl")
+    return log_lines(reports, log.parent.name), verdicts(reports, log.parent.name)
+
+
+@pytest.mark.parametrize("example", TARGETS)
+def test_every_gate_that_applies_passes(tmp_path, example):
+    result = suite(
+        "--lab",
+        f"--lab-inventory={EXAMPLES_DIR / example}.yaml",
+        f"--reports={tmp_path}",
+        "--authorize=ada",
+        "-m",
+        "gate_c or gate_d2 or gate_w",
+    )
+    assert result.status == 0, result.text
+    lines, by_gate = read_log(tmp_path)
+    assert set(by_gate.values()) == {"PASS"}, result.text
+    assert by_gate.keys() >= EVERYWHERE
+    assert ("D2.netpol" in by_gate) is (example != "single-server")
+    assert DRILLS & by_gate.keys() == TARGETS[example].keys()
+    begun = (line for line in lines if "machine" in line)
+    assert {line["gate"]: line["host"] for line in begun} == TARGETS[example]
+
+
+UNUSUAL = """
+name: unusual
+parts: [kube-vip]
+stop_method: killall
+admin_node: c
+control_plane_taint: CriticalAddonsOnly=true:NoExecute
+ssh: {user: root, sudo: false}
+rke2: {prefix: /opt/rke2, data_dir: /data/rke2}
+network: {vip: 192.0.2.10, cni: calico, domain: k8s.example.com}
+nodes:
+  - {name: a, role: server, address: a.example.com}
+  - {name: b, role: server, address: b.example.com}
+  - {name: c, role: server, address: c.example.com}
+  - {name: w1, role: agent, address: w1.example.com}
+  - {name: w2, role: agent, address: w2.example.com}
+"""
+
+
+@pytest.fixture
+def unusual(tmp_path):
+    """Provide the options that simulate a cluster whose nodes are known only by DNS name."""
+    (tmp_path / "unusual.yaml").write_text(UNUSUAL)
+    return f"--lab-inventory={tmp_path / 'unusual.yaml'}", f"--reports={tmp_path}"
+
+
+def test_faults_are_found_and_the_holder_of_a_kube_vip_is_stopped(tmp_path, unusual):
+    scenario = tmp_path / "scenario.yaml"
+    faults = ["policies-ignored", {"node-cordoned": "w2"}]
+    scenario.write_text(json.dumps({"name": "no policies and no room", "faults": faults}))
+    selection = "--gate=C.6,C.8,D2.dns,D2.netpol,W-1"
+    result = suite("--lab", *unusual, f"--scenario={scenario}", "--authorize=ada", selection)
+    lines, by_gate = read_log(tmp_path)
+    problems = {gate: verdict for gate, verdict in by_gate.items() if verdict != "PASS"}
+    assert problems == {"D2.netpol": "FAIL", "W-1": "BLOCKED"}, result.text
+    assert "Calico does not enforce" in result.text
+    assert "the pods of w1 have nowhere to go" in result.text
+    changes = {
+        (line["host"], line["command"])
+        for line in lines
+        if "Type=oneshot" in str(line.get("command"))
+    }
+    assert {host for host, _ in changes} == {"a"}
+    assert any(
+        command.endswith("/data/rke2 /opt/rke2/bin/rke2-killall.sh") for _, command in changes
+    )
+    assert not any("sudo" in command for _, command in changes)
+
+
+def test_the_next_run_undoes_a_killed_drain_without_a_bastion(tmp_path, unusual):
+    lab = LabProcess.start(unusual)
+    try:
+        options = f"--inventory={lab.inventory}", f"--reports={tmp_path}"
+        killed = suite(
+            *("-p", "selftests.drills.killing", *options, "--gate=W-1", "--authorize=ada"),
+            KILL_GATE="W-1",
+            KILL_AT="the fault is proved: done: w1",
+            KILL_WITH="SIGKILL",
+            KILL_NOTE=str(tmp_path / "note"),
+        )
+        assert killed.status == -9, killed.text
+        next_run = suite(*options, "--gate=C.2")
+        assert "w1 was uncordoned, and its units were removed" in next_run.text
+        assert "keepalived" not in next_run.text
+        assert "--release-lock" in next_run.text
+        released = suite(*options, "--release-lock=ada: the run was killed")
+        assert released.status == 0, released.text
+    finally:
+        lab.stop()

@@ -53,7 +53,7 @@ def find_server_name_by_url(url: str, cluster: Cluster) -> str:
     except ValueError:
         return ""
     for node in cluster.control_planes:
-        if host in map(str, (node.address, *node.other_addresses)):
+        if host in {str(address) for address in (node.address, *node.other_addresses)}:
             return node.name
     return ""
 

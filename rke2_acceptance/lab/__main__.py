@@ -16,6 +16,7 @@ from rke2_acceptance.inventory.installation import COMMAND, find_scenario, get_r
 from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.faults.catalog import FAULTS
+from rke2_acceptance.lab.model.layout import Machine
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.lab.server import Lab, LabSettings, parse_rtt_seconds
@@ -133,6 +134,20 @@ def _apply_control_message(lab: Lab, message: dict[str, str]) -> None:
     lab.apply_phase(Phase.G if checks else Phase.from_name(phase), persist=not checks)
 
 
+def _format_ssh_command(lab: Lab, machine: Machine, ssh_config: Path) -> str:
+    """Return an ssh command for the machine. Those of the default lab need no configuration."""
+    if lab.settings.cluster:
+        return f"ssh -F {shlex.quote(str(ssh_config))} {machine.name}"
+    options = (
+        f"-F none -i {lab.run_directory}/id_ed25519 -o IdentitiesOnly=yes -o "
+        f"StrictHostKeyChecking=yes -o UserKnownHostsFile={lab.run_directory}/known_hosts"
+    )
+    jump = f"{options} -p {lab.port} ubuntu@127.0.0.1"
+    if machine is lab.layout.bastion:
+        return f"ssh {jump}"
+    return f'ssh {options} -o ProxyCommand="ssh -W %h:%p {jump}" ubuntu@{machine.address}'
+
+
 async def _run_in_foreground(lab: Lab, *, control: bool) -> None:
     """Start the lab, print how to connect with OpenSSH, and run until Ctrl-C."""
     lab.apply_phase(Phase.C)
@@ -147,7 +162,7 @@ async def _run_in_foreground(lab: Lab, *, control: bool) -> None:
         print(f"scenario: {scenario.name} (faults: {', '.join(scenario.fault_names) or 'none'})")
     ssh_config = (lab.run_directory / SSH_CONFIG_FILE).resolve()
     for machine in filter(None, (lab.layout.bastion, *lab.layout.nodes)):
-        print(f"{machine.name}:\n  ssh -F {shlex.quote(str(ssh_config))} {machine.name}")
+        print(f"{machine.name}:\n  {_format_ssh_command(lab, machine, ssh_config)}")
     print(f"ssh_config: {ssh_config}")
     print(f"every command is logged in {(lab.run_directory / 'commands.jsonl').resolve()}")
     print(f"inventory: {inventory.resolve()}\nPress Ctrl-C to stop the lab.", flush=True)

@@ -190,6 +190,11 @@ class Layout:
         return part in self.parts
 
     @property
+    def is_default(self) -> bool:
+        """Return whether this is the lab's own cluster rather than that of an inventory."""
+        return self.name == Layout.name
+
+    @property
     def control_planes(self) -> tuple[Machine, ...]:
         """Return all servers, starting with the bootstrap node."""
         return tuple(node for node in self.nodes if node.role is MachineRole.CONTROL_PLANE)
@@ -240,7 +245,7 @@ class Layout:
         """Return the Proxmox nodes that host the VMs. They are outside the node LAN."""
         names = dict.fromkeys(machine.proxmox_node for machine in self.machines if machine.vm_id)
         # The addresses of an inventory can be documentation addresses too.
-        first = IPv4Address("203.0.113.11" if self.name == "lab" else "198.19.0.11")
+        first = IPv4Address("203.0.113.11" if self.is_default else "198.19.0.11")
         return tuple(
             Machine(name, str(first + n), MachineRole.HYPERVISOR, name, user=self.admin_host.user)
             for n, name in enumerate(names)

@@ -12,7 +12,7 @@ from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERS
 from rke2_acceptance.lab.model.provision import get_join_secret
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.scenario import WorkstationFile
-from rke2_acceptance.lab.ssh.client_files import get_ssh_target
+from rke2_acceptance.lab.ssh.client_files import SSH_CONFIG_FILE, get_ssh_target
 
 TMP_DIR = "tmp"
 """The stand-in for the workstation's /tmp, so that files in the real /tmp have no effect."""
@@ -47,7 +47,7 @@ def create_workstation(
     ):
         history.check_out(folder / name, states.get(name, ""))
     _write_file(folder / NODE_TOKEN_PATH, f"{get_join_secret(world)}\n")
-    _write_file(folder / HOSTS_JSON_PATH, _render_hosts_json(world, bastion_port))
+    _write_file(folder / HOSTS_JSON_PATH, _render_hosts_json(world, folder, bastion_port))
     _write_file(
         folder / ANSIBLE_PLAYBOOK_PATH,
         _ANSIBLE_PLAYBOOK_SCRIPT.replace("{version}", TOOL_VERSIONS["ansible-core"]),
@@ -69,11 +69,15 @@ def create_workstation(
             path.chmod(file.mode)
 
 
-def _render_hosts_json(world: World, bastion_port: int) -> str:
+def _render_hosts_json(world: World, folder: Path, bastion_port: int) -> str:
     """Return the Ansible inventory, in which each VM is reached through the bastion."""
     bastion = world.bastion.machine
     address, port = get_ssh_target(world.layout, bastion, bastion_port)
     jump = f"-o ProxyJump={bastion.user}@{address}:{port}"
+    if not world.layout.is_default:
+        # A gate runs `ssh -G` with these arguments. The operator's own configuration could look up
+        # the inventory's names, or run commands for them.
+        jump = f"-F {shlex.quote(str((folder / SSH_CONFIG_FILE).resolve()))} {jump}"
     hosts: dict[str, dict[str, object]] = {
         machine.name: {
             "ansible_host": machine.address,

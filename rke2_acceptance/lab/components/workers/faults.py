@@ -1,6 +1,5 @@
 """Faults of nodes from phase D on: readiness, Leases, labels, taints, cordons and reboots."""
 
-from rke2_acceptance.lab.api.builders import CONTROL_PLANE_ROLE_KEY
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import nodes
 from rke2_acceptance.lab.components.nodes import taints
@@ -57,28 +56,30 @@ def inject_stuck_taint(
     taints.add_taint(world.objects, name, key, effect)
 
 
-@fault("label-lost", "the node has lost the label wetopi.io/role")
+@fault("label-lost", "the node has lost the worker label")
 def inject_label_lost(world: World, node: str) -> None:
     """Remove the role label, as if the node had registered again without it."""
     _set_role_label(world, node, None)
 
 
-@fault("label-differs", "the node's label wetopi.io/role has another value")
+@fault("label-differs", "the node's worker label has another value")
 def inject_label_differs(world: World, node: str, value: str = "platforms") -> None:
     """Set the role label to a wrong value, by default a nearly correct one."""
     _set_role_label(world, node, value)
 
 
-@fault("label-on-control-plane", "a control plane has the label wetopi.io/role=platform, too")
+@fault("label-on-control-plane", "a control plane has the worker label, too")
 def inject_label_on_control_plane(world: World, node: str = "rke-cp03") -> None:
     """Give a server the platform label, so that platform pods can select it."""
-    _set_role_label(world, node, "platform")
+    if label := world.layout.worker_label:
+        _set_role_label(world, node, label[1])
 
 
 @fault("cp-taint-missing", "the control plane has no taint control-plane:NoSchedule")
 def inject_cp_taint_missing(world: World, node: str = "rke-cp02") -> None:
     """Remove the server's taint, so that any pod without a selector can be scheduled there."""
-    taints.remove_taints(world.objects, require_host(world, node).name, CONTROL_PLANE_ROLE_KEY)
+    if taint := world.layout.server_taint:
+        taints.remove_taints(world.objects, require_host(world, node).name, taint[0])
 
 
 @fault("node-cordoned", "the node is unschedulable")
@@ -123,8 +124,9 @@ def inject_slow_boot(world: World, seconds: float, node: str = "rke-platform02")
 
 
 def _set_role_label(world: World, node: str, value: str | None) -> None:
-    """Set the node's wetopi.io/role label, or remove it if the value is None."""
-    _patch_if_exists(world, "Node", node, {"metadata": {"labels": {"wetopi.io/role": value}}})
+    """Set the node's worker label, or remove it if the value is None."""
+    if label := world.layout.worker_label:
+        _patch_if_exists(world, "Node", node, {"metadata": {"labels": {label[0]: value}}})
 
 
 def _patch_if_exists(world: World, kind: str, node: str, patch: KubeObject) -> None:

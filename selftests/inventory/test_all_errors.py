@@ -18,6 +18,7 @@ nodes:
     ssh: {port: 0, user: -l}
 network:
   pods: 10.43.0.0/24
+ssh: {via: three}
 """
 SECOND_NODE = "  - {name: two, role: server, address: 192.0.2.2, %s}\n"
 
@@ -32,6 +33,7 @@ def test_all_errors_are_listed_in_the_order_of_the_file():
         ["10", "nodes[1].ssh.port"],
         ["10", "nodes[1].ssh.user"],
         ["12", "network.pods"],
+        ["13", "ssh.via"],
     ]
 
 
@@ -39,7 +41,7 @@ def test_the_attributes_describe_the_first_error():
     with pytest.raises(InventoryError) as caught:
         parse(MANY_MISTAKES)
     assert (caught.value.file, caught.value.line, caught.value.key) == (str(SOURCE), 1, "name")
-    assert [error.line for error in caught.value.errors] == [1, 2, 6, 7, 8, 10, 10, 12]
+    assert [error.line for error in caught.value.errors] == [1, 2, 6, 7, 8, 10, 10, 12, 13]
 
 
 @pytest.mark.parametrize(

@@ -39,11 +39,11 @@ def validate_inventory(root: Section) -> Errors:
     """
     for validate in (
         _validate_kind,
+        _validate_routes,
         _validate_machines,
         _validate_roles,
         _validate_parts,
         _validate_logins,
-        _validate_routes,
         _validate_networks,
         _validate_addresses,
         _validate_site,

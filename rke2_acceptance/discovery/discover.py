@@ -9,6 +9,7 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.discovery import keepalived
 from rke2_acceptance.discovery.aliases import read_aliases
 from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
@@ -30,6 +31,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _MAX_NAME_LENGTH: Final = 40
+_PARALLEL_COMMANDS: Final = 32
+"""Discovery must log in to the nodes after the first server, and querying more of them at once wins
+that time back. The transport still opens at most eight sessions on one host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +68,7 @@ def build_seed(host: str, ssh_config: Path | None, *, rehearsal: bool = False) -
         worker_label=None,
         control_plane_taint=None,
         stop_method=None,
-        limits=Limits(),
+        limits=Limits(parallel_commands=_PARALLEL_COMMANDS),
         gateway=None,
         controller={},
         images=dict(DEFAULT_IMAGES),
@@ -102,14 +106,14 @@ def _query_nodes(
 ) -> Cluster:
     """Add the facts of these nodes to `facts`, and return the cluster with what they show.
 
-    The requests of `_detect_parts` are sent in the same round.
+    Later requests to the API and the login server are sent now, while the logins take their time.
     """
     requests = {
         node.name: build_facts_request(cluster, node.name)
         for node in nodes
         if not node.unreachable_reason
     }
-    batch = [*requests.values(), *parts.list_requests(cluster)]
+    batch = [*requests.values(), *parts.list_requests(cluster), *build_identity_requests(cluster)]
     if facts[cluster.admin_host].uses("keepalived"):
         batch.append(keepalived.build_config_request(cluster, cluster.admin_host))
     # For a node with a machine ID, the transport uses sudo to compare the CA. Behind an alias that
@@ -197,14 +201,14 @@ def _detect_parts(
 ) -> Cluster:
     """Return the cluster with its CNI, its parts and its VIP.
 
-    A part whose detection fails is assumed to be there, so that its checks are not left out.
+    If a detection fails, `discovery_errors` keeps the checks of all parts from being left out.
     """
     errors = []
     try:
         installed = parts.detect_installed(cluster, client)
     except InconclusiveError as error:
         errors.append(_describe_failure("which CNI and which parts are installed", error))
-        installed = parts.Installed((), frozenset({Part.CEPH, Part.ARGOCD}), None)
+        installed = parts.Installed((), frozenset(), None)
     cni, found, vip = installed.get_cni(configured_cni), set(installed.parts), installed.kube_vip
     if cni is Cni.CILIUM:
         found.add(Part.CILIUM)

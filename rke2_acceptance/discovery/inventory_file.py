@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.discovery.nodes import reject_if_wrong_machine
 from rke2_acceptance.inventory.cluster import StopMethod
 from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.loader import parse_inventory
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.schema.writer import render_inventory
@@ -70,6 +71,7 @@ def write_inventory(cluster: Cluster, problems: Mapping[str, Finding], path: Pat
         InventoryError: The cluster cannot be expressed as a valid inventory.
         OSError: The file exists by now, or cannot be written.
     """
+    cluster = replace(cluster, limits=Limits())
     if cluster.has(Part.SEVERAL_SERVERS):
         cluster = replace(cluster, stop_method=StopMethod.KILLALL)
     comments = {

@@ -15,6 +15,7 @@ import msgspec
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.private_directory import PrivateDirectory
+from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.loader import InventoryError, parse_inventory
 from rke2_acceptance.inventory.schema.writer import render_inventory
 from rke2_acceptance.queries.findings import Finding, Fix
@@ -63,7 +64,7 @@ def remember(discovery: Discovery, reports: Path, forget: Collection[str]) -> Cl
     name = get_cluster_name(discovery, reports)
     directory = PrivateDirectory(reports / name)
     cluster = replace(discovery.cluster, name=name, source=directory.path / _FILE_NAME)
-    inventory = render_inventory(cluster)
+    inventory = render_inventory(replace(cluster, limits=Limits()))
     cluster = replace(cluster, sha256=hashlib.sha256(inventory.encode()).hexdigest())
     present = [f"node {node.name}" for node in cluster.nodes]
     if not cluster.discovery_errors:

@@ -11,19 +11,18 @@ import pytest
 from rke2_acceptance.discovery import inventory_file, memory
 from rke2_acceptance.discovery.discover import build_seed, discover_cluster
 from rke2_acceptance.discovery.login_server import ApiUnavailableError
-from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, get_hint_label
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.commands.init import print_problems, run_init_command
 from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
-from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.state import CLIENT, CLUSTER, COMMAND_FAILED, RUN
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable
+    from collections.abc import Generator
 
     from rke2_acceptance.inventory.cluster import Cluster
 
@@ -74,12 +73,7 @@ def _build_undiscovered_cluster(
     if earlier and earlier.node(earlier.admin_host).machine_id == machine_id:
         details = [*reason.details, "the nodes of the last discovery were checked instead"]
         return replace(earlier, discovery_errors=(Finding(reason, details=details),))
-    cluster = earlier or replace(
-        seed,
-        name=f"{seed.name}-undiscovered",
-        # Nothing is known to be absent, so the checks of these parts must not be left out.
-        parts=frozenset({Part.CILIUM, Part.HUBBLE, Part.CEPH, Part.ARGOCD}),
-    )
+    cluster = earlier or replace(seed, name=f"{seed.name}-undiscovered")
     nodes = tuple(replace(node, unreachable_reason=reason) for node in cluster.nodes)
     return replace(cluster, nodes=nodes, discovery_errors=(reason,))
 
@@ -92,8 +86,6 @@ def pytest_collection(session: pytest.Session) -> bool | None:
     is_undiscovered = all(node.unreachable_reason for node in config.stash[CLUSTER].nodes)
     if not (config.option.write_inventory or (config.option.ping and is_undiscovered)):
         return None
-    from rke2_acceptance.session.commands.init import run_init_command
-
     with terminal.show_command_output_only(session):
         if config.option.ping:
             print_problems(config, errors)
@@ -118,20 +110,3 @@ def pytest_runtestloop(session: pytest.Session) -> None:
         client.bastion.show_progress = run.live.show_progress
         for line in client.bastion.describe_unknown_host_keys():
             run.add_note(line)
-
-
-def print_problems(config: pytest.Config, problems: Iterable[str]) -> None:
-    """Print each problem with its details and its advice, and then all unknown host keys."""
-    for problem in map(Finding, dict.fromkeys(problems)):
-        headline = ", ".join(filter(None, (problem.observed, problem.expected)))
-        print_line(config, f"UNKNOWN  {headline}")
-        advice = (f"{get_hint_label(problem.hint)}: {step}" for step in problem.hint.splitlines())
-        for line in (*problem.details, *advice):
-            print_line(config, f"         {line}")
-    for line in config.stash[CLIENT].bastion.describe_unknown_host_keys():
-        print_line(config, line)
-
-
-def print_line(config: pytest.Config, line: str) -> None:
-    """Print a line that may contain text from a host."""
-    config.pluginmanager.getplugin("terminalreporter").write_line(sanitize_output(line))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
 from rke2_acceptance.health.api_findings import needs_api
@@ -22,6 +22,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Request
+
+# What the other checks call the loss of a part, so that it is reported once.
+_PART_CAUSES: Final = {
+    Part.CILIUM: ("workload kube-system/cilium",),
+    Part.KUBE_VIP: ("H30.add-on kube-vip",),
+    Part.CEPH: ("H20.driver ceph-csi",),
+    Part.ARGOCD: ("H27.not-installed argocd",),
+}
 
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
@@ -130,7 +138,9 @@ def _compare_parts(ctx: HealthContext, installed: parts.Installed) -> Iterator[F
         # The runbook installs the parts one phase at a time, and its gates verify them.
         elif is_listed and not is_installed and not ctx.cluster.has(Part.RUNBOOK_SITE):
             message = f"{part.description} is in the inventory but not installed"
-            yield _build_finding(ctx, "part-gone", part.value, message)
+            yield _build_finding(
+                ctx, "part-gone", part.value, message, symptom_of=_PART_CAUSES.get(part, ())
+            )
 
 
 def _build_finding(

@@ -10,10 +10,13 @@ from rke2_acceptance.discovery import inventory_file
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.loader import InventoryError
 from rke2_acceptance.inventory.text import format_count
-from rke2_acceptance.session.discovering import print_line, print_problems
+from rke2_acceptance.queries.findings import Finding, get_hint_label
+from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.state import CLIENT, CLUSTER
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     import pytest
 
     from rke2_acceptance.inventory.cluster import Cluster
@@ -25,7 +28,7 @@ def run_init_command(config: pytest.Config) -> bool:
     path = Path(config.option.write_inventory).expanduser()
     if cluster.discovery_errors:
         print_problems(config, cluster.discovery_errors)
-        print_line(config, f"{path} was not written.")
+        _print_line(config, f"{path} was not written.")
         return False
     cluster, problems = inventory_file.verify_nodes(cluster, client)
     print_problems(config, problems.values())
@@ -33,14 +36,14 @@ def run_init_command(config: pytest.Config) -> bool:
         inventory_file.write_inventory(cluster, problems, path)
     except (InventoryError, OSError) as error:
         for line in [*str(error).splitlines(), f"{path} was not written."]:
-            print_line(config, line)
+            _print_line(config, line)
         return False
-    print_line(config, f"Wrote {path}: {_describe(cluster)}.")
+    _print_line(config, f"Wrote {path}: {_describe(cluster)}.")
     if problems:
         count = format_count(len(problems), "node")
-        print_line(config, f"{count} could not be verified; see the comments in the file.")
+        _print_line(config, f"{count} could not be verified; see the comments in the file.")
     target = f"{'--lab --lab-' if cluster.rehearsal else '--'}inventory={shlex.quote(str(path))}"
-    print_line(config, f"Read it, and then run: {COMMAND_NAME} health {target}")
+    _print_line(config, f"Read it, and then run: {COMMAND_NAME} health {target}")
     return not problems
 
 
@@ -55,3 +58,20 @@ def _describe(cluster: Cluster) -> str:
         f"API at {endpoint}" if endpoint else "no shared API endpoint",
     ]
     return ", ".join(facts)
+
+
+def print_problems(config: pytest.Config, problems: Iterable[str]) -> None:
+    """Print each problem with its details and its advice, and then all unknown host keys."""
+    for problem in map(Finding, dict.fromkeys(problems)):
+        headline = ", ".join(filter(None, (problem.observed, problem.expected)))
+        _print_line(config, f"UNKNOWN  {headline}")
+        advice = (f"{get_hint_label(problem.hint)}: {step}" for step in problem.hint.splitlines())
+        for line in (*problem.details, *advice):
+            _print_line(config, f"         {line}")
+    for line in config.stash[CLIENT].bastion.describe_unknown_host_keys():
+        _print_line(config, line)
+
+
+def _print_line(config: pytest.Config, line: str) -> None:
+    """Print a line that may contain text from a host."""
+    config.pluginmanager.getplugin("terminalreporter").write_line(sanitize_output(line))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -91,9 +90,9 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
     cluster, configured_cni = _apply_server_settings(seed, server, nodes[0])
     cluster = _use_nodes(cluster, nodes, client)
 
-    facts = {nodes[0].name: server.facts}
-    cluster = _query_nodes(cluster, cluster.nodes[1:], facts, client)
-    if retried := list(_list_nodes_with_foreign_alias(cluster, nodes, facts)):
+    facts, others = {cluster.admin_host: server.facts}, cluster.nodes[1:]
+    cluster = _query_nodes(cluster, others, facts, client)
+    if retried := list(_list_second_attempts(cluster, others, facts)):
         by_name = {node.name: node for node in (*cluster.nodes, *retried)}
         cluster = _query_nodes(replace(cluster, nodes=(*by_name.values(),)), retried, facts, client)
     usable = {node.name for node in cluster.nodes if not node.unreachable_reason}
@@ -138,31 +137,39 @@ def _query_nodes(
     return cluster
 
 
-def _list_nodes_with_foreign_alias(
+def _list_second_attempts(
     cluster: Cluster, nodes: Iterable[Node], facts: dict[str, HostFacts]
 ) -> Iterator[Node]:
-    """Yield the nodes whose alias has led to another machine, with a login by address instead.
-
-    Two clusters often have nodes of the same name, and only one can have the alias.
-    """
-    login = cluster.node(cluster.admin_host).login
+    """Yield the nodes with an alias of their own for which another login may work, with that."""
+    server_login = cluster.node(cluster.admin_host).login
     for node in nodes:
         host = facts.get(node.name)
-        if host and host.machine_id != node.machine_id and not node.login.address:
-            yield replace(node, login=replace(login, address=str(node.address)))
+        if node.unreachable_reason or node.login.address:
+            continue
+        if host and host.machine_id != node.machine_id:
+            # Two clusters often have nodes of the same name, and only one can have the alias.
+            yield replace(node, login=replace(server_login, address=str(node.address)))
+        elif not host and node.login.via:
+            # The server may not be allowed to reach the node, so its ProxyCommand runs after all.
+            yield replace(node, login=replace(node.login, via=None))
 
 
 def _use_nodes(cluster: Cluster, nodes: Iterable[Node], client: RemoteClient) -> Cluster:
-    """Return the cluster with these nodes, and hand it to the client. root needs no sudo."""
+    """Return the cluster with these nodes, fitted to their aliases, and hand it to the client."""
     client.extend(cluster := replace(cluster, nodes=tuple(nodes)))
-    nodes = list(cluster.nodes)
-    for index, node in enumerate(nodes):
-        # The first command on the node reports an alias that cannot be resolved.
-        with suppress(TransportError):
-            if node.login.alias and node.login.address is None:
-                is_root = client.bastion.get_peer(node.name).user == "root"
-                nodes[index] = replace(node, login=replace(node.login, sudo=not is_root))
-    client.extend(cluster := replace(cluster, nodes=tuple(nodes)))
+
+    def fit_login(node: Node) -> Node:
+        if node.unreachable_reason or node.login.address:
+            return node
+        try:
+            peer = client.bastion.get_peer(node.name)
+        except TransportError:
+            return node  # The first command on the node reports why the alias is unusable.
+        # A ProxyCommand for each node would log in to its jump host once for each node.
+        via = cluster.admin_host if peer.proxy_command and node.name != cluster.admin_host else None
+        return replace(node, login=replace(node.login, sudo=peer.user != "root", via=via))
+
+    client.extend(cluster := replace(cluster, nodes=tuple(map(fit_login, cluster.nodes))))
     return cluster
 
 

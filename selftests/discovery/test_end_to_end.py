@@ -126,3 +126,26 @@ def test_a_login_to_an_agent_is_explained_in_the_json_and_the_metrics(lab, tmp_p
     assert {check["status"] for check in result["checks"]} == {"UNKNOWN"}
     assert "agent-1 is an agent" in json.dumps(result)
     assert "UNKNOWN" in metrics.read_text().upper()
+
+
+def test_a_proxy_command_runs_once_and_a_foreign_alias_is_not_believed(lab, tmp_path):
+    own, config = lab.process.inventory.with_name("ssh_config"), tmp_path / "config"
+    config.write_text(
+        f"Host agent-1\n  HostName 192.0.2.22\n"
+        f"Host *\n  ProxyCommand sh -c 'echo %h >> {tmp_path}/proxied;"
+        f" exec ssh -F {own} -W %h:%p FRONT_DOOR'\n"
+        f"Match all\nInclude {own}\n".replace("FRONT_DOOR", FRONT_DOOR)
+    )
+    path = tmp_path / "cluster.yaml"
+    result = lab.run("--ssh=server-1", f"--ssh-config={config}", f"--write-inventory={path}")
+    assert result.status == 0, result.screen
+    assert (tmp_path / "proxied").read_text() == "192.0.2.11\n"
+    assert load_inventory(path).node("agent-1").login.address == "192.0.2.21"
+
+
+def test_the_nodes_of_the_last_run_are_checked_while_the_api_is_down(lab):
+    assert lab.health("server-1", "--check=inventory")["exit_code"] == 0
+    lab.plant({"server-stopped": "server-1"})
+    result = lab.health("server-1", "--check=inventory,clocks,services")
+    statuses = {check["name"]: check["status"] for check in result["checks"]}
+    assert statuses == {"inventory": "UNKNOWN", "clocks": "PASS", "services": "FAIL"}

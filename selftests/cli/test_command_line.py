@@ -1,5 +1,6 @@
 """The subcommands translate into pytest's options, and older command lines still reach pytest."""
 
+import json
 import shlex
 import sys
 
@@ -95,7 +96,7 @@ def test_a_directory_with_tests_wins_over_a_subcommand(command, tmp_path, name):
         ("gate_c", "`rke2-acceptance run c`"),
         ("c.5", "`rke2-acceptance run C.5`"),
         ("etcd-quota", "`rke2-acceptance health etcd-quota`"),
-        ("zzz", "The commands are health, run,"),
+        ("zzz", "The commands are health, init, run,"),
         ("run D2.dsn", "Did you mean D2.dns?"),
         ("run c -m drill", "not both"),
         ("ping rke-cp01", "takes only options"),
@@ -129,3 +130,22 @@ def test_every_gate_and_check_is_listed_and_explained(command):
         assert "\n  verifies " in output
         advised = output.partition("\n  run ")[2].partition("\n  leave out")[0]
         assert command(advised.partition("rke2-acceptance")[2])[2], output
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("init --ssh a", ["--write-inventory=cluster.yaml", "--ssh", "a"]),
+        ("init --lab mine.yaml --ssh=a", ["--write-inventory=mine.yaml", "--lab", "--ssh=a"]),
+        ("init mine.yaml", None),
+        ("init --ssh a one.yaml two.yaml", None),
+    ],
+)
+def test_init_needs_a_server_and_at_most_one_file(command, line, expected):
+    status, _, arguments = command(line)
+    assert (status, arguments) == (0 if expected else 4, expected)
+
+
+def test_init_prints_the_schema_of_inventories(command):
+    status, output, _ = command("init --print-schema")
+    assert (status, "nodes" in json.loads(output)["properties"]) == (0, True)

@@ -133,8 +133,8 @@ def test_a_proxy_command_runs_once_and_a_foreign_alias_is_not_believed(lab, tmp_
     config.write_text(
         f"Host agent-1\n  HostName 192.0.2.22\n"
         f"Host *\n  ProxyCommand sh -c 'echo %h >> {tmp_path}/proxied;"
-        f" exec ssh -F {own} -W %h:%p FRONT_DOOR'\n"
-        f"Match all\nInclude {own}\n".replace("FRONT_DOOR", FRONT_DOOR)
+        f" exec ssh -F {own} -W %h:%p lab-front-door'\n"
+        f"Match all\nInclude {own}\n"
     )
     path = tmp_path / "cluster.yaml"
     result = lab.run("--ssh=server-1", f"--ssh-config={config}", f"--write-inventory={path}")

@@ -63,7 +63,11 @@ def assert_pytest_accepts(arguments, reports):
     if not any(argument.startswith(OPTIONS_WITHOUT_PLAN) for argument in arguments):
         extra.add("--plan")
     result = suite(*arguments, *sorted(extra - set(arguments)))
-    assert result.status == 0, result.text
+    if any(argument.partition("=")[0] == "--ssh" for argument in arguments):
+        # This refusal comes after the options have been parsed. selftests/discovery does the rest.
+        assert re.search("--plan (contacts nothing|do different things)", result.text), result.text
+    else:
+        assert result.status == 0, result.text
 
 
 @pytest.mark.parametrize("command", list_commands("pytest"), ids=str)

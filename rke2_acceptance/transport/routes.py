@@ -55,7 +55,12 @@ def list_hosts_behind(cluster: Cluster, name: str) -> list[str]:
     """
     logins, node = list_logins(cluster), cluster.node(name)
     own_names = get_known_names(node)
-    is_jump_host = any(own_names & {hop.alias, hop.address} for hop in cluster.jump_hosts)
+    own = logins[name]
+    is_jump_host = any(
+        own_names & {hop.alias, hop.address}
+        or (hop.address and (hop.address, hop.port or 22) == (own.address, own.port or 22))
+        for hop in cluster.jump_hosts
+    )
 
     def passes_through(host: str) -> bool:
         visited: list[str] = []
@@ -68,9 +73,9 @@ def list_hosts_behind(cluster: Cluster, name: str) -> list[str]:
 
 def get_known_names(node: Node) -> set[str]:
     """Return the names and addresses by which SSH settings can refer to the node."""
-    login = node.login
-    own = login.address or login.alias or node.name
-    return {node.name, str(node.address), *map(str, node.ip_addresses), own}
+    # The login's address is left out, because a router may forward its ports to several hosts.
+    alias = None if node.login.address else node.login.alias
+    return {node.name, alias or node.name, str(node.address), *map(str, node.ip_addresses)}
 
 
 def list_tunnel_origins(cluster: Cluster, avoid: str | None = None) -> list[str]:
@@ -92,12 +97,10 @@ def list_credential_hosts(cluster: Cluster) -> list[str]:
         # The runbook starts the first server long before the others.
         return [cluster.first_control_plane.name]
     admin = cluster.admin_host
-    # A node with a machine ID is identified by the cluster's CA, so it cannot be the CA's source.
-    names = [
-        node.name
-        for node in cluster.api_servers
-        if node.name == admin or not (node.machine_id or node.unreachable_reason)
-    ]
+    if cluster.discovered:
+        # The other nodes are identified by the cluster's CA, so they cannot be its source.
+        return [admin]
+    names = [node.name for node in cluster.api_servers if not node.unreachable_reason]
     return sorted(names, key=lambda name: name != admin) or [admin]
 
 

@@ -73,7 +73,12 @@ class Authority:
             .not_valid_after(now + end)
         )
         if addresses:
-            names = [x509.IPAddress(IPv4Address(address)) for address in addresses]
+            names = [
+                x509.IPAddress(IPv4Address(address))
+                if address[0].isdigit()
+                else x509.DNSName(address)
+                for address in addresses
+            ]
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
         certificate = builder.sign(self._key, hashes.SHA256())
         return Pair(certificate.public_bytes(serialization.Encoding.PEM), pem(key))

@@ -106,10 +106,9 @@ def create_rke2_yaml_credential(
         failures: list[CommandResult | TransportError] = []
         for host in list_credential_hosts(cluster):
             command, limit = kubeconfig.READ_RKE2_YAML_COMMAND, cluster.limits.command
+            request = HostCommand(host, command, limit, secret=True)
             try:
-                result = transport.get_host(host).run(
-                    HostCommand(host, command, limit, secret=True)
-                )
+                result = transport.get_host(host).run(request, reads_ca=True)
             except TransportError as error:
                 failures.append(error)
             else:

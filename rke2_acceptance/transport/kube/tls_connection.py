@@ -1,4 +1,4 @@
-"""TLS over an SSH channel of the bastion, with the socket interface of HTTP libraries."""
+"""TLS over an SSH tunnel, with the socket interface of HTTP libraries."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ import threading
 from typing import TYPE_CHECKING
 
 import paramiko
-from paramiko.agent import (  # type: ignore[attr-defined]
+from paramiko.agent import (
     ALGORITHM_FLAG_MAP,
     SSH2_AGENT_SIGN_RESPONSE,
     AgentKey,

@@ -145,11 +145,13 @@ class BastionTransport:
         """
         if self._origins[1:]:
             with contextlib.suppress(TransportError):
-                self._call_on_origin(Deadline(self.cluster.limits.connect * _MAX_ORIGINS), id)
+                deadline = Deadline(self.cluster.limits.connect * _MAX_ORIGINS)
+                self._call_on_origin(deadline, do_nothing)
 
     def list_hosts_behind(self, name: str) -> list[str]:
         """Return the other hosts whose route passes through the named node, aliases included."""
         node, hosts = self.cluster.node(name), self._hosts
+        self._learn_host_keys(hosts[name])
         own = [route.connector for route in hosts[name].routes]
         names = routes.get_known_names(node)
         endpoints = {(connector.peer.address, connector.peer.port) for connector in own}
@@ -245,6 +247,14 @@ class BastionTransport:
             deadline.extend(time.monotonic() - queued_at)
             yield
 
+    def _learn_host_keys(self, host: HostRunner) -> None:
+        """Connect to the host and to every jump host, as far as possible, to know their keys."""
+        self.load_credentials()
+        jump_hosts = {other.connector.parent for other in self._hosts.values() if other.routes}
+        for target in (host, *filter(None, jump_hosts)):
+            with contextlib.suppress(TransportError):
+                target.get_connection(Deadline(self.cluster.limits.connect))
+
     def _list_connectors(self) -> list[HostConnector]:
         """Return every connector, each after the one that it is reached through."""
         return list(self._route_table.connectors.values())
@@ -263,8 +273,8 @@ class BastionTransport:
 
     def _call_on_origin(self, deadline: Deadline, operation: Callable[[SshConnection], T]) -> T:
         """Call `operation` with the origin's connection, moving to another node if that fails."""
-        errors = []
-        for name in list(dict.fromkeys([self.tunnel_origin, *self._origins]))[:_MAX_ORIGINS]:
+        errors, first = [], self.tunnel_origin
+        for name in list(dict.fromkeys([first, *self._origins]))[:_MAX_ORIGINS]:
             try:
                 connector = self._connect_origin(name, deadline)
                 self.tunnel_origin = name
@@ -276,6 +286,7 @@ class BastionTransport:
                 errors.append(error)
                 if deadline.expired:
                     break
+        self.tunnel_origin = first
         raise errors[0]
 
 

@@ -117,7 +117,8 @@ class SshCredentials:
         self, peer: Peer, files: Sequence[Path], problems: list[TransportError]
     ) -> list[Identity]:
         """Return an alias's identities. Like `ssh`, skip a file or an agent that cannot be used."""
-        settings, agent_keys = peer.keys, ()
+        settings = peer.keys
+        agent_keys: Sequence[AgentKey] = ()
         try:
             agent_keys = self._list_agent_keys(peer)
         except TransportError as error:

@@ -18,6 +18,7 @@ from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.transport.adaptation import adapt_command
 from rke2_acceptance.transport.deadline import Deadline
 from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.routes import list_credential_hosts
 from rke2_acceptance.transport.ssh.execution import CommandExecution
 from rke2_acceptance.transport.text import to_printable_line
 
@@ -88,8 +89,8 @@ class IdentityGuard:
 
     def build_ca_check(self, connection: SshConnection) -> str:
         """Return shell statements that exit unless the host trusts this cluster's CA."""
-        # The admin host is where the cluster's CA is read.
-        if self.is_identified(connection) or self._node.name == self._cluster.admin_host:
+        is_source = self._node.name == list_credential_hosts(self._cluster)[0]
+        if is_source or self.is_identified(connection):
             return ""
         # The last long line of a certificate is part of its signature, so no other one has it.
         first_certificate = self._get_cluster_ca().partition("-----END")[0]

@@ -48,11 +48,14 @@ class RouteTable:
         self._dialer, self._show_progress = dialer, show_progress
         self._cluster, self.is_closed = cluster, False
         self._logins: dict[str, Login] = {}
+        self._blocked: dict[str, str | None] = {}
+        self._has_vms = False
 
     def build_routes(self, cluster: Cluster) -> dict[str, list[Route] | TransportError]:
         """Return the routes to try for each host, or the reason why it has none."""
         self._cluster, self._logins = cluster, list_logins(cluster)
-        blocked = {node.name: node.unreachable_reason for node in cluster.nodes}
+        self._has_vms = cluster.has(Part.RUNBOOK_SITE)
+        self._blocked = blocked = {node.name: node.unreachable_reason for node in cluster.nodes}
         logins = {name: login for name, login in self._logins.items() if not blocked.get(name)}
         self.ssh_config.resolve_in_parallel(
             login.alias for login in (*cluster.jump_hosts, *logins.values()) if login.alias
@@ -88,9 +91,8 @@ class RouteTable:
     def _connect_host(self, name: str, login: Login, behind: tuple[str, ...] = ()) -> HostConnector:
         """Return the connector of a host of the inventory. Nothing is contacted yet."""
         cluster, parent = self._cluster, None
-        for node in cluster.nodes:
-            if node.name == name and node.unreachable_reason:
-                raise TransportError(node.unreachable_reason)
+        if reason := self._blocked.get(name):
+            raise TransportError(reason)
         if login.via:
             if login.via in {name, *behind} or login.via not in self._logins:
                 path = " via ".join((*behind, name, login.via))
@@ -112,7 +114,7 @@ class RouteTable:
                 peer,
                 name=name,
                 section="bastion" if has_bastion_settings else "",
-                is_vm=cluster.has(Part.RUNBOOK_SITE),
+                is_vm=self._has_vms,
             )
         )
         return connector

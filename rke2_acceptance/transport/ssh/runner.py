@@ -87,11 +87,14 @@ class HostRunner:
         request: HostCommand,
         interruptions: int | None = None,
         on_stdout: Callable[[bytes], None] = do_nothing,
+        *,
+        reads_ca: bool = False,
     ) -> CommandResult:
         """Adapt the command to the host, run it and return its result, or raise `TransportError`.
 
         `interruptions` is the transport's count at the time the command was queued; if it has
         changed, the command is not sent. `on_stdout` is called with stdout as it arrives.
+        `reads_ca` marks the command that reads the cluster's CA, which cannot be checked first.
 
         A command that may have started is never sent again. If the connection turns out to be dead
         when the session is opened, the command cannot have started, so it is sent on a new
@@ -104,7 +107,7 @@ class HostRunner:
         for is_last_attempt in (False, True):
             connection = self.get_connection(deadline)
             reading = guard.start_reading(connection) if guard else None
-            ca_check = guard.build_ca_check(connection) if guard else ""
+            ca_check = guard.build_ca_check(connection) if guard and not reads_ca else ""
             with transport.acquire_command_slot(self._sessions, deadline, interruptions):
                 try:
                     session = connection.open_session(deadline)
@@ -121,7 +124,7 @@ class HostRunner:
                 result = CommandExecution(
                     session, request, deadline, max_bytes, on_stdout, ca_check
                 ).run()
-            if guard:
+            if guard and not reads_ca:
                 guard.require_ca(connection, result)
             return result
         raise AssertionError

@@ -1,7 +1,7 @@
 """Tests of a command's result: both streams, the exit code, or why there is none."""
 
 import pytest
-from hypothesis import given
+from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from rke2_acceptance.inventory.preamble import OUTPUT_START_MARKER
@@ -148,6 +148,7 @@ def test_a_traceback_shows_nothing_of_what_was_received():
 
 @given(st.binary(), st.binary(), st.integers(1, 30))
 def test_login_noise_is_separated_from_any_output(login_text, output, size):
+    assume(OUTPUT_START_MARKER not in login_text)
     stream, noise = (
         login_text + OUTPUT_START_MARKER + output + OUTPUT_START_MARKER,
         LoginNoiseFilter(),

@@ -79,7 +79,7 @@ def test_an_unreadable_file_is_reported(tmp_path):
     with pytest.raises(
         AuthenticationError, match=r"known_hosts file .* cannot be read: No such file"
     ):
-        KnownHosts(tmp_path / "missing")
+        KnownHosts(tmp_path / "missing", required_by="bastion.known_hosts in the inventory")
 
 
 def test_the_fingerprint_matches_openssh():

@@ -1,20 +1,24 @@
-"""Paths and command prefixes of the Cilium tools on the bastion (runbook 0 item 9)."""
+"""Paths and command prefixes of the Cilium tools on the admin host."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+
+from rke2_acceptance.inventory.parts import Part
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 
 def get_kubeconfig_path(cluster: Cluster) -> str:
-    """Return the path of the admin kubeconfig on the bastion, without expanding `~`."""
+    """Return the path of the admin kubeconfig on the admin host, without expanding `~`."""
     return cluster.operations.get("kubeconfig", "~/secrets/rke2-admin-kubeconfig")
 
 
 def get_tool_path(cluster: Cluster, name: str) -> str:
-    """Return the path of a tool on the bastion, without expanding `~`."""
+    """Return the path of a tool on the admin host, without expanding `~`, or only its name."""
+    if "bin" not in cluster.operations and not cluster.has(Part.RUNBOOK_SITE):
+        return name
     return f"{cluster.operations.get('bin', '~/bin')}/{name}"
 
 

@@ -8,13 +8,15 @@ from typing import TYPE_CHECKING, Any, Literal
 from msgspec import field
 
 from rke2_acceptance.inventory.cluster import Cluster, Label, Node, Taint
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
-from rke2_acceptance.queries.results import require_unique
+from rke2_acceptance.queries.results import ParseError, require_unique
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -82,7 +84,8 @@ class RegisteredNode:
     """A Node object.
 
     Attributes:
-        addresses: The addresses of type `InternalIP`.
+        valid_addresses: The valid addresses of type `InternalIP`. Checks use `addresses`.
+        address_error: Why another reported address is not valid, or an empty string.
         pod_cidrs: The value of `spec.podCIDRs`, which Kubernetes allocates, not Cilium.
         uid: The UID of the object. It changes if the node registers again after deletion.
         boot_id: The boot ID that the kubelet last reported.
@@ -93,12 +96,21 @@ class RegisteredNode:
     taints: tuple[Taint, ...]
     unschedulable: bool
     conditions: tuple[Condition, ...]
-    addresses: tuple[str, ...]
+    valid_addresses: tuple[str, ...]
     pod_cidrs: tuple[str, ...]
     uid: str = ""
     annotations: tuple[Label, ...] = ()
     boot_id: str = ""
     kubelet: str = ""
+    address_error: str = ""
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """Return the addresses, or raise `InconclusiveError` if the node reports an invalid one."""
+        if self.address_error:
+            observed = f"its InternalIP is not valid: {self.address_error}"
+            raise InconclusiveError(Finding(observed, where=self.name))
+        return self.valid_addresses
 
     def get_label(self, key: str) -> str | None:
         """Return the value of a label, or None if the node does not have it."""
@@ -184,25 +196,27 @@ def _convert_node(item: JsonObject) -> RegisteredNode:
         kube.read_field(item, "status.nodeInfo", _NodeInfo),
     )
     status = kube.get_object_field(item, "status")
-    internal = [
-        address
-        for address in kube.get_object_list(status, "addresses")
-        if address.get("type") == "InternalIP"
-    ]
+    addresses, address_error = [], ""
+    for entry in kube.get_object_list(status, "addresses"):
+        # A kubelet can report any text, and one node's must not hide all the other nodes.
+        try:
+            if entry.get("type") == "InternalIP":
+                addresses.append(fields.require_address(entry.get("address"), "address"))
+        except ParseError as error:
+            address_error = str(error)
     return RegisteredNode(
         name=kube.get_object_name(item),
         labels=kube.read_labels(item),
         taints=tuple(Taint(taint.key, taint.value, taint.effect) for taint in spec.taints),
         unschedulable=spec.unschedulable,
         conditions=read_conditions(status),
-        addresses=tuple(
-            fields.require_address(address.get("address"), "address") for address in internal
-        ),
+        valid_addresses=tuple(addresses),
         pod_cidrs=spec.pod_cidrs,
         uid=convert_json(item["metadata"].get("uid", ""), str),
         annotations=kube.read_labels(item, "metadata.annotations"),
         boot_id=info.boot_id,
         kubelet=info.kubelet_version,
+        address_error=address_error,
     )
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from rke2_acceptance.inventory.cluster import Ceph
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab import build
@@ -22,6 +23,7 @@ from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.from_cluster import build_layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import ClientIdentity
+from rke2_acceptance.lab.model.world import TcpOutcome
 from selftests.lab.live_world import POD, LiveWorld
 from selftests.lab.world import SEED
 
@@ -185,6 +187,21 @@ def test_a_dual_stack_cluster_has_both_families_in_charts_services_and_pods():
     run_live(world, test)
 
 
+def test_ceph_and_argocd_have_the_names_and_addresses_in_the_inventory():
+    parts = load_layout("edge").parts | {Part.CEPH, Part.ARGOCD}
+    names = {"argocd_namespace": "gitops", "argocd_application": "apps"}
+    ceph = Ceph((ip_address("198.51.100.5"),), (3300,), "eth1", "rbd", "fast")
+    world = build_example("edge", parts=parts, names=names, ceph=ceph)
+    assert world.objects.get("Application", "gitops", "apps")["status"]["health"] == {
+        "status": "Healthy"
+    }
+    assert world.objects.peek("Pod", "gitops", "argocd-application-controller-0")
+    assert world.objects.get("StorageClass", "", "fast")["parameters"]["pool"] == "rbd"
+    node = world.first_control_plane
+    outcomes = [world.connect(node, "198.51.100.5", port).outcome for port in (3300, 6789)]
+    assert outcomes == [TcpOutcome.OPEN, TcpOutcome.REFUSED]
+
+
 def test_a_small_pod_range_is_divided_among_the_nodes():
     layout = replace(load_layout("edge"), pod_cidr="10.9.0.0/24")
     cidrs = [cni.get_node_pod_cidrs(layout, index) for index in range(3)]
@@ -305,6 +322,34 @@ def test_a_new_pod_gets_no_sandbox_while_the_network_plugin_is_broken(plugin, fa
         create_pod(world, "new")
         await lab.wait_until(lambda: "FailedCreatePodSandBox" in list_reasons())
         assert lab.get_pod("new")["status"]["phase"] == "Pending"
+
+    run_live(world, test)
+
+
+@pytest.mark.parametrize("name", ["single-server", "split-roles", "dual-stack", "hardened"])
+def test_a_server_recovers_from_a_drain_and_a_reboot(name):
+    world = build_example(name)
+    target, api = world.layout.control_planes[0], world.layout.api_servers[-1]
+    sudo = "sudo -n " if api.sudo else ""
+    kubectl = f"{sudo}{api.paths.data_dir}/bin/kubectl --kubeconfig {api.paths.kubeconfig}"
+
+    def list_active_pods():
+        return [pod for pod in world.objects.iterate("Pod") if not is_pod_finished(pod)]
+
+    async def test(lab):
+        count, boot_id = len(list_active_pods()), world.hosts[target.name].boot_id
+
+        def has_recovered():
+            node, pods = lab.get_node(target.name), list_active_pods()
+            has_rebooted = node["status"]["nodeInfo"]["bootID"] != boot_id
+            is_clear = not node["spec"].get("taints") and all(map(is_pod_ready, pods))
+            return has_rebooted and is_clear and len(pods) == count
+
+        flags = "--ignore-daemonsets --delete-emptydir-data"
+        await lab.run_checked(api.name, f"{kubectl} drain {target.name} {flags}")
+        await lab.run_checked(api.name, f"{kubectl} uncordon {target.name}")
+        await lab.run(target.name, f"{sudo}reboot")
+        await lab.wait_until(has_recovered)
 
     run_live(world, test)
 

@@ -114,7 +114,8 @@ def list_routes(world: World, host: Host) -> list[dict[str, object]]:
     """Return the host's main routing table as `ip -j -4 route` lists it."""
     lan, link = world.ceph_lan, {"protocol": "kernel", "scope": "link"}
     host_address, router = host.machine.address, get_router_address(world, host)
-    subnet, interface = world.layout.get_subnet(host_address), world.layout.interface
+    subnet = world.layout.get_subnet(host_address)
+    interface = "eth0" if is_gateway(host) else world.layout.interface
     via, device = ("203.0.113.1", WAN_INTERFACE) if is_gateway(host) else (router, interface)
     rows: list[dict[str, object]] = [
         {"dst": "default", "gateway": via, "dev": device, "protocol": "static", "flags": []},

@@ -86,7 +86,7 @@ def _add_leader_leases(world: World) -> None:
 
 
 def _add_scheduled_snapshots(world: World) -> None:
-    """Add a recent scheduled snapshot to each etcd node. The runbook copies it to the bastion."""
+    """Add a recent scheduled snapshot to each etcd node, and its copy if the layout keeps any."""
     created_at = world.now().replace(minute=0, second=0, microsecond=0)
     created_at -= timedelta(hours=created_at.hour % 12)
     for machine in world.layout.etcd_nodes:
@@ -94,8 +94,8 @@ def _add_scheduled_snapshots(world: World) -> None:
         name = f"etcd-snapshot-{host.name}-{created_at.timestamp():.0f}"
         path = f"{machine.paths.data_dir}/server/db/snapshots/{name}"
         host.files.add_file(path, _SNAPSHOT_CONTENT, 0o600)
-        if world.layout.has(Part.RUNBOOK_SITE):
-            _copy_snapshot_to_bastion(world, name, created_at)
+        if directory := world.layout.get_operations_path("snapshots"):
+            _copy_snapshot_to_admin_host(world, directory, name, created_at)
         location, size = f"file://{path}", str(len(_SNAPSHOT_CONTENT))
         spec = {"snapshotName": name, "nodeName": host.name, "location": location}
         status = {
@@ -107,10 +107,11 @@ def _add_scheduled_snapshots(world: World) -> None:
         _put_object(world, "ETCDSnapshotFile", f"local-{name}", labels, spec=spec, status=status)
 
 
-def _copy_snapshot_to_bastion(world: World, name: str, created_at: datetime) -> None:
-    """Put a copy of a scheduled snapshot into the login user's directory of copies."""
+def _copy_snapshot_to_admin_host(
+    world: World, directory: str, name: str, created_at: datetime
+) -> None:
+    """Put a copy of a scheduled snapshot into a directory of the admin host."""
     files, machine = world.bastion.files, world.bastion.machine
-    directory = f"{machine.home}/rke2-snapshots"
     files.add_directory(directory, 0o700, machine.user)
     files.add_file(f"{directory}/{name}", _SNAPSHOT_CONTENT, 0o600, machine.user)
     files.update_entry(f"{directory}/{name}", modified=created_at.timestamp())

@@ -45,9 +45,9 @@ class _ConnectivityTestError(Exception):
 
 
 async def run(call: Invocation, arguments: Sequence[str]) -> int:
-    """Simulate `cilium connectivity test [--verbose] [--*-image IMAGE]`."""
+    """Simulate `cilium connectivity test [--verbose] [--namespace-labels …] [--*-image …]`."""
     images = " ".join(f"--{name}-image" for name in _IMAGE_OPTION_NAMES)
-    options = parse_go_flags("cilium", arguments, "--verbose", images)
+    options = parse_go_flags("cilium", arguments, "--verbose", f"--namespace-labels {images}")
     store = await connect_to_object_store(call, "/api/v1/namespaces/kube-system/daemonsets/cilium")
     if isinstance(store, str):
         return call.fail(f"Error: connectivity test failed: unable to determine status: {store}")
@@ -68,7 +68,9 @@ class _ConnectivityTestRun:
         self._nodes = [
             node["metadata"]["name"]
             for node in store.iterate("Node")
-            if not any(taint["effect"] == "NoSchedule" for taint in taints.get_taints(node))
+            if not any(
+                taint["effect"] in taints.BLOCKING_EFFECTS for taint in taints.get_taints(node)
+            )
         ]
         self._is_single_node = self._faults.is_single_node or len(self._nodes) == 1
         # The name and address of the pod of each deployment.
@@ -90,12 +92,12 @@ class _ConnectivityTestRun:
         print_line(
             f"{_INFO_ICON} Monitor aggregation detected, will skip some flow validation steps"
         )
+        pairs = f"app.kubernetes.io/name=cilium-cli,{options.get('--namespace-labels') or ''}"
+        namespace_labels = dict(pair.partition("=")[::2] for pair in pairs.split(",") if pair)
         for namespace in (_TEST_NAMESPACE, "cilium-test-ccnp1", "cilium-test-ccnp2"):
             if self._store.peek("Namespace", "", namespace) is None:
                 print_line(f"✨ [default] Creating namespace {namespace} for connectivity check...")
-                self._create_object(
-                    "Namespace", namespace, {"app.kubernetes.io/name": "cilium-cli"}
-                )
+                self._create_object("Namespace", namespace, namespace_labels)
         curl = options.get("--curl-image") or "quay.io/cilium/alpine-curl:v1.10.0"
         mock = options.get("--json-mock-image") or "quay.io/cilium/json-mock:v1.3.9"
         for name, node in node_by_deployment.items():

@@ -145,7 +145,7 @@ def test_a_proxy_command_runs_once_and_a_foreign_alias_is_not_believed(lab, tmp_
 
 def test_the_nodes_of_the_last_run_are_checked_while_the_api_is_down(lab):
     assert lab.health("server-1", "--check=inventory")["exit_code"] == 0
-    lab.plant({"server-stopped": "server-1"})
+    lab.plant({"api-refused": "server-1"}, {"server-stopped": "server-1"})
     result = lab.health("server-1", "--check=inventory,clocks,services")
     statuses = {check["name"]: check["status"] for check in result["checks"]}
     assert statuses == {"inventory": "UNKNOWN", "clocks": "PASS", "services": "FAIL"}

@@ -60,10 +60,11 @@ def fill_placeholders(arguments):
 def assert_pytest_accepts(arguments, reports):
     """Run pytest on the lab, with `--plan` where it applies, and require exit status 0."""
     extra = {"--lab", f"--reports={reports}"}
-    if not any(argument.startswith(OPTIONS_WITHOUT_PLAN) for argument in arguments):
+    discovers = any(argument.partition("=")[0] == "--ssh" for argument in arguments)
+    if discovers or not any(argument.startswith(OPTIONS_WITHOUT_PLAN) for argument in arguments):
         extra.add("--plan")
     result = suite(*arguments, *sorted(extra - set(arguments)))
-    if any(argument.partition("=")[0] == "--ssh" for argument in arguments):
+    if discovers:
         # This refusal comes after the options have been parsed. selftests/discovery does the rest.
         assert re.search("--plan (contacts nothing|do different things)", result.text), result.text
     else:

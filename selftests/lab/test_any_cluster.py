@@ -211,6 +211,8 @@ def test_faults_follow_the_names_and_parts_of_the_inventory():
         FAULTS["keepalived-stopped"].apply(world, "server-1")
     with pytest.raises(FaultError, match="this cluster has no VIP"):
         FAULTS["vip-nowhere"].apply(world, None)
+    with pytest.raises(FaultError, match="agent-1 runs no etcd member"):
+        FAULTS["etcd-member-down"].apply(world, "agent-1")
     with pytest.raises(FaultError, match="no host `rke-cp01` in this lab"):
         FAULTS["server-stopped"].apply(world, "rke-cp01")
 

@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.faults.requirements import find_missing_part
+from rke2_acceptance.lab.faults.requirements import find_missing_part, find_missing_role
 from rke2_acceptance.lab.replies import CutLocation
 
 if TYPE_CHECKING:
@@ -80,6 +80,9 @@ class Fault:
                 raise FaultError(f"`{self.name}` needs `{key}`: {self.parameter_usage}")
             elif key in ("node", "host") and parameter.default in _RUNBOOK_MACHINES:
                 arguments = arguments | {key: self._find_counterpart(world, parameter.default)}
+        node = world.hosts.get(arguments.get("node", ""))
+        if node and (missing := find_missing_role(node.machine, self.name)):
+            raise FaultError(f"`{self.name}` does not apply: {node.name} runs no {missing}")
         self.function(world, **arguments)
 
     def _find_counterpart(self, world: World, name: str) -> str:

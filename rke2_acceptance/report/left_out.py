@@ -5,11 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
+from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import layout
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator
 
+    from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.log_state import LogState
     from rke2_acceptance.procedure.procedure import TaskGraph
 
@@ -47,8 +50,32 @@ def _format_names(graph: TaskGraph, gate_ids: list[str]) -> str:
 def describe_left_out_failures(log: LogState, graph: TaskGraph) -> dict[str, str]:
     """Return, by key, a warning for each gate that failed and has been left out since."""
     return {
-        record.key: f"{record.key} was FAIL on {record.started:%Y-%m-%d %H:%M}Z and has not passed "
-        f"since, but it is now left out: {graph.left_out[record.gate]}. If that is a mistake, "
-        "correct the inventory and run it again."
+        record.key: _format_warning(record, graph.left_out[record.gate])
         for record in StatusEvaluator(log, graph).list_left_out_failures()
     }
+
+
+def list_left_out_warnings(log: LogState, graph: TaskGraph) -> list[str]:
+    """Return a warning for each gate or health check that failed and has been left out since."""
+    return [
+        *describe_left_out_failures(log, graph).values(),
+        *(
+            _format_warning(record, reason)
+            for record in log.checks.values()
+            if record.verdict is Verdict.FAIL and (reason := explain_left_out_check(record, graph))
+        ),
+    ]
+
+
+def explain_left_out_check(record: GateRecord, graph: TaskGraph) -> str | None:
+    """Return why the record's health check no longer applies, or None if it does."""
+    check = find_check(record.gate)
+    return graph.explain_missing_parts(frozenset(check.requires)) if check else None
+
+
+def _format_warning(record: GateRecord, reason: str) -> str:
+    """Return the warning about a failure that no run can clear as long as it is left out."""
+    return (
+        f"{record.key} was FAIL on {record.started:%Y-%m-%d %H:%M}Z and has not passed since, but "
+        f"it is now left out: {reason}. If that is a mistake, correct the inventory and re-run it."
+    )

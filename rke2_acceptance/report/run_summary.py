@@ -26,6 +26,7 @@ from rke2_acceptance.report.cards import (
 from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.report.freshness import format_record_date, split_checks_by_cluster
 from rke2_acceptance.report.health.cards import build_health_cards, has_health_cards
+from rke2_acceptance.report.left_out import explain_left_out_check
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -194,7 +195,8 @@ def _format_due_drills(drills: Sequence[gates.Gate], graph: TaskGraph) -> str:
 
 def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Card]:
     """Return a dated card for everything that is open on the cluster that runs now."""
-    checks, _ = split_checks_by_cluster(log)
+    graph, (checks, _) = log.build_graph(), split_checks_by_cluster(log)
+    checks = [check for check in checks if not explain_left_out_check(check, graph)]
     failing = [
         *advice.list_open_problems(statuses, log),
         *(check for check in checks if check.verdict in FAILING_VERDICTS),

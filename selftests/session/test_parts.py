@@ -10,12 +10,13 @@ from rke2_acceptance.applylog.state.done_progress import CriterionState, compute
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.cli import catalog
 from rke2_acceptance.gates import GATES, Phase, build_graph, select_procedure
+from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.procedure import ALL_PARTS
 from rke2_acceptance.report.console import format_done_lines, format_status_lines
-from selftests.applylog.log_builder import AT, NODES, LogBuilder
+from selftests.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite
 
@@ -115,6 +116,16 @@ def test_removing_a_part_does_not_hide_a_failure():
     assert "warning: D2.flows was FAIL on 2026-11-30 03:04Z" in format_status(log)
     assert not compute_done_progress(log).complete
     assert get_row(log, "Hubble").state is CriterionState.UNMET
+
+
+def test_a_failed_health_check_that_is_left_out_becomes_a_warning():
+    check = next(check for check in CHECKS if Part.KEEPALIVED in check.requires)
+    fields = build_record(check.id, Verdict.FAIL).to_fields()
+    builder = start_run(LogBuilder(), ORDINARY_PARTS).bind()
+    builder.add(LineKind.CHECK, identity=IDENTITY, **fields)
+    assert format_status(builder.log).startswith("FAIL")
+    start_run(builder, ORDINARY_PARTS - {Part.KEEPALIVED})
+    assert format_status(builder.log).startswith(f"warning: {check.id} was FAIL")
 
 
 def test_a_row_of_the_definition_of_done_is_not_met_by_what_remains_of_its_gates():

@@ -26,7 +26,10 @@ from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.report.freshness import split_checks_by_cluster
-from rke2_acceptance.report.left_out import describe_left_out, describe_left_out_failures
+from rke2_acceptance.report.left_out import (
+    describe_left_out,
+    list_left_out_warnings,
+)
 from rke2_acceptance.report.pages import cluster_diagram, drills, evidence
 from rke2_acceptance.report.pages.run_history import RunHistory
 
@@ -146,7 +149,7 @@ def render_log_page(
         statuses=statuses,
         phases=graph.steps,
         left_out=describe_left_out(graph),
-        left_out_failures=describe_left_out_failures(log, graph).values(),
+        left_out_failures=list_left_out_warnings(log, graph),
         checks=checks,
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),

@@ -223,9 +223,21 @@ class TaskGraph:
             and gate.verdict_reusable
         )
 
+    def list_checks_before_drills(self, gate_ids: Iterable[str]) -> set[str]:
+        """Return the read-only gates that are added to a run for the drills among these gates."""
+        return {
+            prerequisite.id
+            for gate in map(self.get_gate, gate_ids)
+            if gate.drill and self.rules.checks_again_before_drills
+            for prerequisite in self.list_prerequisites(gate)
+            if not (prerequisite.needs_authorization or prerequisite.creates)
+        }
+
     def exclude_repeated_gates(self, keys: Iterable[str]) -> set[str]:
-        """Return the keys, except those of gates that are only repeated as part of a later step."""
+        """Return the keys, except those of gates that only run as part of another step."""
         remaining = set(keys)
-        gates = (self.procedure.gates.get(key.partition("[")[0]) for key in remaining)
-        steps = {gate.phase for gate in gates if gate}
+        ids = {key.partition("[")[0] for key in remaining} & self.procedure.gates.keys()
+        added = self.list_checks_before_drills(ids)
+        steps = {self.get_gate(gate_id).phase for gate_id in ids - added}
+        remaining -= {gate_id for gate_id in added if self.get_gate(gate_id).phase not in steps}
         return remaining.difference(*(self.rules.repeated_gates.get(step, ()) for step in steps))

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state.done_progress import CriterionState, compute_done_progress
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
@@ -16,6 +17,8 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.procedure import ALL_PARTS
 from rke2_acceptance.report.console import format_done_lines, format_status_lines
+from rke2_acceptance.session.order.leaving_out import report_left_out_failures
+from rke2_acceptance.session.run_state import RunState
 from selftests.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite
@@ -65,6 +68,8 @@ def test_on_an_existing_cluster_only_drills_wait():
         "W-1": ("D2.nodes", "D2.coredns"),
         "W-2": ("D2.nodes", "D2.coredns", "W-1"),
     }
+    assert graph.exclude_repeated_gates(["D2.nodes", "D2.coredns", "W-1"]) == {"W-1"}
+    assert graph.exclude_repeated_gates(["C.1", "C.6"]) == {"C.1", "C.6"}
 
 
 @pytest.mark.parametrize("word", ["three", "bastion", "platform", "phase ", "10.6", "CP"])
@@ -118,6 +123,16 @@ def test_removing_a_part_does_not_hide_a_failure():
     assert get_row(log, "Hubble").state is CriterionState.UNMET
 
 
+def test_a_run_warns_about_a_hidden_failure_each_time_and_logs_it_once(tmp_path):
+    ledger = Ledger.open(tmp_path, "example")
+    ledger.append(LineKind.GATE, identity=None, **build_record("C.3[a]", Verdict.FAIL).to_fields())
+    for _ in range(2):
+        run = RunState(load_example("load-balancer"), ledger, [], "Ada")
+        report_left_out_failures(run)
+        assert [note.partition(" on ")[0] for note in run.notes] == ["C.3[a] was FAIL"]
+    assert [line.kind for line in ledger.read().lines] == [LineKind.GATE, LineKind.DEVIATION]
+
+
 def test_a_failed_health_check_that_is_left_out_becomes_a_warning():
     check = next(check for check in CHECKS if Part.KEEPALIVED in check.requires)
     fields = build_record(check.id, Verdict.FAIL).to_fields()
@@ -125,7 +140,8 @@ def test_a_failed_health_check_that_is_left_out_becomes_a_warning():
     builder.add(LineKind.CHECK, identity=IDENTITY, **fields)
     assert format_status(builder.log).startswith("FAIL")
     start_run(builder, ORDINARY_PARTS - {Part.KEEPALIVED})
-    assert format_status(builder.log).startswith(f"warning: {check.id} was FAIL")
+    assert not format_status(builder.log).startswith("FAIL")
+    assert f"warning: {check.id} was FAIL" in format_status(builder.log)
 
 
 def test_a_row_of_the_definition_of_done_is_not_met_by_what_remains_of_its_gates():

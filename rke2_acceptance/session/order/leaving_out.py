@@ -52,7 +52,7 @@ def fit_selection_to_cluster(session: pytest.Session, graph: TaskGraph) -> None:
     if left_out:
         config.hook.pytest_deselected(items=list(left_out))
         session.items[:] = [item for item in session.items if item not in left_out]
-    needed = list_checks_before_drills(graph, set(selected.values()) - graph.left_out.keys())
+    needed = graph.list_checks_before_drills(set(selected.values()) - graph.left_out.keys())
     for item in config.stash.get(COLLECTED_ITEMS, ()):
         if (gate := get_gate(item)) and gate.id in needed and item not in selected:
             session.items.append(item)
@@ -74,19 +74,6 @@ def _build_refusal(problem: str, graph: TaskGraph, gate_ids: Iterable[str]) -> p
     """Return the error that refuses the run, with the reason why each gate is left out."""
     reasons = describe_left_out(graph, set(gate_ids))
     return pytest.UsageError("\n  ".join([f"nothing was run, because {problem}:", *reasons]))
-
-
-def list_checks_before_drills(graph: TaskGraph, gate_ids: Iterable[str]) -> set[str]:
-    """Return the read-only gates that must run in the same run as the drills among these gates."""
-    if not graph.rules.checks_again_before_drills:
-        return set()
-    return {
-        prerequisite.id
-        for gate in map(graph.get_gate, gate_ids)
-        if gate.drill
-        for prerequisite in graph.list_prerequisites(gate)
-        if not (prerequisite.needs_authorization or prerequisite.creates)
-    }
 
 
 def report_left_out_failures(run: RunState) -> None:

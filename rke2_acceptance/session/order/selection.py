@@ -17,7 +17,6 @@ from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.checks.with_suite import list_custom_checks
 from rke2_acceptance.session.marks import get_gate, get_gate_key
-from rke2_acceptance.session.order.leaving_out import list_checks_before_drills
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes, lookup_gate_by_key
 from rke2_acceptance.session.state import CLUSTER, COLLECTED_ITEMS, SUITE_ACTIVE
 
@@ -107,10 +106,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     wanted = parse_gate_ids(option.gate, "--gate") or [
         gate.id for gate in GATES if gate.phase.marker in phases
     ]
-    wanted = [
-        *wanted,
-        *list_checks_before_drills(build_graph(config.stash.get(CLUSTER, None)), wanted),
-    ]
+    graph = build_graph(config.stash.get(CLUSTER, None))
+    wanted = [*wanted, *graph.list_checks_before_drills(wanted)]
     text = collection_path.read_text("utf-8", "replace")
     gate_ids = re.findall(r'@gate\("([^"]+)"\)', text)
     has_only_gates = gate_ids and len(gate_ids) == text.count("def test_") and "mark." not in text

@@ -99,6 +99,15 @@ def test_a_discovery_does_not_override_the_parts_of_an_inventory():
     assert Phase.B in builder.log.build_graph().steps
 
 
+def test_gates_are_never_advised_with_ssh_which_cannot_run_them():
+    discovery = {"command": "pytest -m health --ssh a", "discovered": True}
+    builder = start_run(LogBuilder(), ORDINARY_PARTS, **discovery)
+    assert format_status(builder.log).endswith("next: rke2-acceptance init --ssh=a")
+    start_run(builder, ORDINARY_PARTS, command="pytest -m health --inventory=a.yaml")
+    start_run(builder, ORDINARY_PARTS, **discovery)
+    assert format_status(builder.log).endswith("and not drill' --inventory=a.yaml")
+
+
 def test_an_existing_cluster_with_workers_is_never_told_to_adopt():
     builder = start_run(LogBuilder(), ORDINARY_PARTS).bind(workers=3)
     assert format_status(builder.log).endswith("next: pytest -m 'gate_c and not drill'")

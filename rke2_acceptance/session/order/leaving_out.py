@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.report.left_out import describe_left_out, describe_left_out_failures
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
@@ -17,7 +16,6 @@ from rke2_acceptance.session.state import CLUSTER, COLLECTED_ITEMS, LEFT_OUT_GAT
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.session.run_state import RunState
 
@@ -39,8 +37,6 @@ def fit_selection_to_cluster(session: pytest.Session, graph: TaskGraph) -> None:
         raise pytest.UsageError(_ADOPTION_NOT_NEEDED.format(name, graph.steps[0].marker))
     selected = {item: gate.id for item in session.items if (gate := get_gate(item))}
     left_out = {item: gate_id for item, gate_id in selected.items() if gate_id in graph.left_out}
-    if left_out:
-        _require_complete_discovery(config.stash[CLUSTER])
     if left_out and len(left_out) == len(selected):
         raise _build_refusal("none of the selected gates applies", graph, left_out.values())
     named = parse_gate_ids(config.option.gate, "--gate")
@@ -59,15 +55,6 @@ def fit_selection_to_cluster(session: pytest.Session, graph: TaskGraph) -> None:
     for item in session.items:
         if gate := get_gate(item):
             item.stash[GATE] = graph.get_gate(gate.id)
-
-
-def _require_complete_discovery(cluster: Cluster) -> None:
-    """Raise `UsageError` if a part may only seem to be missing because its detection failed."""
-    if cluster.discovery_errors:
-        problem = "nothing was run, because discovery could not tell which gates apply:"
-        advice = "Repair that, or describe the cluster with --inventory=FILE."
-        errors = map(to_single_line, cluster.discovery_errors)
-        raise pytest.UsageError("\n  ".join([problem, *errors, advice]))
 
 
 def _build_refusal(problem: str, graph: TaskGraph, gate_ids: Iterable[str]) -> pytest.UsageError:

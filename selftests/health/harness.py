@@ -134,20 +134,20 @@ class HealthLab:
             changes: See `run`.
             options: `ago` is a `timedelta` that dates the run back, to build a history (the lab's
                 own clock does not move). `limits` is a dictionary of limits. `phase` and `nodes`
-                choose the lab. Anything else replaces that attribute of the `Cluster`, such as
+                choose the lab, and `example` names the example inventory that it plays. Anything else replaces that attribute of the `Cluster`, such as
                 `platform_namespaces=("argocd",)`.
         """
         return self._run({check: _load_tests()[check] for check in checks}, changes, **options)
 
-    def _run(self, tests, changes, *, ago=timedelta(), limits=None, phase="g", nodes=6, **cluster):
+    def _run(self, tests, changes, *, ago=timedelta(), limits=None, phase="g", nodes=6, example=None, **cluster):
         scenarios = tuple(map(self._load_scenario, changes))
-        with _serve(LabSettings(self.directory, scenarios, nodes, Phase.from_name(phase))) as (
-            lab,
-            path,
-        ):
+        played = example and load_inventory(ROOT / f"inventories/examples/{example}.yaml")
+        settings = LabSettings(self.directory, scenarios, nodes, Phase.from_name(phase), cluster=played)
+        with _serve(settings) as (lab, path):
             loaded = load_inventory(path)
             chosen = replace(loaded.limits, **_TIMEOUTS | lab.world.limits | (limits or {}))
-            loaded = replace(loaded, limits=chosen, **cluster)
+            ssh_config = path.with_name("ssh_config") if example else None
+            loaded = replace(loaded, limits=chosen, ssh_config=ssh_config, **cluster)
             client = RemoteClient(loaded, BastionTransport(loaded))
             try:
                 now = datetime.now(UTC) - ago

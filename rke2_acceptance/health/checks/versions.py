@@ -116,7 +116,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
     rollouts, pods = ctx.query(Rollouts), ctx.query(Components)
     if ctx.applies("Cilium's rollout", Part.CILIUM):
         yield from _check_rollout(ctx, rollouts.cilium(), pods.agents())
-    if ctx.applies("the driver's rollout", Part.CEPH):
+    if ctx.applies("the Ceph driver's rollout", Part.CEPH):
         yield from _check_rollout(ctx, rollouts.csi(), pods.csi())
 
 

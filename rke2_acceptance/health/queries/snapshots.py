@@ -65,7 +65,9 @@ class Snapshot(JsonModel, frozen=True):
     @property
     def in_s3(self) -> bool:
         """Return whether it is stored in S3 and not on a server."""
-        return self.metadata.labels.get(f"{_PREFIX}storage-node") == "s3"
+        # The label has the name of the server otherwise, and a server can be named `s3` too.
+        is_labelled = self.metadata.labels.get(f"{_PREFIX}storage-node") == "s3"
+        return is_labelled and not (self.spec.location or "").startswith("file://")
 
     @property
     def path(self) -> str:

@@ -85,24 +85,30 @@ class HealthContext:
                 row["subject"] = sanitize(measurement.subject, _MAX_SUBJECT_LENGTH)
             self.facts.setdefault(VALUES, []).append(row)
 
-    def leave_out(self, portion: str, reason: str, *codes: str) -> None:
+    def leave_out(self, portion: str, reason: str, *marks: str) -> None:
         """Record that a portion of the check does not apply to this cluster.
 
-        If an earlier run left a failure with one of the portion's `codes` open, this run fails, so
-        that a change of the inventory cannot clear that failure silently.
+        If an earlier run left a failure of the portion open, this run fails, so that a change of
+        the inventory cannot clear it silently. `marks` are the codes, ids or causes of those.
         """
         self.facts.setdefault(LEFT_OUT, {})[portion] = reason
         failures = removed_parts.list_open_failures(self.history)
-        if failures := [failure for failure in failures if failure.code in codes]:
+        failures = [row for row in failures if {row.code, row.id, row.cause}.intersection(marks)]
+        if failures:
             self._removals.append(
                 removed_parts.describe_removal(self.check, portion, reason, failures)
             )
 
-    def applies(self, portion: str, part: Part, *codes: str) -> bool:
+    def applies(self, portion: str, part: Part, *marks: str) -> bool:
         """Return whether the cluster has the part. If it does not, leave the portion out."""
-        if reason := explain_missing_part(self.cluster, [part]):
-            self.leave_out(portion, reason, *codes)
-        return not reason
+        if self.cluster.has(part):
+            return True
+        if self.cluster.discovery_errors:
+            # The part may exist, so nothing is said about it. H37 reports the failed detection.
+            self.leave_out(portion, "discovery did not complete")
+        else:
+            self.leave_out(portion, explain_missing_part(self.cluster, [part]), *marks)
+        return False
 
     def measure_growth(self, name: str, value: int, *, started: datetime | None = None) -> int:
         """Record a counter, and return how much it has grown in the last 24 hours.
@@ -171,21 +177,27 @@ class HealthContext:
     def require(self, *parts: Iterable[Finding]) -> None:
         """Run the parts of the check, record their findings, and raise unless the check passes."""
         if reason := explain_left_out(self.cluster, self.check):
-            # Such a check is selected only to report its open failures, and must never pass.
-            failures = removed_parts.list_open_failures(self.history)
-            findings = [removed_parts.describe_removal(self.check, "cluster", reason, failures)]
+            findings = list(self._report_missing_part(reason))
         else:
             findings = [
                 policy.apply_waivers(finding, self.cluster.waivers, self.now.date())
                 for part in parts
                 for finding in self.isolate("cluster", part)
             ]
-        nodes = {node.name: node for node in self.cluster.nodes}
-        findings = [
-            policy.attribute_to_drill(policy.adapt_to_nodes(finding, nodes), self.running_drills)
-            for finding in (*findings, *self._removals)
-        ]
+            findings += self._removals
+        findings = [policy.unify_unreachable(finding, self.cluster) for finding in findings]
+        findings = [policy.remove_needless_sudo(finding, self.cluster) for finding in findings]
+        findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         verdict.record_and_require_pass(
             policy.merge_findings(findings), self.facts, self.history, self.now
         )
+
+    def _report_missing_part(self, reason: str) -> Iterator[Finding]:
+        """Yield why a check was selected although its part is missing. It must never pass."""
+        code = f"{self.check}.unknown"
+        for error in self.cluster.discovery_errors:
+            yield from convert_message(code, "cluster", error, self.cluster, level=Level.UNKNOWN)
+        if not self.cluster.discovery_errors:
+            failures = removed_parts.list_open_failures(self.history)
+            yield removed_parts.describe_removal(self.check, "cluster", reason, failures)

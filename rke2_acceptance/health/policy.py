@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
+from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.inventory.text import format_count, format_first_names
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Sequence
     from datetime import date
 
     from rke2_acceptance.applylog.active_drills import RunningDrill
-    from rke2_acceptance.inventory.cluster import Node, Waiver
+    from rke2_acceptance.inventory.cluster import Cluster, Waiver
 
 TENANTS: Final = "tenants"
 """The kind and the cause of the warning that summarizes a check's findings about tenants."""
 _MAX_DETAILS: Final = 20
 _MAX_COMMANDS: Final = 3
-_COMMAND_ON_NODE: Final = re.compile(r"on (\S+): ")
 _SUDO: Final = re.compile(r"(?<![\w/-])sudo (?:-n )?")
 
 
@@ -50,26 +50,25 @@ def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> F
     return replace(finding, level=Level.WARN, waived=True, notify=False, details=details)
 
 
-def adapt_to_nodes(finding: Finding, nodes: Mapping[str, Node]) -> Finding:
-    """Give all findings about an unreachable node one message, and advise sudo only if needed."""
-    node = nodes.get(finding.subject)
-    if node and node.unreachable_reason and finding.level is Level.UNKNOWN:
-        return Finding(
-            f"{finding.check}.unknown",
-            node.name,
-            f"{node.name} was not checked over SSH: {node.unreachable_reason}",
-            Level.UNKNOWN,
-            fix=("Make the node reachable over SSH, or give its login in an inventory.",),
-            symptom_of=(node_cause(node.name),),
-        )
+def unify_unreachable(finding: Finding, cluster: Cluster) -> Finding:
+    """Replace an UNKNOWN finding about a node that was never contacted by the reason for that."""
+    if finding.level is not Level.UNKNOWN:
+        return finding
+    for node in cluster.nodes:
+        if node.name == finding.subject and (reason := node.unreachable_reason):
+            code = f"{finding.check}.unknown"
+            return next(convert_message(code, node.name, reason, cluster, level=Level.UNKNOWN))
+    return finding
 
-    def adapt(step: str) -> str:
-        match = _COMMAND_ON_NODE.match(step)
-        host = nodes.get(match[1]) if match else None
-        return _SUDO.sub("", step) if host and not host.login.sudo else step
 
-    diagnose, fix = (tuple(map(adapt, steps)) for steps in (finding.diagnose, finding.fix))
-    return replace(finding, diagnose=diagnose, fix=fix)
+def remove_needless_sudo(finding: Finding, cluster: Cluster) -> Finding:
+    """Remove sudo from the commands for nodes whose login is root, as they may not have it."""
+    as_root = tuple(f"on {node.name}: " for node in cluster.nodes if not node.login.sudo)
+
+    def adapt(steps: Sequence[str]) -> tuple[str, ...]:
+        return tuple(_SUDO.sub("", step) if step.startswith(as_root) else step for step in steps)
+
+    return replace(finding, diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))
 
 
 def attribute_to_drill(finding: Finding, drills: Sequence[RunningDrill]) -> Finding:

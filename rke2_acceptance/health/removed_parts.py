@@ -32,7 +32,7 @@ def describe_removal(check: str, subject: str, reason: str, failures: Iterable[F
         urgency=Urgency.AT_RISK,
         details=tuple(f"earlier: {failure.headline}" for failure in failures),
         fix=(
-            "If the cluster should have this part, add it to the inventory again and repair it.",
+            "If the cluster should have this part, repair it, and list it in any inventory.",
             "If it was removed on purpose, run the checks again. This is reported only once.",
         ),
         cause=reason,

@@ -61,6 +61,11 @@ def delete(kind, **selector):
     return {"objects": [{"kind": kind, "delete": True, **selector}]}
 
 
+def load_example(name):
+    """Return the cluster of an example inventory. Only a lab may play it."""
+    return load_inventory(ROOT / f"inventories/examples/{name}.yaml")
+
+
 def timestamp(**age):
     """Return the API's form of a time in the past: `timestamp(minutes=5)`."""
     return f"{datetime.now(UTC) - timedelta(**age):%Y-%m-%dT%H:%M:%SZ}"
@@ -134,20 +139,37 @@ class HealthLab:
             changes: See `run`.
             options: `ago` is a `timedelta` that dates the run back, to build a history (the lab's
                 own clock does not move). `limits` is a dictionary of limits. `phase` and `nodes`
-                choose the lab, and `example` names the example inventory that it plays. Anything else replaces that attribute of the `Cluster`, such as
+                choose the lab, and `example` is the name of an example, or a `Cluster`, to play.
+                `adapt` changes the `Cluster` that the checks see.
+                Anything else replaces that attribute of the `Cluster`, such as
                 `platform_namespaces=("argocd",)`.
         """
         return self._run({check: _load_tests()[check] for check in checks}, changes, **options)
 
-    def _run(self, tests, changes, *, ago=timedelta(), limits=None, phase="g", nodes=6, example=None, **cluster):
+    def _run(
+        self,
+        tests,
+        changes,
+        *,
+        ago=timedelta(),
+        limits=None,
+        phase="g",
+        nodes=6,
+        example=None,
+        adapt=lambda cluster: cluster,
+        **cluster,
+    ):
         scenarios = tuple(map(self._load_scenario, changes))
-        played = example and load_inventory(ROOT / f"inventories/examples/{example}.yaml")
-        settings = LabSettings(self.directory, scenarios, nodes, Phase.from_name(phase), cluster=played)
+        played = load_example(example) if isinstance(example, str) else example
+        settings = LabSettings(
+            self.directory, scenarios, nodes, Phase.from_name(phase), cluster=played
+        )
         with _serve(settings) as (lab, path):
             loaded = load_inventory(path)
             chosen = replace(loaded.limits, **_TIMEOUTS | lab.world.limits | (limits or {}))
             ssh_config = path.with_name("ssh_config") if example else None
             loaded = replace(loaded, limits=chosen, ssh_config=ssh_config, **cluster)
+            loaded = adapt(loaded)
             client = RemoteClient(loaded, BastionTransport(loaded))
             try:
                 now = datetime.now(UTC) - ago

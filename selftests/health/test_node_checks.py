@@ -49,7 +49,8 @@ def token(value, node):
 
 def extra_snapshot(hours, storage=SERVER, token_hash="", **status):
     metadata = {"labels": {STORAGE: storage}, "annotations": {TOKEN: token_hash}}
-    spec = {"nodeName": SERVER, "location": f"file://{DATA}/server/db/snapshots/other"}
+    directory = "s3://bucket" if storage == "s3" else f"file://{DATA}/server/db/snapshots"
+    spec = {"nodeName": SERVER, "location": f"{directory}/other"}
     status = {"size": "5Mi", "readyToUse": True, "creationTime": timestamp(hours=hours)} | status
     return merge(
         "ETCDSnapshotFile", {"metadata": metadata, "spec": spec, "status": status}, name="a"

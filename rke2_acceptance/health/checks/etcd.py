@@ -238,8 +238,10 @@ def _is_stopped(ctx: HealthContext, node: Node) -> bool:
 
 def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[Finding]:
     """Yield the findings with their causes, because every member reports the same problem."""
-    servers = {node.name for node in ctx.cluster.etcd_nodes}
+    servers = [node.name for node in ctx.cluster.etcd_nodes]
+    remote = [node.name for node in ctx.cluster.etcd_nodes if not node.runs_api_server]
     for finding in findings:
+        commands = " ".join((*finding.diagnose, *finding.fix))
         name, text = finding.subject, " ".join((finding.message, *finding.details))
         # The alarm names come from etcd's own output, which the gates quote unchanged.
         if alarm := next((alarm for alarm in _ALARM_CAUSES if alarm in text), None):
@@ -254,10 +256,22 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
                 waivable_as=((finding.check, name),),
             )
         elif finding.level is Level.UNKNOWN:
-            causes = (*list_etcd_outage_causes(name), etcd_member_cause(name), API_CAUSE)
-            yield replace(finding, symptom_of=causes)
+            # The member of an etcd-only server is queried through another server's kubectl.
+            members = [name, *(server for server in remote if f"etcd-{server} " in commands)]
+            yield replace(finding, symptom_of=(*_list_member_causes(members), API_CAUSE))
         elif finding.cause:
             yield finding
         else:
             cause = etcd_member_cause(name) if name in servers else "etcd members"
-            yield replace(finding, cause=cause, symptom_of=list_etcd_outage_causes(name))
+            # One member can report that another one is unhealthy.
+            others = [
+                server for server in servers if server != name and server in finding.message.split()
+            ]
+            causes = (*list_etcd_outage_causes(name), *_list_member_causes(others))
+            yield replace(finding, cause=cause, symptom_of=causes)
+
+
+def _list_member_causes(names: Iterable[str]) -> Iterator[str]:
+    """Yield the causes that stand for the members on these servers, or would explain them."""
+    for name in names:
+        yield from (*list_etcd_outage_causes(name), etcd_member_cause(name))

@@ -198,18 +198,19 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
         yield Finding("H6.upload", "s3", message, urgency=Urgency.AT_RISK, diagnose=diagnose)
     has_directory = _has_copy_directory(ctx.cluster)
     if not (has_directory or uploads or _uses_s3(ctx)):
+        steps = ["Set `etcd-s3` in RKE2's configuration on the servers."]
+        if not ctx.cluster.discovered:
+            steps.append(
+                "Or copy the snapshots to a bastion regularly, and name that directory as "
+                "`operations.snapshots` in the inventory."
+            )
         yield Finding(
             "H6.no-copy",
             "snapshots",
             "no copy outside the servers is known, so losing them may lose the cluster",
             Level.WARN,
             Urgency.AT_RISK,
-            fix=(
-                (
-                    "Set `etcd-s3` in RKE2's configuration, or copy the snapshots to a bastion "
-                    "regularly and name that directory as `operations.snapshots` in the inventory."
-                ),
-            ),
+            fix=tuple(steps),
         )
         return
     interval = _get_cluster_max_age(ctx)

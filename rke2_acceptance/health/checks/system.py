@@ -87,12 +87,13 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield findings for RKE2 and keepalived, and a warning for any other unit that is broken."""
     units, checked = ctx.query(Units), {get_rke2_unit_name(node)}
     yield from _check_unit(ctx, node, units.rke2(node), node_cause(node.name))
-    if node.runs_api_server and ctx.applies("keepalived's unit", Part.KEEPALIVED):
+    cause = causes.keepalived_cause(node.name)
+    if node.runs_api_server and ctx.applies("keepalived's unit", Part.KEEPALIVED, cause):
         checked.add("keepalived.service")
         unit = units.keepalived(node)
         # Without a priority, the inventory does not say that this server takes part. H24 warns.
         if node.vip_priority or unit.load != "not-found":
-            yield from _check_unit(ctx, node, unit, causes.keepalived_cause(node.name))
+            yield from _check_unit(ctx, node, unit, cause)
     for name, state in ctx.query(System).broken_units(node).items():
         if name not in checked:
             failed = state != "auto-restart"

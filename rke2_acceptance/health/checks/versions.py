@@ -114,9 +114,9 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
             finding = _build_finding("H15.static-pod", pod.node, message, fix)
             yield replace(finding, waivable_as=(("H15", f"{pod.namespace}/{pod.name}"),))
     rollouts, pods = ctx.query(Rollouts), ctx.query(Components)
-    if ctx.applies("Cilium's rollout", Part.CILIUM):
+    if ctx.applies("Cilium's rollout", Part.CILIUM, "H15.rollout cilium"):
         yield from _check_rollout(ctx, rollouts.cilium(), pods.agents())
-    if ctx.applies("the Ceph driver's rollout", Part.CEPH):
+    if ctx.applies("the Ceph driver's rollout", Part.CEPH, "H15.rollout ceph-csi-rbd"):
         yield from _check_rollout(ctx, rollouts.csi(), pods.csi())
 
 

@@ -22,10 +22,13 @@ if TYPE_CHECKING:
 def deselect_inapplicable_checks(session: pytest.Session) -> None:
     """Deselect the checks whose parts the cluster lacks, and refuse a run of only such checks.
 
-    A check with an open failure stays selected once more, and then reports that failure.
+    A check with an open failure stays selected once more, and then reports that failure. If a
+    detection failed, no part is known to be absent, so the checks stay selected and are UNKNOWN.
     """
     config = session.config
     cluster, selected = config.stash[CLUSTER], config.stash[SELECTED_ITEMS]
+    if cluster.discovery_errors:
+        return
     checks = {check: item for item in selected if (check := get_check_id(item))}
     reasons = {check: reason for check in checks if (reason := explain_left_out(cluster, check))}
     if reasons and settings.runs_checks(config):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
@@ -11,6 +10,7 @@ from msgspec.structs import replace
 from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
 from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.inventory.text import format_count, format_first_names
+from rke2_acceptance.transport.adaptation import remove_sudo
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -23,7 +23,6 @@ TENANTS: Final = "tenants"
 """The kind and the cause of the warning that summarizes a check's findings about tenants."""
 _MAX_DETAILS: Final = 20
 _MAX_COMMANDS: Final = 3
-_SUDO: Final = re.compile(r"(?<![\w/-])sudo (?:-n )?")
 
 
 def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> Finding:
@@ -66,7 +65,7 @@ def remove_needless_sudo(finding: Finding, cluster: Cluster) -> Finding:
     as_root = tuple(f"on {node.name}: " for node in cluster.nodes if not node.login.sudo)
 
     def adapt(steps: Sequence[str]) -> tuple[str, ...]:
-        return tuple(_SUDO.sub("", step) if step.startswith(as_root) else step for step in steps)
+        return tuple(remove_sudo(step) if step.startswith(as_root) else step for step in steps)
 
     return replace(finding, diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))
 

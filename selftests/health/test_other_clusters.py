@@ -12,17 +12,18 @@ from selftests.health.cluster_changes import put
 from selftests.health.harness import delete, fault, load_example, merge, timestamp
 
 NOT_THE_RUNBOOK = DEFAULT_PARTS - {Part.RUNBOOK_SITE}
-NO_SNAPSHOTS = delete("ETCDSnapshotFile")
+STORAGE = "etcd.rke2.cattle.io/snapshot-storage-node"
 
 
 def upload(hours):
-    metadata = {"labels": {"etcd.rke2.cattle.io/snapshot-storage-node": "s3"}}
+    metadata = {"labels": {STORAGE: "s3"}}
     status = {"size": "5Mi", "readyToUse": True, "creationTime": timestamp(hours=hours)}
     return put("ETCDSnapshotFile", "a", metadata, spec={"location": "s3://b/a"}, status=status)
 
 
-def joined(age):
-    return merge("Node", {"metadata": {"creationTimestamp": age}})
+def without_snapshots(node, joined):
+    registered = merge("Node", {"metadata": {"creationTimestamp": joined}}, name=node)
+    return registered, delete("ETCDSnapshotFile", labels={STORAGE: node})
 
 
 def list_findings(results):
@@ -78,8 +79,8 @@ BROKEN = {
     ),
     "no place for copies": ("single-server", {"H6.no-copy": "WARN"}),
     "stale uploads": ("single-server", {"H6.no-copy": "FAIL"}, upload(hours=100)),
-    "new server": ("single-server", {"H5.overdue": "WARN"}, NO_SNAPSHOTS, joined("now-1h")),
-    "old server": ("single-server", {"H5.overdue": "FAIL"}, NO_SNAPSHOTS, joined("now-7d")),
+    "new server": ("single-server", {"H5.overdue": "WARN"}, *without_snapshots("solo", "now-1h")),
+    "old server": ("single-server", {"H5.overdue": "FAIL"}, *without_snapshots("solo", "now-7d")),
 }
 
 
@@ -118,11 +119,10 @@ def test_an_external_datastore_leaves_out_the_checks_of_etcd(lab):
 
 
 def test_advice_has_the_nodes_own_paths_and_no_sudo_for_root(lab):
-    changes = NO_SNAPSHOTS, joined("now-7d")
-    as_root = lab.run("H5", *changes, example="single-server").text
+    as_root = lab.run("H5", *without_snapshots("solo", "now-7d"), example="single-server").text
     assert "on solo: /usr/bin/rke2 etcd-snapshot save\n" in f"{as_root}\n"
     assert "sudo" not in as_root
-    moved = lab.run("H5", *changes, example="split-roles").text
+    moved = lab.run("H5", *without_snapshots("etcd-1", "now-7d"), example="split-roles").text
     assert "on etcd-1: sudo /opt/rke2/bin/rke2 etcd-snapshot save --data-dir /data/rke2" in moved
 
 
@@ -149,12 +149,15 @@ def test_ceph_and_argo_cd_need_no_tables(lab):
 
 
 def test_removing_a_part_reports_the_open_failure_of_its_portion_once(lab):
-    stopped, parts = fault("keepalived-stopped", node="node2.example.com"), frozenset()
+    def remove(cluster):
+        return replace(cluster, parts=cluster.parts - {Part.KEEPALIVED})
+
+    stopped = fault("keepalived-stopped", node="node2.example.com")
     assert lab.run("H13", stopped, example="dual-stack").verdict == "FAIL"
-    first = lab.run("H13", stopped, example="dual-stack", parts=parts)
+    first = lab.run("H13", stopped, example="dual-stack", adapt=remove)
     assert (first.verdict, first.codes) == ("FAIL", {"H13.left-out"})
     assert "earlier: node2.example.com: keepalived" in first.text
-    assert lab.run("H13", example="dual-stack", parts=parts).verdict == "PASS"
+    assert lab.run("H13", example="dual-stack", adapt=remove).verdict == "PASS"
 
 
 def test_a_check_whose_part_could_not_be_detected_is_unknown(lab):

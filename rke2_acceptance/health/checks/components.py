@@ -61,7 +61,7 @@ _ETCD_CAUSES: Final = (causes.ETCD_QUORUM_CAUSE, causes.ETCD_NOSPACE_CAUSE)
 
 def list_requests(cluster: Cluster) -> Iterable[Request]:
     """Return the first requests. The kubelets follow once it is known which nodes are Ready."""
-    holders = Vip.status.first_requests(cluster) if _has_other_vip(cluster) else ()
+    holders = Vip.status.first_requests(cluster) if cluster.has(Part.KUBE_VIP) else ()
     return [
         *request_lists(cluster, KubeNode),
         _request_endpoint_readiness(cluster),
@@ -69,11 +69,6 @@ def list_requests(cluster: Cluster) -> Iterable[Request]:
         *(_request_readiness(cluster, node) for node in cluster.api_servers),
         *(_request_metrics(cluster, node) for node in cluster.api_servers),
     ]
-
-
-def _has_other_vip(cluster: Cluster) -> bool:
-    """Return whether the servers have a VIP that is not keepalived's, which H24 checks."""
-    return cluster.has(Part.KUBE_VIP) and not cluster.has(Part.KEEPALIVED)
 
 
 def _request_endpoint_readiness(cluster: Cluster) -> KubeGet:
@@ -140,8 +135,10 @@ def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Fi
 
 def check_api_servers(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if the API is down at its endpoint, and the problems of each API server."""
-    ctx.applies("the shared endpoint", Part.API_ENDPOINT, "H35.vip")
-    if _has_other_vip(ctx.cluster):
+    has_endpoint = ctx.applies("the shared endpoint", Part.API_ENDPOINT, "H35.vip")
+    # H24 checks the holder of keepalived's VIP.
+    has_keepalived = ctx.cluster.has(Part.KEEPALIVED)
+    if has_endpoint and not has_keepalived and ctx.applies("the VIP", Part.KUBE_VIP, "H35.vip"):
         diagnose = ("kubectl get pods -A -o wide | grep kube-vip",)
         yield from ctx.isolate("VIP", check_one_holder(ctx, "H35.vip", diagnose, ()))
     yield from ctx.isolate("cluster", _check_endpoint(ctx), symptom_of=(API_CAUSE, *_ETCD_CAUSES))

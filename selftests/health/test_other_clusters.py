@@ -8,7 +8,7 @@ from rke2_acceptance.inventory.health.catalog import CHECKS, explain_left_out
 from rke2_acceptance.inventory.parts import DEFAULT_PARTS, Part
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.report.health.causes import group_by_cause
-from selftests.health.cluster_changes import put
+from selftests.health.cluster_changes import condition, owned_by, put
 from selftests.health.harness import delete, fault, load_example, merge, timestamp
 
 NOT_THE_RUNBOOK = DEFAULT_PARTS - {Part.RUNBOOK_SITE}
@@ -47,6 +47,7 @@ def test_a_healthy_example_has_no_finding(lab, example, checks):
 
 BROKEN = {
     "no Canal": ("edge", {"H30.add-on": "FAIL"}, fault("cni-missing")),
+    "no kube-vip": ("hardened", {"H30.add-on": "FAIL"}, delete("DaemonSet", name="kube-vip-ds")),
     "no Calico": ("hardened", {"H30.add-on": "FAIL"}, fault("cni-missing")),
     "no bundled Cilium": ("dual-stack", {"H25.missing": "FAIL"}, fault("cni-missing")),
     "blocked tunnel": (
@@ -116,6 +117,16 @@ def test_an_external_datastore_leaves_out_the_checks_of_etcd(lab):
     results = lab.run_all(["H1", "H15", "H17", "H18", "H29"], example=played)
     assert list_findings(results) == []
     assert "the stored sample Secret" in results["H29"].facts["left_out"]
+
+
+def test_the_second_cilium_operator_may_wait_on_a_single_node(lab):
+    played = load_example("dual-stack")
+    reason = {"reason": "Unschedulable", "message": "didn't match pod anti-affinity rules"}
+    status = {"phase": "Pending", **condition("PodScheduled", "False", **reason)}
+    owner = owned_by("ReplicaSet", "cilium-operator-1")
+    spare = put("Pod", "kube-system/cilium-operator-1-a", owner, status=status)
+    assert lab.run("H17", spare, example=replace(played, nodes=played.nodes[:1])).findings == []
+    assert lab.run("H17", spare, example=played).codes == {"H17.not-ready"}
 
 
 def test_advice_has_the_nodes_own_paths_and_no_sudo_for_root(lab):

@@ -26,7 +26,7 @@ def test_a_check_is_left_out_everywhere_once_its_failure_has_been_reported(tmp_p
         assert run("--check=H24", f"--prometheus={metrics}").status == 1
         document = yaml.safe_load(lab.inventory.read_text())
         document["parts"].remove("keepalived")
-        document["network"]["endpoint"] = document["network"].pop("vip")
+        document["network"]["endpoint"] = document["network"].pop("vip").partition("/")[0]
         lab.inventory.write_text(yaml.safe_dump(document))
         first = run("--check=H24", f"--prometheus={metrics}")
         second = run("--check=H12,H24", "--format=json", f"--prometheus={metrics}")

@@ -126,7 +126,7 @@ def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
     if pod.deletion_due:
         stuck = not is_recent(ctx, pod.deletion_due)
         return ("H17.terminating", "is still Terminating after its grace period") if stuck else None
-    if pod.finished or pod.reason.startswith("SchedulingGated"):
+    if pod.finished or waits_by_design(ctx, pod):
         return None
     for container in pod.containers:
         if _is_crash_looping(ctx, container):
@@ -136,6 +136,21 @@ def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
         return None
     duration = format_duration(ctx.limits.transition)
     return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready for over {duration}"
+
+
+def waits_by_design(ctx: HealthContext, pod: Pod) -> bool:
+    """Return whether the pod has a scheduling gate, or is a spare operator with no node.
+
+    RKE2's Cilium chart asks for two operators even in a cluster of one node.
+    """
+    if pod.reason.startswith("SchedulingGated"):
+        return True
+    return (
+        ("anti-affinity" in pod.reason or "free ports" in pod.reason)
+        and len(get_nodes(ctx)) == 1
+        and pod.workload.endswith("/cilium-operator")
+        and any(other.ready and other.workload == pod.workload for other in get_pods(ctx))
+    )
 
 
 def is_starting(ctx: HealthContext, pod: Pod) -> bool:

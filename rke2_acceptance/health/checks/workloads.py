@@ -15,7 +15,7 @@ from rke2_acceptance.health.api_findings import (
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
 from rke2_acceptance.health.checks.jobs import HelmChart
-from rke2_acceptance.health.checks.pods import find_outside_causes, is_starting
+from rke2_acceptance.health.checks.pods import find_outside_causes, is_starting, waits_by_design
 from rke2_acceptance.health.queries.endpoints import EndpointSlice, get_endpoints
 from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
 from rke2_acceptance.health.queries.objects import (
@@ -181,8 +181,7 @@ def _check_controller(
 ) -> Iterator[Finding]:
     """Yield the controller's most serious problem, unless it is a normal transition."""
     name, status = controller.metadata, controller.status
-    # Pods with a scheduling gate wait on purpose.
-    gated = sum(pod.reason.startswith("SchedulingGated") for pod in pods)
+    gated = sum(waits_by_design(ctx, pod) for pod in pods)
     problem = _find_problem(controller, counts._replace(available=counts.available + gated))
     if problem is None:
         return
@@ -260,10 +259,12 @@ def check_networking(ctx: HealthContext) -> Iterator[Finding]:
         ctx.leave_out("the CNI's presence", "the CNI is not one that RKE2 bundles")
     elif not cluster.has(Part.CILIUM):
         yield from check_cni_agents(ctx, "H30.add-on", cluster.network.cni)
-    # kube-vip runs as a DaemonSet or as static pods, and both kinds have it in their names.
+    # kube-vip runs as a DaemonSet or as static pods. Its cloud provider is a Deployment.
     if cluster.has(Part.KUBE_VIP) and not any(
-        "kube-vip" in pod.workload and pod.owner in {"DaemonSet", "Node"} and not pod.finished
+        program.startswith("kube-vip")
         for pod in get_pods(ctx)
+        if pod.owner in {"DaemonSet", "Node"} and not pod.finished
+        for program in pod.programs
     ):
         yield Finding(
             "H30.add-on",

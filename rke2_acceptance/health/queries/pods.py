@@ -75,6 +75,7 @@ class Pod(Reference, frozen=True, kw_only=True):
         deletion_due: The end of its grace period, if it is terminating.
         reason: Why it is not scheduled or not running, in Kubernetes' words.
         containers: Only those that are not ready, have restarted or have terminated.
+        programs: The names of its containers' images, without registry and tag.
         cpu: The cores that it requests.
         memory: The bytes that it requests.
     """
@@ -92,6 +93,7 @@ class Pod(Reference, frozen=True, kw_only=True):
     reason: str
     containers: tuple[Container, ...]
     claims: tuple[str, ...]
+    programs: frozenset[str]
     cpu: float
     memory: float
 
@@ -118,6 +120,7 @@ class _Resources(Struct, frozen=True):
 
 
 class _ContainerSpec(Struct, frozen=True):
+    image: str = ""
     resources: _Resources = _Resources()
 
 
@@ -208,8 +211,17 @@ def _summarize(pod: _Pod) -> Pod:
             for volume in spec.volumes
             if volume.claim is not None or volume.ephemeral is not None
         ),
+        programs=_name_programs(*(container.image for container in spec.containers)),
         cpu=sum(parse_quantity(request.cpu) for request in requests),
         memory=sum(parse_quantity(request.memory) for request in requests),
+    )
+
+
+@lru_cache(maxsize=1024)
+def _name_programs(*images: str) -> frozenset[str]:
+    """Return the images' bare names. The cache lets the pods of a workload share one set."""
+    return frozenset(
+        image.partition("@")[0].rpartition("/")[2].partition(":")[0] for image in images
     )
 
 

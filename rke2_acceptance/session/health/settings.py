@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Mapping
 from typing import Final
 
 import pytest
@@ -12,7 +13,7 @@ from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
-LEFT_OUT_CHECKS: Final = pytest.StashKey[dict[str, str]]()
+LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()
 """The reason why each selected check that does not apply to the cluster was left out, by id."""
 _CHOICES: Final = {"fail-on": ("failure", "warning"), "format": ("text", "json")}
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,5})([smh]?)")

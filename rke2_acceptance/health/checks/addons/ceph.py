@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.health.results import Finding, Level, node_cause
@@ -20,8 +19,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Request
 
 MONITORS_CAUSE: Final = "ceph monitors"
-# The names that the charts of ceph-csi, its manifests, its operator and Rook give the node plugin.
-_NODE_PLUGIN: Final = re.compile(r"ceph.*nodeplugin|(rbd|cephfs)plugin")
 
 
 def list_requests(cluster: Cluster) -> Iterator[Request]:
@@ -44,7 +41,7 @@ def check_any_driver(ctx: HealthContext) -> Iterator[Finding]:
     plugins = [
         pod
         for pod in get_pods(ctx)
-        if pod.owner == "DaemonSet" and _NODE_PLUGIN.search(pod.workload) and not pod.finished
+        if pod.owner == "DaemonSet" and "cephcsi" in pod.programs and not pod.finished
     ]
     if not plugins:
         message = "no node runs the Ceph CSI node plugin, so Ceph volumes cannot be mounted"

@@ -47,7 +47,11 @@ def test_a_healthy_example_has_no_finding(lab, example, checks):
 
 BROKEN = {
     "no Canal": ("edge", {"H30.add-on": "FAIL"}, fault("cni-missing")),
-    "no kube-vip": ("hardened", {"H30.add-on": "FAIL"}, delete("DaemonSet", name="kube-vip-ds")),
+    "no kube-vip": (
+        "hardened",
+        {"H30.add-on": "FAIL"},
+        delete("DaemonSet", namespace="kube-system", name="kube-vip-ds"),
+    ),
     "no Calico": ("hardened", {"H30.add-on": "FAIL"}, fault("cni-missing")),
     "no bundled Cilium": ("dual-stack", {"H25.missing": "FAIL"}, fault("cni-missing")),
     "blocked tunnel": (
@@ -124,7 +128,9 @@ def test_the_second_cilium_operator_may_wait_on_a_single_node(lab):
     reason = {"reason": "Unschedulable", "message": "didn't match pod anti-affinity rules"}
     status = {"phase": "Pending", **condition("PodScheduled", "False", **reason)}
     owner = owned_by("ReplicaSet", "cilium-operator-1")
-    spare = put("Pod", "kube-system/cilium-operator-1-a", owner, status=status)
+    spare = put(
+        "Pod", "kube-system/cilium-operator-1-a", owner, spec={"containers": []}, status=status
+    )
     assert lab.run("H17", spare, example=replace(played, nodes=played.nodes[:1])).findings == []
     assert lab.run("H17", spare, example=played).codes == {"H17.not-ready"}
 

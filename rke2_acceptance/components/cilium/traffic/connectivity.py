@@ -67,6 +67,9 @@ def build_connectivity_command(cluster: Cluster) -> HostCommand:
         for name, flag in IMAGE_FLAGS.items()
         if name in cluster.images
     ]
+    if cluster.cis_profile:
+        # The test's pods use the host's network and raw sockets, which `restricted` forbids.
+        flags.append(" --namespace-labels=pod-security.kubernetes.io/enforce=privileged")
     command = (
         f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout -k "
         f"{limits.connectivity_end:g} "

@@ -23,7 +23,7 @@ from selftests.health.harness import delete, fault
 
 OOM = {"terminated": {"reason": "OOMKilled", "exitCode": 137, "finishedAt": "now-1h"}}
 OLD_OOM = {"terminated": OOM["terminated"] | {"finishedAt": "now-25h"}}
-NO_CHART = delete("HelmChart", namespace="kube-system", name="rke2-coredns")
+NO_CHART = delete("HelmChart", labels={})
 DISABLE_COREDNS = '["server", "--disable", "rke2-coredns"]'
 CRASH = {"terminated": {"exitCode": 1, "startedAt": "now-70s", "finishedAt": "now-60s"}}
 REBOOT = {"terminated": {"exitCode": 255, "startedAt": "now-9d", "finishedAt": "now-60s"}}

@@ -51,6 +51,7 @@ BROKEN = {
         "hardened",
         {"H30.add-on": "FAIL"},
         delete("DaemonSet", namespace="kube-system", name="kube-vip-ds"),
+        delete("Pod", labels={"app.kubernetes.io/name": "kube-vip-ds"}),
     ),
     "no Calico": ("hardened", {"H30.add-on": "FAIL"}, fault("cni-missing")),
     "no bundled Cilium": ("dual-stack", {"H25.missing": "FAIL"}, fault("cni-missing")),

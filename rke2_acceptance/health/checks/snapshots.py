@@ -210,7 +210,7 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
             "no copy outside the servers is known, so losing them may lose the cluster",
             Level.WARN,
             Urgency.AT_RISK,
-            fix=tuple(steps),
+            fix=(" ".join(steps),),
         )
         return
     interval = _get_cluster_max_age(ctx)

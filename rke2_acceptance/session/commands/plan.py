@@ -57,7 +57,8 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     yield ""
     yield from _LEGEND
     yield from format_left_out_lines(graph, config.stash.get(LEFT_OUT_GATES, ()))
-    for text in format_left_out(list_left_out(config.stash.get(LEFT_OUT_CHECKS, None) or {}, ())):
+    left_out_checks: dict[str, str] = config.stash.get(LEFT_OUT_CHECKS, {})
+    for text in format_left_out(list_left_out(left_out_checks, ())):
         yield f"left out: {text}"
     if config.option.adopt:
         attested = [item for item in items if (gate := get_gate(item)) and gate.adoptable]

@@ -251,7 +251,8 @@ class BastionTransport:
         """Connect to the host and to every jump host, as far as possible, to know their keys."""
         self.load_credentials()
         jump_hosts = {other.connector.parent for other in self._hosts.values() if other.routes}
-        for target in (host, *filter(None, jump_hosts)):
+        targets: list[HostRunner | HostConnector] = [host, *filter(None, jump_hosts)]
+        for target in targets:
             with contextlib.suppress(TransportError):
                 target.get_connection(Deadline(self.cluster.limits.connect))
 

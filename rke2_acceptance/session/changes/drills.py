@@ -29,6 +29,7 @@ from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.outcomes import NotRunError
 from rke2_acceptance.session.output.drill_progress import DrillProgress
 from rke2_acceptance.transport.copy_plan import FileCopy
+from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.file_transfer import FileCopier
 
 if TYPE_CHECKING:
@@ -208,6 +209,7 @@ class DrillManager:
         run, client = self.run, self.run.client
 
         def create_sampler(sink: RecordSink, on_change: RecordSink) -> Sampler:
+            self._move_tunnels_off_target()
             context = client.get_api_ssl_context()
             return Sampler.from_cluster(
                 run.cluster, client.bastion, context, sink=sink, on_change=on_change
@@ -220,6 +222,21 @@ class DrillManager:
 
         samples = SampleFile(run.ledger.folder, run.ledger.run, gate_id)
         return AvailabilityMonitor(create_sampler, samples, log, run.record_fact)
+
+    def _move_tunnels_off_target(self) -> None:
+        """Keep the probes from depending on the drill's target.
+
+        They start at the admin host, which no drill takes down, unless that was unreachable
+        earlier in this run.
+        """
+        client, target = self.run.client, self._context.target if self._context else None
+        if target and client.bastion.tunnel_origin == target.name != self.run.cluster.admin_host:
+            try:
+                client.move_tunnels_from(target.name)
+            except TransportError as error:
+                raise DrillRefusedError(
+                    Finding(f"the probes depend on {target.name}", details=[str(error)])
+                ) from None
 
     def copy_file(
         self, *, source: str, path: str, size: int, target: str, folder: str, name: str

@@ -25,8 +25,8 @@ _PRINT_OPTION: Final = {
 def main(arguments: list[str]) -> int:
     """Write the inventory, and return the exit status."""
     if wants_help(arguments):
-        options = select_options("--ssh", "--ssh-config", "--lab", "--lab-inventory")
-        return print_help("init --ssh HOST [OPTIONS] [FILE]", _DESCRIPTION, options | _PRINT_OPTION)
+        shown = select_options("--ssh", "--ssh-config", "--lab", "--lab-inventory")
+        return print_help("init --ssh HOST [OPTIONS] [FILE]", _DESCRIPTION, shown | _PRINT_OPTION)
     if "--print-schema" in arguments:
         from rke2_acceptance.inventory.schema.json_schema import format_json_schema
 

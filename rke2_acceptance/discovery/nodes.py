@@ -42,9 +42,9 @@ def build_nodes(server: LoginServer, login: Login, aliases: Aliases) -> list[Nod
 def reject(node: Node, problem: str) -> Node:
     """Return the node as one that is never contacted, and without the addresses it reported."""
     reason = Finding(
-        f"{node.name} is not contacted: {problem}",
+        f"{node.name} is not checked over SSH: {problem}",
         where=node.name,
-        cause=f"{node.name} is not contacted",
+        cause=f"{node.name} is not checked over SSH",
         hint=Diagnose(f"kubectl get node {node.name} -o yaml"),
     )
     # The top-level domain `invalid` never resolves.

@@ -79,7 +79,7 @@ def test_the_login_server_comes_first_and_the_others_are_reached_like_it():
 )
 def test_a_node_with_an_unusable_address_is_rejected_without_that_address(address):
     _, node = build(report("a1", address))
-    assert "a1 is not contacted" in node.unreachable_reason
+    assert "a1 is not checked" in node.unreachable_reason
     assert (node.ip_addresses, node.login) == ((), Login())
 
 

@@ -65,8 +65,8 @@ def print_problems(config: pytest.Config, problems: Iterable[str]) -> None:
     for problem in map(Finding, dict.fromkeys(problems)):
         headline = ", ".join(filter(None, (problem.observed, problem.expected)))
         _print_line(config, f"UNKNOWN  {headline}")
-        advice = (f"{get_hint_label(problem.hint)}: {step}" for step in problem.hint.splitlines())
-        for line in (*problem.details, *advice):
+        advice = f"{get_hint_label(problem.hint)}: {problem.hint}" if problem.hint else ""
+        for line in (*problem.details, *advice.splitlines()):
             _print_line(config, f"         {line}")
     for line in config.stash[CLIENT].bastion.describe_unknown_host_keys():
         _print_line(config, line)

@@ -40,7 +40,10 @@ machines: .venv/.stamp ## as root on Linux: build the machines lab, test the sui
 	@.ci/step 'machines lab' .ci/machines
 
 machines-full: .venv/.stamp ## as root on Linux: run the longer tests on the machines lab, which CI leaves out
+	@.ci/step 'discovery from one SSH login' $(python) -m machines acceptance --fault ssh
 	@.ci/step 'health under real faults' $(python) -m machines acceptance --fault health
+	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
+	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 
 bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6, 24 and 100 nodes
 	@.ci/step 'benchmark' $(python) -m bench

@@ -12,6 +12,7 @@ from machines.build import build_layers, require_root
 from machines.console import print_line
 from machines.container import Container
 from machines.errors import LabError
+from machines.stages import Stage
 from machines.tofu_cases import CASES
 
 
@@ -34,8 +35,8 @@ def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m machines", description=__doc__)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
 
-    def add(name: str, summary: str) -> argparse.ArgumentParser:
-        subparser = commands.add_parser(name, help=summary, description=summary)
+    def add(name: str, summary: str, *aliases: str) -> argparse.ArgumentParser:
+        subparser = commands.add_parser(name, aliases=aliases, help=summary, description=summary)
         subparser.set_defaults(run=_HANDLERS[name])
         return subparser
 
@@ -47,16 +48,13 @@ def _build_parser() -> argparse.ArgumentParser:
     add("status", "show the machines and any problems")
     add("faults", "list the faults and show which are active")
     add("break", "inject a fault").add_argument("fault")
-    add("mend", "undo a fault").add_argument("fault")
+    add("undo", "undo a fault", "mend").add_argument("fault")
     accept = add("acceptance", "test the suite on the healthy lab, with drills and with faults")
     accept.add_argument(
         "--fault",
         action="append",
         default=[],
-        help=(
-            "run only this fault or stage (plans, testinfra, seal, drills, workers, ceph, "
-            "health); repeatable"
-        ),
+        help=f"run only this fault or stage ({', '.join(Stage)}); repeatable",
     )
     accept.add_argument("--keep", action="store_true", help="leave the lab running")
     plans = add("plans", "check the suite's verdicts on real OpenTofu plans; needs no lab")
@@ -126,7 +124,7 @@ def _handle_break(options: argparse.Namespace) -> int:
     return 0
 
 
-def _handle_mend(options: argparse.Namespace) -> int:
+def _handle_undo(options: argparse.Namespace) -> int:
     """Undo the injected fault that is named on the command line, and return 0."""
     with lab.lock_lab():
         faults.get_fault(options.fault).deactivate()
@@ -205,7 +203,7 @@ _HANDLERS = {
     "status": _handle_status,
     "faults": _handle_faults,
     "break": _handle_break,
-    "mend": _handle_mend,
+    "undo": _handle_undo,
     "acceptance": _handle_acceptance,
     "shell": _handle_shell,
     "exec": _handle_exec,

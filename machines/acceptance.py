@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from machines import (
     ceph_secret,
@@ -24,6 +24,7 @@ from machines import (
     lab,
     outage_probe,
     planted_secrets,
+    ssh_discovery,
     suite,
     testinfra_comparison,
     tofu_verification,
@@ -50,6 +51,7 @@ from machines.expectations import (
     WORKERS_JOINED_SELECTION,
     build_f0_expectation,
 )
+from machines.stages import STANDALONE_STAGES, Stage, resolve_selection
 from machines.suite import UnexpectedResultError
 from machines.tofu_cases import CASES
 
@@ -60,27 +62,6 @@ if TYPE_CHECKING:
     from machines.expectation import Expectation
     from machines.fault import Fault
     from machines.suite import SuiteRun
-
-DRILLS_STAGE: Final = "drills"
-"""The `--fault` value that selects only the control-plane drills."""
-
-SEAL_STAGE: Final = "seal"
-"""The `--fault` value that interrupts a restore at each kind of step."""
-
-WORKERS_STAGE: Final = "workers"
-"""The `--fault` value that selects the phases and drills of the workers."""
-
-PLANS_STAGE: Final = "plans"
-"""The `--fault` value that selects the OpenTofu plans, which need no machines."""
-
-TESTINFRA_STAGE: Final = "testinfra"
-"""The `--fault` value that compares the suite with plain testinfra on one test file."""
-
-HEALTH_STAGE: Final = "health"
-"""The `--fault` value that tests the health command with five faults. A full run omits it."""
-
-CEPH_STAGE: Final = "ceph"
-"""The `--fault` value that selects the workers and then the routing to Ceph."""
 
 
 @dataclass(slots=True)
@@ -114,21 +95,23 @@ class AcceptanceRun:
     folder: Path
     counter: StepCounter = field(default_factory=StepCounter)
 
-    def run(self, selected: list[str]) -> None:
-        """Run the selected stages and faults, or the full run if none is selected."""
-        if not selected or PLANS_STAGE in selected:
+    def run(self, selected: frozenset[str]) -> None:
+        """Run the selected stages and faults."""
+        if Stage.PLANS in selected:
             self._verify_tofu_plans()
-        if selected == [PLANS_STAGE]:
+        if selected == {Stage.PLANS}:
             return
-        if not selected or TESTINFRA_STAGE in selected:
+        if Stage.TESTINFRA in selected:
             with self.counter.step("a Molecule-style file: the results agree with plain testinfra"):
                 lab.start_lab(lab.get_current_phase() or topology.Phase.ZERO)
-                testinfra_comparison.compare_with_testinfra(self.folder / TESTINFRA_STAGE)
-        if selected == [TESTINFRA_STAGE]:
+                testinfra_comparison.compare_with_testinfra(self.folder / Stage.TESTINFRA)
+        if selected <= {Stage.PLANS, Stage.TESTINFRA}:
             return
-        if selected != [HEALTH_STAGE]:
+        if selected - STANDALONE_STAGES:
             self._run_runbook_phases(selected)
-        if HEALTH_STAGE in selected:
+        if Stage.SSH in selected:
+            ssh_discovery.verify_discovery(self.folder / Stage.SSH, self.counter.step)
+        if Stage.HEALTH in selected:
             health_faults.verify_health_faults(self.folder, self.counter.step)
         with self.counter.step("no secret value appears in the reports or the output"):
             if leaks := planted_secrets.check_no_secrets_leaked(
@@ -136,24 +119,22 @@ class AcceptanceRun:
             ):
                 raise UnexpectedResultError("\n".join(leaks))
 
-    def _run_runbook_phases(self, selected: list[str]) -> None:
+    def _run_runbook_phases(self, selected: frozenset[str]) -> None:
         """Run the runbook's phases in order, with the chosen drills and faults."""
-        selected_faults = [
-            fault for fault in faults.FAULTS if not selected or fault.name in selected
-        ]
+        selected_faults = [fault for fault in faults.FAULTS if fault.name in selected]
         if lab.get_current_phase() in {None, topology.Phase.ZERO}:
             self._verify_preconditions()
         with self.counter.step("up"):
             lab.start_lab(topology.Phase.C)
         with self.counter.step(f"healthy lab: {EXPECTED_WHEN_HEALTHY}"):
             self._require_expectation(EXPECTED_WHEN_HEALTHY, reports=self.folder / "reports")
-        if not selected or SEAL_STAGE in selected:
-            for case in interrupted_restore.CASES if selected else interrupted_restore.CASES[:1]:
+        if selected & {Stage.SEAL, Stage.FIRST_SEAL}:
+            for case in interrupted_restore.CASES[: None if Stage.SEAL in selected else 1]:
                 with self.counter.step(f"{case}: all three servers recover without help"):
                     interrupted_restore.verify_interrupted_restore(
                         case, self._copy_reports(f"seal-{interrupted_restore.CASES.index(case)}")
                     )
-        if not selected or DRILLS_STAGE in selected:
+        if Stage.DRILLS in selected:
             self._verify_drills()
         server_faults = [
             fault for fault in selected_faults if not fault.phase.includes(topology.Phase.D)
@@ -161,9 +142,9 @@ class AcceptanceRun:
         self._verify_faults(server_faults, EXPECTED_WHEN_HEALTHY.selection)
         worker_faults = [fault for fault in selected_faults if fault.phase is topology.Phase.D]
         ceph_faults = [fault for fault in selected_faults if fault.phase is topology.Phase.F]
-        if worker_faults or ceph_faults or {WORKERS_STAGE, CEPH_STAGE} & set(selected):
+        if worker_faults or ceph_faults or selected & {Stage.WORKERS, Stage.CEPH}:
             self._verify_worker_phases()
-        if ceph_faults or CEPH_STAGE in selected:
+        if ceph_faults or Stage.CEPH in selected:
             self._verify_ceph_routing()
         self._verify_faults(
             ceph_faults, (*CEPH_ROUTING_SELECTION, *select_gates("0.8", "F2.enc-ii"))
@@ -323,22 +304,12 @@ def run_acceptance(*, selected: list[str], keep_lab: bool) -> int:
         LabError: A selected fault does not exist, or the build failed.
     """
     started = time.monotonic()
-    for name in selected:
-        if name not in {
-            DRILLS_STAGE,
-            PLANS_STAGE,
-            SEAL_STAGE,
-            TESTINFRA_STAGE,
-            WORKERS_STAGE,
-            CEPH_STAGE,
-            HEALTH_STAGE,
-        }:
-            faults.get_fault(name)
+    selection = resolve_selection(selected)
     directory = dirs.make_private_dir(dirs.get_cache_dir()) / "acceptance"
     shutil.rmtree(directory, ignore_errors=True)
     acceptance = AcceptanceRun(dirs.make_private_dir(directory))
     try:
-        acceptance.run(selected)
+        acceptance.run(selection)
     finally:
         if not keep_lab:
             lab.stop_lab()

@@ -55,7 +55,7 @@ class Fault:
                 f"{self.name} needs a later phase: `python -m machines up --phase {self.phase}`"
             )
         if self.is_active:
-            raise LabError(f"{self.name} is already active: `python -m machines mend {self.name}`")
+            raise LabError(f"{self.name} is already active: `python -m machines undo {self.name}`")
         dirs.make_private_dir(self._state_file.parent)
         dirs.write_private_file(self._state_file, self.save_state())
         self.inject()

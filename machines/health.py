@@ -26,6 +26,13 @@ _LIMIT_OVERRIDES: Final = {"disk_free_percent": 1, "memory_available_percent": 1
 _CARD_CODE_PATTERN: Final = re.compile(r"(?m)^(?:FAIL|UNKNOWN)  (\S+)")
 
 
+def start_lab_for_health_runs() -> None:
+    """Bring the lab to phase D unless it is further, and prepare it for the health checks."""
+    is_routed = lab.get_current_phase() is topology.Phase.F
+    lab.start_lab(topology.Phase.F if is_routed else topology.Phase.D)
+    prepare_for_health_run()
+
+
 def prepare_for_health_run() -> None:
     """Create what RKE2's controllers and a backup job would: charts, snapshots and one copy."""
     workers.apply_manifest("charts")

@@ -193,10 +193,7 @@ def verify_health_faults(
 ) -> None:
     """Check that a healthy lab is green, and then check each fault. `step` counts the results."""
     with step("health: the lab is green before the faults"):
-        lab.start_lab(
-            topology.Phase.F if lab.get_current_phase() is topology.Phase.F else topology.Phase.D
-        )
-        health.prepare_for_health_run()
+        health.start_lab_for_health_runs()
         health.require_health_passes(directory / "health-before-faults")
     for fault in FAULTS:
         with step(f"health: {fault.name} causes one failure, {fault.code}"):

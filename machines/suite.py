@@ -13,7 +13,7 @@ from machines import commands, dirs, lab, network, topology
 from machines.commands import format_tail
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from pathlib import Path
 
 _PYTEST_TIMEOUT_SECONDS: Final = 600.0
@@ -76,12 +76,17 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
         ) from None
     output.write_text(result.stdout)
     lines = _read_apply_log(reports)[before:]
-    verdicts = {
+    unwrapped = result.stdout.replace("\n" + " " * 12, " ")
+    return SuiteRun(result.returncode, collect_verdicts(lines), lines, unwrapped)
+
+
+def collect_verdicts(lines: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+    """Return the last verdict of each `gate` and `gate[node]` in these lines of an apply log."""
+    return {
         f"{line['gate']}[{line['node']}]" if line.get("node") else line["gate"]: line["verdict"]
         for line in lines
         if line.get("kind") in {"gate", "check"}
     }
-    return SuiteRun(result.returncode, verdicts, lines, result.stdout.replace("\n" + " " * 12, " "))
 
 
 def attest_unsupported_gates(reports: Path, gates: Sequence[str]) -> None:

@@ -75,7 +75,7 @@ def test_a_fault_is_active_until_undone_with_its_saved_state():
     assert not fault.is_active
     fault.activate()
     assert fault.is_active
-    with pytest.raises(LabError, match="mend sample"):
+    with pytest.raises(LabError, match="undo sample"):
         fault.activate()
     fault.deactivate()
     fault.deactivate()

@@ -1,0 +1,69 @@
+"""The stages of the acceptance run, and the choice of those that `make machines` runs."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import TYPE_CHECKING, Final
+
+from machines import faults
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+
+class Stage(StrEnum):
+    """A value of `--fault` that is not the name of a fault.
+
+    Attributes:
+        PLANS: The OpenTofu plans, which need no machines.
+        TESTINFRA: The comparison with plain testinfra on one test file.
+        FIRST_SEAL: A restore that is killed just before its reset.
+        SEAL: A restore that is interrupted at each kind of step.
+        DRILLS: The drills of the control planes.
+        WORKERS: The phases and drills of the workers.
+        CEPH: The workers, and then the routing to Ceph.
+        HEALTH: The health command under five faults.
+        SSH: `health --ssh` and `init` from an installed wheel.
+        ALL_FAULTS: The default stages with every fault of the runbook's phases.
+    """
+
+    PLANS = "plans"
+    TESTINFRA = "testinfra"
+    FIRST_SEAL = "first-seal"
+    SEAL = "seal"
+    DRILLS = "drills"
+    WORKERS = "workers"
+    CEPH = "ceph"
+    HEALTH = "health"
+    SSH = "ssh"
+    ALL_FAULTS = "all-faults"
+
+
+STANDALONE_STAGES: Final = frozenset({Stage.PLANS, Stage.TESTINFRA, Stage.HEALTH, Stage.SSH})
+"""The stages that do not need the runbook's gates to have run before."""
+
+DEFAULT_STAGES: Final = frozenset(
+    {Stage.PLANS, Stage.TESTINFRA, Stage.FIRST_SEAL, Stage.DRILLS, Stage.WORKERS, Stage.CEPH}
+)
+DEFAULT_FAULTS: Final = frozenset(
+    {
+        *("keepalived-killed", "etcd-learner", "host-key-changed", "controller-disk-full"),
+        *("token-readable", "encryption-off", "plan-replaces-another", "taint-removed"),
+        "nat-everywhere",
+    }
+)
+"""One fault for each area, chosen so that neither the lab nor the suite waits for a timeout."""
+
+
+def resolve_selection(values: Sequence[str]) -> frozenset[str]:
+    """Return the stages and the names of the faults that these values of `--fault` select.
+
+    Raises:
+        LabError: A value is neither a stage nor a fault.
+    """
+    selected = frozenset(values) or DEFAULT_STAGES | DEFAULT_FAULTS
+    for name in sorted(selected - set(Stage)):
+        faults.get_fault(name)
+    if Stage.ALL_FAULTS in selected:
+        return selected | DEFAULT_STAGES | {fault.name for fault in faults.FAULTS}
+    return selected

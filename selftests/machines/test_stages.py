@@ -1,0 +1,41 @@
+"""Tests of the choice of stages and faults for an acceptance run."""
+
+import re
+
+import pytest
+
+from machines import __main__ as cli
+from machines import dirs
+from machines.errors import LabError
+from machines.faults import FAULTS
+from machines.stages import DEFAULT_FAULTS, Stage, resolve_selection
+
+FAULT_NAMES = {fault.name for fault in FAULTS}
+
+
+def test_the_default_run_has_a_fault_of_every_phase():
+    assert DEFAULT_FAULTS <= FAULT_NAMES
+    phases = {fault.phase for fault in FAULTS if fault.name in resolve_selection([])}
+    assert phases == {fault.phase for fault in FAULTS}
+
+
+def test_the_two_make_targets_together_run_every_stage_and_fault():
+    values = re.findall(r"--fault (\S+)", (dirs.PROJECT_ROOT / "Makefile").read_text())
+    assert resolve_selection([]) | resolve_selection(values) == {*Stage, *FAULT_NAMES}
+
+
+def test_a_fault_or_a_stage_selects_only_itself():
+    for name in {*Stage, *FAULT_NAMES} - {Stage.ALL_FAULTS}:
+        assert resolve_selection([str(name)]) == {name}
+
+
+def test_an_unknown_value_is_refused():
+    with pytest.raises(LabError, match="no fault is called 'drill'"):
+        resolve_selection(["drills", "drill"])
+
+
+@pytest.mark.parametrize("command", ["undo", "mend"])
+def test_undo_is_also_called_mend(command, capsys):
+    with pytest.raises(SystemExit):
+        cli.main([command, "--help"])
+    assert "undo a fault" in capsys.readouterr().out

@@ -29,4 +29,4 @@ class FindingCode(StrEnum):
     LOGIN_REFUSED = "login-refused"
     """The host refused the login, or none was tried because other hosts had refused theirs."""
     OTHER_MACHINE = "other-machine"
-    """The host at a node's address did not show that it is that node of this cluster."""
+    """The host at a node's address has another machine ID, or the CA of another cluster."""

@@ -145,7 +145,8 @@ def test_a_command_runs_only_if_the_host_has_the_ca_of_the_cluster(kube, site, c
     result = site.run_command(client, f"touch {marker}", "node0")
     assert marker.exists() == (problem is None)
     if problem:
-        assert assert_no_response(result, problem).reason.code == FindingCode.OTHER_MACHINE
+        code = assert_no_response(result, problem).reason.code
+        assert (code == FindingCode.OTHER_MACHINE) == (ca == "other")
     else:
         assert result.request.command == f"touch {marker}"
         site.run_command(client, "true", "node0")

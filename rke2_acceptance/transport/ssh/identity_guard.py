@@ -85,7 +85,12 @@ class IdentityGuard:
             problem = f"its machine ID is {shown or 'empty'}, not {expected}"
             if result.rc:
                 problem = f"its machine ID cannot be read: {to_printable_line(result.stderr)}"
-            self._refuse(problem, "nothing was run there with sudo", MACHINE_ID_COMMAND)
+            self._refuse(
+                problem,
+                "nothing was run there with sudo",
+                MACHINE_ID_COMMAND,
+                is_other=not result.rc,
+            )
 
     def build_ca_check(self, connection: SshConnection) -> str:
         """Return shell statements that exit unless the host trusts this cluster's CA."""
@@ -108,14 +113,17 @@ class IdentityGuard:
             if messages:
                 problem = f"its CA cannot be read: {to_printable_line(messages)}"
             command = self._adapt(f"sudo -n cat {_CA_PATH}")
-            self._refuse(problem, "nothing else was run there", command)
+            self._refuse(problem, "nothing else was run there", command, is_other=not messages)
 
     def _adapt(self, command: str) -> str:
         """Return the command with the node's paths and login."""
         return adapt_command(self._cluster, self._node.name, command)
 
-    def _refuse(self, problem: str, consequence: str, command: str) -> NoReturn:
-        """Record and raise the reason why the host does not count as the node."""
+    def _refuse(self, problem: str, consequence: str, command: str, *, is_other: bool) -> NoReturn:
+        """Record and raise the reason why the host does not count as the node.
+
+        `is_other` is false if the host only failed to show what it is.
+        """
         node = self._node
         self.refusal = TransportError(
             f"the host at {node.address} was not identified as {node.name}: {problem}",
@@ -123,6 +131,6 @@ class IdentityGuard:
             where=node.name,
             hint=Diagnose(f"on {node.address}: {command}"),
             cause=f"{node.name} was not identified",
-            code=FindingCode.OTHER_MACHINE,
+            code=FindingCode.OTHER_MACHINE if is_other else "",
         )
         raise self.refusal.copy()

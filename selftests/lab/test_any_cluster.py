@@ -232,3 +232,27 @@ def test_an_invalid_or_oversized_inventory_is_refused(tmp_path, capsys):
     error = capsys.readouterr().err
     assert "sshh" in error
     assert "network" in error
+
+
+def test_a_copy_of_the_runbooks_inventory_starts_at_phase_0_under_its_own_names(tmp_path):
+    text = (EXAMPLES_DIR.parent / "wetopi.yaml").read_text()
+    for old, new in {
+        "92.222.245.91": "203.0.113.9",
+        "10.72.0.": "192.0.2.",
+        "rke-cp0": "master",
+        "user: ubuntu": "user: deploy",
+        "interface: eth0": "interface: ens18",
+    }.items():
+        text = text.replace(old, new)
+    (tmp_path / "mine.yaml").write_text(text)
+    lab = Lab(LabSettings(tmp_path, cluster=load_inventory(tmp_path / "mine.yaml")))
+
+    assert lab.world.phase is Phase.ZERO
+    copy = load_inventory(lab.write_inventory_only())
+    assert all(path.is_relative_to(lab.run_directory) for path in copy.controller.values())
+    assert f"-F {lab.run_directory}/ssh_config" in copy.controller["hosts_json"].read_text()
+    lab.apply_phase(Phase.F)
+    assert read_config(lab.world, "master2")["server"] == "https://192.0.2.20:9345"
+    assert "192.0.2.20/23" in ask(lab.world, "master1", "ip -br addr show ens18").out
+    assert ask(lab.world, "wetopi-natgw01", "sysctl net.ipv4.conf.ens18.rp_filter").rc == 0
+    assert ask(lab.world, "wetopi-ops01", "test -x /home/deploy/bin/cilium").rc == 0

@@ -80,10 +80,9 @@ def _list_interfaces(
     addresses = [
         item for item in addresses if ("-4" if ":" in item.address else "-6") not in options
     ]
-    is_node = call.host.machine in call.world.layout.nodes
     for key, row in _INTERFACES.items():
         index, flags, mtu, qdisc, state = row
-        name = call.world.layout.interface if is_node and key == "eth0" else key
+        name = ceph_lan.get_lan_interface(call.world, call.host) if key == "eth0" else key
         if key == ceph_lan.CEPH_INTERFACE and call.world.ceph_lan.unplugged:
             flags, state = "NO-CARRIER,BROADCAST,MULTICAST,UP", "DOWN"
         link_addresses = [address for address in addresses if address.interface == key]

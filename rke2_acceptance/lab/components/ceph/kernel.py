@@ -2,7 +2,12 @@
 
 import re
 
-from rke2_acceptance.lab.components.ceph.network import CEPH_INTERFACE, WAN_INTERFACE, is_gateway
+from rke2_acceptance.lab.components.ceph.network import (
+    CEPH_INTERFACE,
+    WAN_INTERFACE,
+    get_lan_interface,
+    is_gateway,
+)
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import UNRECOGNIZED_OPTION_TEMPLATE, Invocation, UsageError
@@ -13,7 +18,8 @@ _NETSTAT_HEADER = "TcpExt: SyncookiesSent SyncookiesRecv IPReversePathFilter TCP
 async def sysctl(call: Invocation) -> int:
     """Simulate `sysctl [-n] net.ipv4.conf.NAME.rp_filter …`."""
     options = call.parse_options("-n", "", UNRECOGNIZED_OPTION_TEMPLATE)
-    rc, values = 0, {"all": 1, "default": 1, "lo": 0, "eth0": 1}
+    interface = get_lan_interface(call.world, call.host).replace(".", "/")
+    rc, values = 0, {"all": 1, "default": 1, "lo": 0, interface: 1}
     if is_gateway(call.host):
         values |= {WAN_INTERFACE: 1} | (
             {CEPH_INTERFACE: 1} if call.world.ceph_lan.has_interface else {}

@@ -110,12 +110,18 @@ def get_router_address(world: World, host: Host) -> str:
     return str(world.layout.get_subnet(host.machine.address).network_address + 1)
 
 
+def get_lan_interface(world: World, host: Host) -> str:
+    """Return the host's interface in the node LAN. The gateway has two more, with fixed names."""
+    name = world.layout.interface
+    return "eth0" if is_gateway(host) and name in (WAN_INTERFACE, CEPH_INTERFACE) else name
+
+
 def list_routes(world: World, host: Host) -> list[dict[str, object]]:
     """Return the host's main routing table as `ip -j -4 route` lists it."""
     lan, link = world.ceph_lan, {"protocol": "kernel", "scope": "link"}
     host_address, router = host.machine.address, get_router_address(world, host)
     subnet = world.layout.get_subnet(host_address)
-    interface = "eth0" if is_gateway(host) else world.layout.interface
+    interface = get_lan_interface(world, host)
     via, device = ("203.0.113.1", WAN_INTERFACE) if is_gateway(host) else (router, interface)
     rows: list[dict[str, object]] = [
         {"dst": "default", "gateway": via, "dev": device, "protocol": "static", "flags": []},

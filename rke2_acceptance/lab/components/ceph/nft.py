@@ -8,6 +8,7 @@ from rke2_acceptance.lab.components.ceph.network import (
     CEPH_NETWORK,
     WAN_INTERFACE,
     CephLan,
+    get_lan_interface,
     is_gateway,
 )
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
@@ -22,12 +23,16 @@ async def nft(call: Invocation) -> int:
     if call.user != "root":
         call.print_error("Operation not permitted (you must be root)")
         return call.fail("netlink: Error: cache initialization failed: Operation not permitted")
-    entries = build_gateway_ruleset(call.world.ceph_lan) if is_gateway(call.host) else []
+    entries = (
+        build_gateway_ruleset(call.world.ceph_lan, get_lan_interface(call.world, call.host))
+        if is_gateway(call.host)
+        else []
+    )
     call.print_lines(json.dumps({"nftables": [{"metainfo": _METAINFO}, *entries]}))
     return 0
 
 
-def build_gateway_ruleset(lan: CephLan) -> list[KubeObject]:
+def build_gateway_ruleset(lan: CephLan, interface: str = "eth0") -> list[KubeObject]:
     """Return the gateway's nftables objects, as the nat_gateway role renders them."""
     nodes, wan = (
         _build_match("saddr", _build_prefix(lan.node_network)),
@@ -36,14 +41,14 @@ def build_gateway_ruleset(lan: CephLan) -> list[KubeObject]:
     state = {"op": "in", "left": {"ct": {"key": "state"}}, "right": ["established", "related"]}
     accepted: list[list[KubeObject]] = [
         [{"match": state}],
-        [_build_match("iifname", "eth0"), wan, nodes],
+        [_build_match("iifname", interface), wan, nodes],
     ]
     if lan.has_interface and lan.forward_out:
         accepted.append([nodes, _build_match("daddr", _build_prefix(str(CEPH_NETWORK)))])
     if lan.has_interface and lan.forward_back:
         return_matches = (
             _build_match("iifname", CEPH_INTERFACE),
-            _build_match("oifname", "eth0"),
+            _build_match("oifname", interface),
             _build_match("saddr", "@ceph_net"),
         )
         accepted.append([*return_matches, {"counter": {"packets": 0, "bytes": 0}}])

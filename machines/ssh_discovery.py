@@ -117,9 +117,11 @@ def _verify_phase_c(shell: _Shell) -> None:
     shell.require_exit(0, "phase-c", *options)
     (log,) = shell.directory.glob("gates/*/apply-log.jsonl")
     verdicts = suite.collect_verdicts(map(json.loads, log.read_text().splitlines()))
-    passed = {gate for gate, verdict in verdicts.items() if verdict == "PASS"}
-    if missing := sorted(_READ_ONLY_C_GATES - passed):
-        raise UnexpectedResultError(f"{', '.join(missing)} did not pass: {verdicts}")
+    gates = {name.partition("[")[0] for name in verdicts}
+    if gates != _READ_ONLY_C_GATES or set(verdicts.values()) != {"PASS"}:
+        raise UnexpectedResultError(
+            f"the verdicts are {verdicts}, expected PASS for {sorted(_READ_ONLY_C_GATES)}"
+        )
 
 
 def _verify_wrong_address(shell: _Shell) -> None:

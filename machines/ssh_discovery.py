@@ -129,19 +129,19 @@ def _verify_wrong_address(shell: _Shell) -> None:
     node, witness = _MISREPORTING_NODE.name, topology.WORKERS[0]
     before = {machine: _read_journal(machine, "sudo") for machine in (_OTHER_MACHINE, witness)}
     with _report_address(_MISREPORTING_NODE, _OTHER_MACHINE.address):
-        results = [shell.run_health("ssh", _SSH_OPTION)]
+        discovered = shell.run_health("ssh", _SSH_OPTION)["findings"]
         shell.require_exit(1, "init", "init", _SSH_OPTION)
-        results.append(shell.run_health("inventory", _INIT_INVENTORY_OPTION))
-    problems = [
-        f"{result['run']} does not report {node} as UNKNOWN because of its machine ID"
-        for result in results
-        if not any(
-            finding["level"] == "UNKNOWN"
-            and node in finding["message"]
-            and "machine ID" in finding["message"]
-            for finding in result["findings"]
-        )
-    ]
+        from_file = shell.run_health("inventory", _INIT_INVENTORY_OPTION)["findings"]
+    problems = []
+    if not any(
+        (finding["level"], finding["subject"]) == ("UNKNOWN", node)
+        and "machine ID" in finding["message"]
+        for finding in discovered
+    ):
+        problems.append(f"{node} is not UNKNOWN because of its machine ID")
+    # init leaves the node out of the file, and later runs must say that it is missing there.
+    if not any(finding["id"] == f"H37.node-added {node}" for finding in from_file):
+        problems.append(f"{node} is not reported as missing from the inventory that init wrote")
     if added := _read_journal(_OTHER_MACHINE, "sudo").removeprefix(before[_OTHER_MACHINE]):
         problems.append(f"sudo was used on {_OTHER_MACHINE.name}:\n{format_tail(added)}")
     if _read_journal(witness, "sudo") == before[witness]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import ast
 import os
+import sys
 import textwrap
 from functools import cache
 from pathlib import Path
@@ -21,8 +22,6 @@ from rke2_acceptance.gates import (
     Gate,
     GateScope,
     build_graph,
-    list_phase_prerequisites,
-    select_procedure,
 )
 from rke2_acceptance.inventory.health.catalog import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
@@ -38,18 +37,18 @@ if TYPE_CHECKING:
 
 _WIDTH: Final = 100
 _LABEL_WIDTH: Final = 14
-_PHASE_TITLES: Final = select_procedure().step_titles
 _LIST_HELP: Final = f"""\
 usage: {COMMAND_NAME} list [gates|checks|PHASE] [--inventory=FILE]
 
 List the gates of the bring-up runbook in the order in which they run, and the health checks.
 With `gates`, `checks` or a phase such as `c`, list only those.
-With --inventory, list what applies to that cluster, and say why the rest is left out."""
+With --inventory or $RKE2_INVENTORY, list what applies to that cluster and what is left out."""
 _EXPLAIN_HELP: Final = f"""\
-usage: {COMMAND_NAME} explain ID…
+usage: {COMMAND_NAME} explain ID… [--inventory=FILE]
 
 Describe what a gate or a health check verifies, what it needs, and how to run it.
-ID is a gate (C.5), a check (H7 or etcd-quota), a finding's code (H7.nospace) or a phase (c)."""
+ID is a gate (C.5), a check (H7 or etcd-quota), a finding's code (H7.nospace) or a phase (c).
+With --inventory or $RKE2_INVENTORY, describe it as it applies to that cluster."""
 
 
 def list_items(arguments: list[str]) -> int:
@@ -57,7 +56,7 @@ def list_items(arguments: list[str]) -> int:
     if wants_help(arguments):
         print(_LIST_HELP)
         return 0
-    words, cluster = _parse_list_arguments(arguments)
+    words, cluster = _parse_arguments(arguments)
     graph, sections = build_graph(cluster), []
     for word in words or ("gates", "checks"):
         if word == "gates":
@@ -75,22 +74,27 @@ def list_items(arguments: list[str]) -> int:
     return 0
 
 
-def _parse_list_arguments(arguments: list[str]) -> tuple[list[str], Cluster | None]:
-    """Return the words that say what to list, and the cluster that `--inventory` describes."""
+def _parse_arguments(arguments: list[str]) -> tuple[list[str], Cluster | None]:
+    """Return the words that say what to show, and the cluster of the inventory if there is one."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, exit_on_error=False)
     parser.add_argument("--inventory")
     try:
         options, words = parser.parse_known_args(arguments)
     except argparse.ArgumentError as error:
         raise UsageError(str(error)) from None
-    if options.inventory is None:
+    path = options.inventory or os.environ.get("RKE2_INVENTORY")
+    if not path:
         return words, None
     from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 
     try:
-        return words, load_inventory(Path(os.path.expanduser(options.inventory)))  # noqa: PTH111
+        return words, load_inventory(Path(os.path.expanduser(path)))  # noqa: PTH111
     except InventoryError as error:
-        raise UsageError(str(error)) from None
+        if options.inventory:
+            raise UsageError(str(error)) from None
+    # A broken inventory must not keep anyone from reading what a gate means.
+    print("warning: $RKE2_INVENTORY is ignored, because it cannot be loaded", file=sys.stderr)
+    return words, None
 
 
 def _format_left_out(graph: TaskGraph, phases: Container[Step]) -> Iterator[str]:
@@ -107,20 +111,23 @@ def explain(arguments: list[str]) -> int:
     if wants_help(arguments):
         print(_EXPLAIN_HELP)
         return 0
-    if not arguments:
+    words, cluster = _parse_arguments(arguments)
+    if not words:
         raise UsageError(f"explain needs an id, for example: {COMMAND_NAME} explain C.5")
-    print("\n\n".join(map(_describe, arguments)))
+    print("\n\n".join(_describe(word, cluster) for word in words))
     return 0
 
 
-def _describe(word: str) -> str:
+def _describe(word: str, cluster: Cluster | None) -> str:
     """Return the description of what the word names, which may carry a node, as in `C.3[cp1]`."""
+    graph = build_graph(cluster)
     if gate := find_gate(word.partition("[")[0]):
-        return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate))
+        gate = graph.get_gate(gate.id)
+        return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate, graph))
     if check := find_check(word.partition(".")[0]):
-        return _format_rows(f"{check.id}: {check.name}", _describe_check(check))
+        return _format_rows(f"{check.id}: {check.name}", _describe_check(check, cluster))
     if phase := find_phase(word):
-        return _format_phase(phase, build_graph(None))
+        return "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
     names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
     similar = find_similar(word, names)
     raise UsageError(
@@ -130,17 +137,22 @@ def _describe(word: str) -> str:
     )
 
 
-def _describe_gate(gate: Gate) -> Iterator[tuple[str, str]]:
+def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     """Yield the labelled rows that describe a gate. A row with an empty text is not shown."""
-    yield "phase", f"{gate.phase.value}, {_PHASE_TITLES[gate.phase]}"
-    yield "verifies", _read_claims()[gate.id].partition("\n\nSTOP")[0]
+    yield "phase", f"{gate.phase.value}, {graph.procedure.step_titles[gate.phase]}"
+    if gate.id in graph.left_out:
+        yield "left out", graph.left_out[gate.id]
+        return
+    if gate.section:  # The tests' docstrings quote the runbook, with the names of its site.
+        yield "verifies", _read_claims()[gate.id].partition("\n\nSTOP")[0]
     if gate.scope is not GateScope.CLUSTER:
         yield "runs on", f"each {gate.scope.value} node, with a verdict for each"
     yield "effect", _describe_effect(gate)
-    earlier = list_phase_prerequisites(gate.phase) if gate.needs_previous_phase else ()
+    earlier = graph.list_step_prerequisites(gate.phase) if gate.needs_previous_phase else ()
     phases = dict.fromkeys(f"phase {prerequisite.phase.value}" for prerequisite in earlier)
-    yield "requires", ", ".join([*phases, *gate.depends_on])
-    required = select_procedure().get_required_parts(gate)
+    gates = (name for name in gate.depends_on if name not in graph.left_out)
+    yield "requires", ", ".join([*phases, *gates])
+    required = graph.procedure.get_required_parts(gate)
     yield "needs parts", ", ".join(part.value for part in Part if part in required)
     yield "runbook", gate.section
     yield "STOP if", gate.stop
@@ -162,9 +174,12 @@ def _describe_effect(gate: Gate) -> str:
     return "It creates temporary objects and removes them." if gate.creates else "It only reads."
 
 
-def _describe_check(check: Check) -> Iterator[tuple[str, str]]:
+def _describe_check(check: Check, cluster: Cluster | None) -> Iterator[tuple[str, str]]:
     """Yield the labelled rows that describe a health check."""
     yield "verifies", _read_claims()[check.id]
+    if cluster and (reason := explain_left_out(cluster, check.id)):
+        yield "left out", reason
+        return
     yield "effect", "It only reads."
     yield "findings", ", ".join(check.codes)
     yield "run", f"{COMMAND_NAME} health {check.name}"

@@ -75,13 +75,16 @@ def unusual(tmp_path):
 def test_faults_are_found_and_the_holder_of_a_kube_vip_is_stopped(tmp_path, unusual):
     scenario = tmp_path / "scenario.yaml"
     faults = ["policies-ignored", {"node-cordoned": "w2"}]
-    scenario.write_text(json.dumps({"name": "no policies and no room", "faults": faults}))
+    # RKE2's `node-name` lets a node's name differ from its host name, which must not stop C.6.
+    replies = [{"host": "a", "command": "(^|[ ;(])hostname($|[ ;)])", "stdout": "ip-192-0-2-11\n"}]
+    scenario.write_text(json.dumps({"name": "no room", "faults": faults, "replies": replies}))
     selection = "--gate=C.6,C.8,D2.dns,D2.netpol,W-1"
     result = suite("--lab", *unusual, f"--scenario={scenario}", "--authorize=ada", selection)
     lines, by_gate = read_log(tmp_path)
     problems = {gate: verdict for gate, verdict in by_gate.items() if verdict != "PASS"}
     assert problems == {"D2.netpol": "FAIL", "W-1": "BLOCKED"}, result.text
     assert "Calico does not enforce" in result.text
+    assert "ip-192-0-2-11" in str(lines)
     assert "the pods of w1 have nowhere to go" in result.text
     changes = {
         (line["host"], line["command"])
@@ -93,6 +96,32 @@ def test_faults_are_found_and_the_holder_of_a_kube_vip_is_stopped(tmp_path, unus
         command.endswith("/data/rke2 /opt/rke2/bin/rke2-killall.sh") for _, command in changes
     )
     assert not any("sudo" in command for _, command in changes)
+
+
+UNSAFE_TARGETS = """
+name: no drill has a safe target
+faults: [{volume-mounted: b}]
+replies:
+  - {host: a, command: '(^|[ ;(])hostname($|[ ;)])', stdout: "another-machine\\n"}
+objects:
+  - {kind: Node, name: a, merge: {status: {nodeInfo: {bootID: not-the-boot-of-this-machine}}}}
+  - {kind: Node, name: w1, merge: {spec: {taints: [{key: gpu, effect: NoSchedule}]}}}
+"""
+
+
+def test_no_drill_starts_on_another_machine_with_volumes_or_on_a_tainted_agent(tmp_path, unusual):
+    (tmp_path / "unusual.yaml").write_text(UNUSUAL.replace("kube-vip", "keepalived"))
+    (tmp_path / "scenario.yaml").write_text(UNSAFE_TARGETS)
+    options = f"--scenario={tmp_path / 'scenario.yaml'}", "--authorize=ada", "--gate=C.5,C.6,W-1"
+    result = suite("--lab", *unusual, *options)
+    lines, by_gate = read_log(tmp_path)
+    problems = {gate: verdict for gate, verdict in by_gate.items() if verdict != "PASS"}
+    assert problems == {"C.5": "FAIL", "C.6": "BLOCKED", "W-1": "BLOCKED"}, result.text
+    summaries = {line["gate"]: line["summary"] for line in lines if "verdict" in line}
+    assert "the machine's hostname is `another-machine`" in summaries["C.5"]
+    assert "1 volume mounted" in summaries["C.6"]
+    assert "w1 has the taint gpu:NoSchedule" in summaries["W-1"]
+    assert not any("systemd-run" in str(line.get("command")) for line in lines)
 
 
 def test_the_next_run_undoes_a_killed_drain_without_a_bastion(tmp_path, unusual):

@@ -5,6 +5,7 @@ secret's, but what follows describes the named thing and is not its value.
 """
 
 import re
+from collections.abc import Container
 from typing import Final
 
 from rke2_acceptance.applylog.redaction.suite_text import is_suite_phrase, is_suite_word
@@ -31,23 +32,32 @@ def is_object_name(text: str) -> bool:
     return len(text) <= _CONTEXT_LENGTH and bool(_OBJECT.fullmatch(text))
 
 
-def is_sentence(text: str, value_start: int) -> bool:
-    """Return whether the text at `value_start`, behind a name like a secret's, is not a value."""
+def is_sentence(text: str, value_start: int, hosts: Container[str] = ()) -> bool:
+    """Return whether the text at `value_start`, behind a name like a secret's, is not a value.
+
+    The name of one of the `hosts`, such as `vault-secrets1`, can end like a secret's too.
+    """
     before = text[max(0, value_start - _CONTEXT_LENGTH) : value_start].rpartition("\n")[2]
     tokens = text[value_start : value_start + _CONTEXT_LENGTH].partition("\n")[0].split(" ")
     subject = before.removesuffix(": ")
     opening = " ".join(tokens[:2]).rstrip(_PUNCTUATION)
     if subject == before or not opening.strip():
         return False
-    if is_suite_phrase(f"{subject.rpartition(' ')[2]}: {opening}"):
+    last_word = subject.rpartition(" ")[2]
+    if is_suite_phrase(f"{last_word}: {opening}") or _is_planned_request(tokens, hosts):
         return True
-    if _ENDS_WITH_OBJECT.search(subject):
+    if _ENDS_WITH_OBJECT.search(subject) or last_word in hosts:
         return _describes_object(subject, tokens)
     if _BARE_KEY.fullmatch(subject) or len(tokens) < 2:
         return False
     if _QUANTITY.fullmatch(tokens[0]):
         return _is_ordinary_word(tokens[1])
     return _is_ordinary_word(tokens[0]) and " " in opening and is_suite_phrase(opening)
+
+
+def _is_planned_request(tokens: list[str], hosts: Container[str]) -> bool:
+    """Return whether the words start like a request in a plan: `HOST $ …` or `bastion -> …`."""
+    return tokens[1:2] in (["$"], ["->"]) and (tokens[0] == "bastion" or tokens[0] in hosts)
 
 
 def _describes_object(name: str, tokens: list[str]) -> bool:

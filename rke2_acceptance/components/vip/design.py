@@ -14,6 +14,7 @@ from rke2_acceptance.components.vip.keepalived import (
     is_safe_to_run_as_root,
 )
 from rke2_acceptance.components.vip.keepalived_config import KeepalivedConfig, VrrpInstance
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
 _DESIGN_HINT = Fix("compare with the runbook's keepalived design facts, re-run the keepalived role")
+_GENERAL_HINT = Fix("correct keepalived.conf or the inventory, so that they agree")
 
 
 def check_keepalived_config(configuration: KeepalivedClusterConfig, cluster: Cluster) -> Findings:
@@ -43,7 +45,8 @@ def check_keepalived_config(configuration: KeepalivedClusterConfig, cluster: Clu
         for config in configuration.settings
         for reason in _list_inconclusive_reasons(config, cluster)
     ]
-    return configuration.applied.combine_node_findings(findings, unknown, _DESIGN_HINT)
+    hint = _DESIGN_HINT if cluster.has(Part.RUNBOOK_SITE) else _GENERAL_HINT
+    return configuration.applied.combine_node_findings(findings, unknown, hint)
 
 
 def _check_node_config(node_config: KeepalivedNodeConfig, cluster: Cluster) -> Iterator[str]:

@@ -187,7 +187,7 @@ class Keepalived(Observer):
             )
         except ParseError as error:
             observed = "keepalived.conf cannot be parsed reliably"
-            hint = Diagnose(f"compare with the runbook, on {node}: sudo cat {KEEPALIVED_CONF}")
+            hint = Diagnose(f"on {node}: sudo cat {KEEPALIVED_CONF}")
             raise InconclusiveError(
                 Finding(observed, where=node, details=[str(error)], hint=hint)
             ) from None

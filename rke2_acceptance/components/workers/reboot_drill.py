@@ -207,7 +207,7 @@ class WorkerReboot(WorkerDrill):
         if lasted >= limits.ready_holds:
             return ()
         expected = f"must stay Ready for {limits.ready_holds:g} s"
-        return (build_node_finding(self.target, f"has been Ready for {lasted:.0f} s", expected),)
+        return (build_node_finding(self.target, f"has been Ready for {int(lasted)} s", expected),)
 
     def recovery_steps(self) -> Sequence[Step]:
         """Return no steps, because the machine comes back by itself."""

@@ -199,9 +199,10 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     has_directory = _has_copy_directory(ctx.cluster)
     if not (has_directory or uploads or _uses_s3(ctx)):
         steps = ["Set `etcd-s3` in RKE2's configuration on the servers."]
-        if not ctx.cluster.discovered:
+        # A copy on an admin host that is itself a server would be lost with the servers.
+        if all(node.name != host for node in ctx.cluster.control_planes):
             steps.append(
-                "Or copy the snapshots to a bastion regularly, and name that directory as "
+                f"Or copy the snapshots to {host} regularly, and name that directory as "
                 "`operations.snapshots` in the inventory."
             )
         yield Finding(

@@ -89,7 +89,8 @@ def _format_section(cluster: Cluster, graph: TaskGraph, section: PlanSection) ->
     gate = section.gate
     yield f"{section.key}  {gate.title}" if gate else section.key
     if gate and gate.needs_authorization:
-        yield f"  only with --authorize=NAME (runbook: {gate.section})"
+        source = f" (runbook: {gate.section})" if gate.section else ""
+        yield f"  only with --authorize=NAME{source}"
         prerequisites = graph.get_transitive_prerequisites(gate.id)
         if repeated := [name for name in graph.rules.covered_roles if name in prerequisites]:
             yield f"  ({', '.join(repeated)}: re-run first if nodes have joined since they passed)"

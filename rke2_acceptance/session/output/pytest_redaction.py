@@ -37,7 +37,9 @@ def install_redaction(config: pytest.Config) -> None:
     config.pluginmanager.register(_RedactionPlugin(config), _PLUGIN_NAME)
     _redact_console(config)
     if cluster := config.stash.get(CLUSTER, None):
-        REDACTOR.declare_public([cluster.name, *(node.name for node in cluster.nodes)])
+        REDACTOR.declare_public(
+            [cluster.name, cluster.admin_host, *(node.name for node in cluster.nodes)]
+        )
     if logs := config.pluginmanager.getplugin("logging-plugin"):
         _redact_log_handler(logs.log_file_handler)
     if cache := getattr(config, "cache", None):

@@ -65,10 +65,11 @@ def format_explanation(
         max_redacted_length=32 * _MAX_EVIDENCE_LENGTH,
     ):
         yield from (f"  {line}" for line in format_evidence_lines(entry, _MAX_EVIDENCE_LENGTH))
+    source = f" (runbook, {gate.section})" if gate.section else ""
     if not gate.is_custom and verdict is Verdict.FAIL:
-        yield f"\nSTOP (runbook, {gate.section}): {gate.stop}"
+        yield f"\nSTOP{source}: {gate.stop}"
     elif not gate.is_custom and verdict is Verdict.UNKNOWN:
-        yield f"\nInconclusive: do not continue (runbook, {gate.section})."
+        yield f"\nInconclusive: do not continue{source}."
 
 
 def _format_message(text: str) -> str:

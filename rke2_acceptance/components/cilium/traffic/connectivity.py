@@ -182,7 +182,7 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
     if failed := sum(totals.failed for totals in report.totals):
         details = [_format_names(report.failed) or "the report does not name them"]
         details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
-        hint = "the whole output is in the evidence; on the bastion: cilium sysdump"
+        hint = "the whole output is in the evidence; for more: cilium sysdump"
         if report.failed and set(report.failed) <= _HISTORY_DEPENDENT_TESTS:
             details.append(
                 "nothing else failed, and drops or log lines from before this test count too"

@@ -226,7 +226,7 @@ def check_flows_observed(flows: Flows, registered: NodeList) -> Findings:
             f"the flows come from {excerpt(identified[0].node)}, which is not a registered node"
         )
         raise InconclusiveError(
-            Finding(message, hint="check which cluster the bastion's kubeconfig points to (E.0)")
+            Finding(message, hint="check which cluster `operations.kubeconfig` points to")
         )
     if not flows.flows:
         hint = f"{SHOW_CILIUM_CONFIG} | grep enable-hubble"

@@ -29,7 +29,7 @@ def get_hosts_json_path(world: World) -> str:
 def install_tools(world: World) -> None:
     """Install the command-line tools of the cluster's parts on the admin host."""
     layout = world.layout
-    directory = layout.get_operations_path("bin") or f"{layout.admin_host.home}/bin"
+    directory = layout.get_operations_path("bin") or "/usr/local/bin"
     is_installed = {
         "cilium": layout.has(Part.CILIUM_CLI),
         "helm": layout.has(Part.RUNBOOK_SITE),

@@ -1,4 +1,4 @@
-"""Tests that `explain` and `status` follow the options that name a cluster."""
+"""Tests that `explain`, `status` and the `nodes` marker follow the cluster's inventory."""
 
 import pytest
 
@@ -9,6 +9,7 @@ from rke2_acceptance.inventory.installation import EXAMPLES_DIR
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.lab.model import from_cluster
 from rke2_acceptance.report import command
+from rke2_acceptance.session.checks import hosts
 
 EXAMPLE = EXAMPLES_DIR / "load-balancer.yaml"
 CLUSTER = load_inventory(EXAMPLE)
@@ -26,6 +27,14 @@ def test_explain_uses_no_words_of_the_runbook_s_site_for_another_cluster(capsys,
 def test_explain_says_why_a_gate_or_a_check_is_left_out(capsys):
     assert catalog.explain(["C.5", "keepalived", f"--inventory={EXAMPLE}"]) == 0
     assert capsys.readouterr().out.count("left out    this cluster has no keepalived") == 2
+
+
+@pytest.mark.parametrize(
+    ("role", "nodes"), [("server", CLUSTER.control_planes), ("agent", CLUSTER.workers)]
+)
+def test_the_nodes_marker_takes_the_roles_of_the_inventory(role, nodes):
+    selected = hosts._expand_nodes_marker(pytest.mark.nodes(role).mark, CLUSTER)
+    assert selected == [node.name for node in nodes]
 
 
 @pytest.mark.parametrize(

@@ -62,6 +62,14 @@ def test_the_copy_describes_the_same_cluster_behind_a_port_on_loopback(tmp_path,
     }
 
 
+def test_the_cilium_command_is_on_the_path_unless_the_inventory_names_its_directory():
+    cluster = load_example("dual-stack")
+    cluster = replace(cluster, parts=cluster.parts | {Part.CILIUM_CLI})
+    world = build.build_world(SEED, build_layout(cluster), Phase.G)
+
+    assert world.hosts[cluster.admin_host].files.exists("/usr/local/bin/cilium")
+
+
 def test_openssh_reaches_every_name_through_the_front_door(tmp_path):
     lab = Lab(LabSettings(tmp_path / "a b%", cluster=load_example("hardened")))
     config = lab.write_inventory_only().with_name("ssh_config")

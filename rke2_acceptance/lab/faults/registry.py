@@ -80,7 +80,7 @@ class Fault:
                 raise FaultError(f"`{self.name}` needs `{key}`: {self.parameter_usage}")
             elif key in ("node", "host") and parameter.default in _RUNBOOK_MACHINES:
                 arguments = arguments | {key: self._find_counterpart(world, parameter.default)}
-        node = world.hosts.get(arguments.get("node", ""))
+        node = world.hosts.get(str(arguments.get("node", "")))
         if node and (missing := find_missing_role(node.machine, self.name)):
             raise FaultError(f"`{self.name}` does not apply: {node.name} runs no {missing}")
         self.function(world, **arguments)

@@ -162,7 +162,7 @@ def _expand_nodes_marker(marker: pytest.Mark, cluster: Cluster) -> list[str]:
     """Return the host names for the roles and names in a `nodes` marker."""
     machines = (*cluster.nodes, cluster.bastion, cluster.gateway)
     roles = group_nodes_by_role(cluster)
-    roles |= {"server": roles["control-plane"], "agent": roles["worker"]}
+    roles = {"server": roles["control-plane"], "agent": roles["worker"]} | roles
     hosts_by_name = roles | {machine.name: [machine.name] for machine in machines if machine}
     wanted = [expand_host_name(str(name), hosts_by_name) for name in marker.args]
     wrong = [name for name in wanted if name not in hosts_by_name]

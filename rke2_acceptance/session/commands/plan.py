@@ -25,7 +25,7 @@ from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
 from rke2_acceptance.transport.adaptation import adapt_request
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     import pytest
 
@@ -57,7 +57,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     yield ""
     yield from _LEGEND
     yield from format_left_out_lines(graph, config.stash.get(LEFT_OUT_GATES, ()))
-    left_out_checks: dict[str, str] = config.stash.get(LEFT_OUT_CHECKS, {})
+    left_out_checks: Mapping[str, str] = config.stash.get(LEFT_OUT_CHECKS, {})
     for text in format_left_out(list_left_out(left_out_checks, ())):
         yield f"left out: {text}"
     if config.option.adopt:

@@ -21,11 +21,12 @@ from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.requests import ConnectionRejected, NoResponse
+from rke2_acceptance.transport.errors import AuthenticationError, TransportError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.transport.remote_client import RemoteClient
 
@@ -88,11 +89,11 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
     server = query_login_server(seed, client)
     nodes = build_nodes(server, seed.nodes[0].login, read_aliases(seed.ssh_config))
     cluster, configured_cni = _apply_server_settings(seed, server, nodes[0])
-    cluster = _use_nodes(cluster, nodes, client)
+    cluster = _use_nodes(cluster, _apply_given_user(nodes, client), client)
 
     facts, others = {cluster.admin_host: server.facts}, cluster.nodes[1:]
     cluster = _query_nodes(cluster, others, facts, client)
-    if retried := list(_list_second_attempts(cluster, others, facts)):
+    if retried := list(_list_second_attempts(cluster, others, facts, client)):
         by_name = {node.name: node for node in (*cluster.nodes, *retried)}
         cluster = _query_nodes(replace(cluster, nodes=(*by_name.values(),)), retried, facts, client)
     usable = {node.name for node in cluster.nodes if not node.unreachable_reason}
@@ -138,7 +139,7 @@ def _query_nodes(
 
 
 def _list_second_attempts(
-    cluster: Cluster, nodes: Iterable[Node], facts: dict[str, HostFacts]
+    cluster: Cluster, nodes: Iterable[Node], facts: dict[str, HostFacts], client: RemoteClient
 ) -> Iterator[Node]:
     """Yield the nodes with an alias of their own for which another login may work, with that."""
     server_login = cluster.node(cluster.admin_host).login
@@ -151,7 +152,34 @@ def _list_second_attempts(
             yield replace(node, login=replace(server_login, address=str(node.address)))
         elif not host and node.login.via:
             # The server may not be allowed to reach the node, so its ProxyCommand runs after all.
-            yield replace(node, login=replace(node.login, via=None))
+            # A node that has refused the login is not asked again.
+            failure = client.bastion.get_host(node.name).connector.failure
+            if not isinstance(failure, AuthenticationError):
+                yield replace(node, login=replace(node.login, via=None))
+
+
+def _apply_given_user(nodes: Sequence[Node], client: RemoteClient) -> Sequence[Node]:
+    """Return the nodes with the user of `--ssh USER@HOST` in the logins of their own aliases.
+
+    An alias keeps its user if the SSH configuration gives it another one than it gives HOST.
+    """
+    user, _, host = str(nodes[0].login.alias).removeprefix("ssh://").rpartition("@")
+    if not user:
+        return nodes
+
+    def find_configured_user(alias: str) -> str | None:
+        try:
+            return client.bastion.ssh_config.resolve(alias, use_proxy=False)[-1].user
+        except TransportError:
+            return None
+
+    def apply_user(node: Node) -> Node:
+        alias = None if node.login.address else node.login.alias
+        if alias and find_configured_user(alias) == find_configured_user(host):
+            return replace(node, login=replace(node.login, user=user))
+        return node
+
+    return [nodes[0], *map(apply_user, nodes[1:])]
 
 
 def _use_nodes(cluster: Cluster, nodes: Iterable[Node], client: RemoteClient) -> Cluster:
@@ -210,7 +238,8 @@ def _detect_parts(
 
     If a detection fails, `discovery_errors` keeps the checks of all parts from being left out.
     """
-    errors = []
+    errors, joined = [], cluster.network.endpoint
+    endpoint_error = _bypass_endpoint_if_down(cluster, client)
     try:
         installed = parts.detect_installed(cluster, client)
     except InconclusiveError as error:
@@ -224,12 +253,37 @@ def _detect_parts(
             found.add(Part.KEEPALIVED)
     except InconclusiveError as error:
         errors.append(_describe_failure("which address keepalived holds", error))
-    endpoint = cluster.network.endpoint or (Endpoint(str(vip)) if vip else None)
+    endpoint = (None if endpoint_error else joined) or (Endpoint(str(vip)) if vip else None)
     return replace(
         cluster,
         network=replace(cluster.network, cni=cni, vip=vip, endpoint=endpoint),
         parts=frozenset(found),
         discovery_errors=tuple(errors),
+        # A VIP stays the endpoint while it is down, and its own checks report that.
+        endpoint_error=None if endpoint == joined else endpoint_error,
+    )
+
+
+def _bypass_endpoint_if_down(cluster: Cluster, client: RemoteClient) -> Finding | None:
+    """Point the client at the servers if they answer and the endpoint does not, and return why.
+
+    Nodes need their `server` only to join. It may forward only port 9345, may be out of the
+    servers' own reach, or may be a first server that no longer exists.
+    """
+    endpoint, request = cluster.network.endpoint, parts.list_requests(cluster)[0]
+    result = client.send([request])[request] if endpoint else None
+    if not isinstance(result, ConnectionRejected | NoResponse):
+        return None
+    client.extend(replace(cluster, network=replace(cluster.network, endpoint=None)))
+    if isinstance(client.send([request])[request], ConnectionRejected | NoResponse):
+        return None
+    return Finding(
+        f"the nodes have joined through {endpoint}, but the API does not answer there",
+        details=[Finding(result.reason).observed, "the servers' own addresses were used instead"],
+        hint=Fix(
+            "repair it; if it is not meant to serve the API, use the inventory that `init` writes, "
+            "which leaves it out"
+        ),
     )
 
 

@@ -79,7 +79,10 @@ def write_inventory(cluster: Cluster, problems: Mapping[str, Finding], path: Pat
         for node in cluster.nodes
         if node.name in problems and not node.unreachable_reason
     }
-    text = render_inventory(cluster, header=_HEADER, node_comments=comments)
+    header = list(_HEADER)
+    if cluster.endpoint_error:
+        header.append(f"An endpoint was left out: {Finding(cluster.endpoint_error).observed}.")
+    text = render_inventory(cluster, header=header, node_comments=comments)
     parse_inventory(text, path)
     file = path.open("x", encoding="utf-8")
     try:

@@ -7,7 +7,9 @@ from ipaddress import IPv4Address
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.health.detection.nodes import parse_host
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KEEPALIVED_CONF
+from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_success
 
@@ -30,7 +32,7 @@ def find_vip(
     """Return keepalived's address for the API, or None if no server uses keepalived for that.
 
     Raises:
-        InconclusiveError: keepalived is in use, but its configuration cannot be read.
+        InconclusiveError: keepalived is in use, but its addresses cannot be read.
     """
     servers = [
         node.name
@@ -40,7 +42,8 @@ def find_vip(
     if not servers:
         return None
     request = build_config_request(cluster, servers[0])
-    configured = parse_virtual_addresses(require_success(client.send([request])[request]).text)
+    text = require_success(client.send([request])[request]).text
+    configured = parse_virtual_addresses(text)
     # The addresses may be in an included file. The server that holds one still shows it.
     own = {address for node in cluster.nodes for address in node.ip_addresses}
     held = {address for name in servers for address in facts[name].addresses}
@@ -48,6 +51,13 @@ def find_vip(
         is_virtual = name in configured or (not configured and str(name) in held)
         if isinstance(name, IPv4Address) and is_virtual and name not in own:
             return name
+    if not configured and re.search(r"(?m)^\s*include\w*\s", text):
+        observed = (
+            f"{KEEPALIVED_CONF} on {servers[0]} includes other files, and no server holds an "
+            "address from tls-san"
+        )
+        hint = Fix("if keepalived is healthy, write an inventory that has its `network.vip`")
+        raise InconclusiveError(Finding(observed, hint=hint))
     # The certificate may name only a DNS name, which then leads to the only virtual address.
     endpoint = cluster.network.endpoint
     has_name = endpoint is not None and isinstance(parse_host(endpoint.host), str)

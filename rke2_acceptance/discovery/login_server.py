@@ -29,10 +29,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Request
     from rke2_acceptance.transport.remote_client import RemoteClient
 
-# The files also hold the cluster's token, so only these lines leave the server.
+# The files also hold the cluster's token, so only these settings leave the server. Rancher writes
+# its file as JSON, which may have the token on the same line.
 _SETTINGS_COMMAND: Final = (
-    "sudo -n grep -rshE '^(data-dir|write-kubeconfig|server|disable-apiserver):'"
+    "sudo -n grep -rsoE"
+    """ '(^|")(data-dir|write-kubeconfig|server|disable-apiserver)"?: *"?[^ ",}]+'"""
     f" {RKE2_CONFIG}/config.yaml {RKE2_CONFIG}/config.yaml.d"
+)
+_SETTING_PATTERN: Final = re.compile(
+    rf'(?m)^{RKE2_CONFIG}/(config\.yaml(?:\.d/[^/\n]*\.ya?ml)?):"?([a-z-]+)"?: *(\S+)'
 )
 
 
@@ -146,9 +151,9 @@ def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[ReportedNode]
 
 
 def _parse_settings(text: str) -> dict[str, list[str]]:
-    """Return the values in lines of the form `key: value`, without quotes and comments."""
+    """Return the values that grep found in the files that RKE2 reads, in RKE2's order."""
     settings: dict[str, list[str]] = {}
-    for key, value in re.findall(r"(?m)^([a-z-]+):[ \t]*(\S+)", text):
+    for _, key, value in sorted(_SETTING_PATTERN.findall(text), key=lambda match: match[0]):
         settings.setdefault(key, []).append(value.strip("\"'"))
     return settings
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,11 +21,13 @@ from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.state import CLIENT, CLUSTER, COMMAND_FAILED, RUN
+from rke2_acceptance.transport.errors import TransportError
 
 if TYPE_CHECKING:
     from collections.abc import Generator
 
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.transport.remote_client import RemoteClient
 
 
 def discover(config: pytest.Config) -> Cluster:
@@ -43,6 +46,8 @@ def discover(config: pytest.Config) -> Cluster:
     live = LiveLine()
     client = config.stash[CLIENT] = create_client(seed, live)
     config.add_cleanup(client.close)
+    if option.lab:
+        _require_lab_node(option.ssh, client)
     try:
         discovery = discover_cluster(seed, client)
     except InconclusiveError as error:
@@ -57,6 +62,16 @@ def discover(config: pytest.Config) -> Cluster:
     client.extend(cluster)
     client.pop_evidence()
     return cluster
+
+
+def _require_lab_node(host: str, client: RemoteClient) -> None:
+    """Refuse the lab's front door, because with another port it is a service of this machine."""
+    # Discovery reports an alias that cannot be resolved, and connects to nothing.
+    with suppress(TransportError):
+        if len(client.bastion.ssh_config.resolve(host)) == 1:
+            raise pytest.UsageError(
+                f"--ssh={host} is the way into the lab: name one of its servers"
+            )
 
 
 def _build_undiscovered_cluster(

@@ -2,6 +2,7 @@
 
 import json
 import random
+import subprocess
 from ipaddress import ip_address, ip_network
 
 import msgspec
@@ -10,13 +11,14 @@ import pytest
 from rke2_acceptance.discovery.aliases import Aliases, read_aliases
 from rke2_acceptance.discovery.hosts import HostFacts, parse_host_facts
 from rke2_acceptance.discovery.keepalived import parse_virtual_addresses
-from rke2_acceptance.discovery.login_server import LoginServer
+from rke2_acceptance.discovery.login_server import _SETTINGS_COMMAND, LoginServer, _parse_settings
 from rke2_acceptance.discovery.nodes import apply_host_facts, build_nodes
 from rke2_acceptance.health.detection import network
 from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host
 from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.results import ParseError
 
 FACTS = """\
@@ -146,6 +148,39 @@ def test_the_settings_of_a_server_are_read_in_every_spelling():
 def test_invalid_settings_are_unknown(flag):
     with pytest.raises(InconclusiveError, match="are unknown"):
         network.read_server_settings(first_server(flag, "$(id)"))
+
+
+def test_a_flag_that_is_passed_to_a_component_is_not_a_setting_of_rke2():
+    node = report("a1", "192.0.2.2", "--etcd-arg", "--data-dir=/etcd", "--selinux", "true")
+    assert node.read_settings() == {"etcd-arg": ["true"], "selinux": ["true"]}
+
+
+def test_a_windows_node_is_rejected_with_that_reason():
+    node = report("a1", "192.0.2.2")
+    status = {"nodeInfo": {"machineID": "WIN-A1", "operatingSystem": "windows"}}
+    node = msgspec.convert(msgspec.to_builtins(node) | {"status": status}, ReportedNode)
+    assert "it runs Windows" in build(node)[1].unreachable_reason
+
+
+def test_the_configuration_files_are_read_as_rke2_reads_them_and_without_the_token(tmp_path):
+    (tmp_path / "config.yaml.d").mkdir()
+    files = {
+        "config.yaml": "token: SECRET\ndata-dir: '/first' # SECRET\n# data-dir: /comment\n",
+        "config.yaml.d/90-last.yml": "data-dir: /last\n",
+        "config.yaml.d/90-last.yml.bak": "data-dir: /backup\n",
+        "config.yaml.d/50-rancher.yaml": json.dumps(
+            {"data-dir": "/rancher", "token": "SECRET", "disable-apiserver": True}
+        ),
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    command = _SETTINGS_COMMAND.removeprefix("sudo -n ").replace(RKE2_CONFIG, str(tmp_path))
+    output = subprocess.check_output(["/bin/sh", "-c", command], text=True)
+    assert "SECRET" not in output
+    assert _parse_settings(output.replace(str(tmp_path), RKE2_CONFIG)) == {
+        "data-dir": ["/first", "/rancher", "/last"],
+        "disable-apiserver": ["true"],
+    }
 
 
 def test_aliases_are_found_in_included_files_by_name_address_or_pattern(tmp_path):

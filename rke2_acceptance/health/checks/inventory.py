@@ -50,8 +50,8 @@ def check_inventory(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_discovery(cluster: Cluster) -> Iterator[Finding]:
     """Yield what discovery could not find out, and what has gone since an earlier run."""
-    reasons = (node.unreachable_reason for node in cluster.nodes if node.unreachable_reason)
-    for reason in dict.fromkeys([*cluster.discovery_errors, *reasons]):
+    reasons = (cluster.endpoint_error, *(node.unreachable_reason for node in cluster.nodes))
+    for reason in dict.fromkeys([*cluster.discovery_errors, *filter(None, reasons)]):
         yield from convert_message("H37.unknown", "cluster", reason, cluster, level=Level.UNKNOWN)
     for entry in cluster.vanished:
         kind, _, name = entry.partition(" ")

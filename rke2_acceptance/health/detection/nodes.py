@@ -41,6 +41,7 @@ class _Address(Struct, frozen=True):
 
 class _NodeInfo(Struct, frozen=True):
     machine_id: str = msgspec.field(name="machineID", default="")
+    system: str = msgspec.field(name="operatingSystem", default="")
 
 
 class _Status(Struct, frozen=True):
@@ -92,6 +93,8 @@ class ReportedNode(Object, frozen=True):
 
     def read_machine_id(self) -> str:
         """Return the content of the node's /etc/machine-id."""
+        if self.status.node_info.system == "windows":
+            raise ParseError("it runs Windows, and only Linux hosts can be checked")
         machine_id = self.status.node_info.machine_id
         if not re.fullmatch(r"[0-9a-f]{32}", machine_id):
             raise ParseError(f"it reports {excerpt(machine_id)} as its machine ID")
@@ -108,8 +111,9 @@ class ReportedNode(Object, frozen=True):
         except (msgspec.DecodeError, RecursionError, UnicodeError):
             raise ParseError(f"its annotation {_ARGUMENTS} or node-env is malformed") from None
         settings: dict[str, list[str]] = {}
-        for word, following in zip(words, [*words[1:], "--"], strict=False):
-            if word.startswith("-"):
+        for previous, word, following in zip(["", *words], words, [*words[1:], "--"], strict=False):
+            # In `--etcd-arg --data-dir=/x`, the second flag is etcd's and not RKE2's.
+            if word.startswith("-") and not re.fullmatch(r"--[a-z-]+-arg", previous):
                 name, has_value, value = word.lstrip("-").partition("=")
                 if not has_value:
                     value = "true" if following.startswith("--") else following

@@ -139,7 +139,8 @@ def _find_kube_vip_address(containers: Iterable[_Container]) -> IPv4Address | No
     """Return the API's address in kube-vip's settings. A kube-vip for Services has none."""
     for container in containers:
         settings = {variable.name: variable.value for variable in container.env}
-        if container.program.startswith("kube-vip") and settings.get("cp_enable") == "true":
+        serves_api = settings.get("cp_enable", "").lower() in {"true", "t", "1"}
+        if container.program.startswith("kube-vip") and serves_api:
             addresses = settings.get("address") or settings.get("vip_address", "")
             for address in map(parse_host, addresses.split(",")):
                 if isinstance(address, IPv4Address):

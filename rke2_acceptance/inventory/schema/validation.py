@@ -89,7 +89,6 @@ def _validate_machines(root: Section) -> Errors:
     machines = list_machines(root)
     yield from _require_unique("name", _locate_all(machines, "name"))
     yield from _require_unique("VM id", _locate_all(machines, "vm_id"))
-    yield from _require_unique("machine ID", _locate_all(root.list_sections("nodes"), "machine_id"))
     for machine in machines:
         if "address" not in machine and "alias" not in machine:
             has_alias = "alias" in machine.definition.keys

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def run_init_command(config: pytest.Config) -> bool:
-    """Write the inventory, and return whether it describes every node of the cluster."""
+    """Write the inventory, and return whether it describes the whole cluster."""
     cluster, client = config.stash[CLUSTER], config.stash[CLIENT]
     path = Path(config.option.write_inventory).expanduser()
     if cluster.discovery_errors:
@@ -31,7 +31,7 @@ def run_init_command(config: pytest.Config) -> bool:
         _print_line(config, f"{path} was not written.")
         return False
     cluster, problems = inventory_file.verify_nodes(cluster, client)
-    print_problems(config, problems.values())
+    print_problems(config, filter(None, (cluster.endpoint_error, *problems.values())))
     try:
         inventory_file.write_inventory(cluster, problems, path)
     except (InventoryError, OSError) as error:
@@ -44,7 +44,7 @@ def run_init_command(config: pytest.Config) -> bool:
         _print_line(config, f"{count} could not be verified; see the comments in the file.")
     target = f"{'--lab --lab-' if cluster.rehearsal else '--'}inventory={shlex.quote(str(path))}"
     _print_line(config, f"Read it, and then run: {COMMAND_NAME} health {target}")
-    return not problems
+    return not (problems or cluster.endpoint_error)
 
 
 def _describe(cluster: Cluster) -> str:

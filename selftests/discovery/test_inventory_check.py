@@ -43,6 +43,16 @@ def test_each_difference_is_a_finding(lab):
     }
 
 
+def test_a_join_address_that_the_inventory_does_not_name_is_a_warning(lab):
+    arguments = ["server", "--tls-san", "new.example.com", "--server", "https://new.example.com"]
+    annotations = {"rke2.io/node-args": json.dumps(arguments)}
+    changes = [
+        merge("Node", {"metadata": {"annotations": annotations}}, name=f"rke-cp0{number}")
+        for number in (1, 2, 3)
+    ]
+    assert lab.run("inventory", *changes).levels["H37.endpoint network.endpoint"] == "WARN"
+
+
 def test_a_list_that_cannot_be_read_is_unknown(lab):
     result = lab.run("inventory", fault("api-answers", request="/daemonsets", status=500))
     assert result.verdict == "UNKNOWN"

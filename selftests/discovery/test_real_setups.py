@@ -15,13 +15,13 @@ CLONES = f"""\
 name: clones
 parts: []
 ssh: {{user: ubuntu}}
-network: {{endpoint: "k8s.example.com:7443"}}
+network: {{endpoint: k8s.example.com}}
 nodes:
   - {{name: s1, role: server, address: 192.0.2.11, machine_id: {"a" * 32}}}
   - {{name: a1, role: agent, address: 192.0.2.21, machine_id: {"a" * 32}}}
   - {{name: a2, role: agent, address: 192.0.2.22, ssh: {{user: rocky}}}}
 """
-"""Two machines with one machine ID, behind a load balancer that does not forward port 6443."""
+"""A cluster behind a load balancer, in which two machines have the same machine ID."""
 KEEPALIVED = """\
 name: pair
 parts: [keepalived]
@@ -53,6 +53,7 @@ def get_statuses(result):
 
 def test_an_endpoint_without_the_api_is_reported_and_the_rest_is_checked(serve, tmp_path):
     lab, path = serve(CLONES), tmp_path / "cluster.yaml"
+    lab.plant({"api-certificate-names": {"node": "s1", "names": ["192.0.2.11"]}})
     result = lab.health("s1", "--check=inventory,pods")
     assert get_statuses(result) == {"inventory": "UNKNOWN", "pods": "PASS"}
     assert "joined through k8s.example.com:6443" in str(result["findings"])
@@ -60,13 +61,6 @@ def test_an_endpoint_without_the_api_is_reported_and_the_rest_is_checked(serve, 
     assert lab.ssh("s1", f"--write-inventory={path}").status == 1
     assert load_inventory(path).network.endpoint is None
     assert "# An endpoint was left out" in path.read_text()
-
-
-def test_clones_are_remembered_for_a_run_without_the_api(serve):
-    lab = serve(CLONES)
-    lab.health("s1", "--check=clocks")
-    lab.plant({"api-refused": "s1"}, {"server-stopped": "s1"})
-    assert get_statuses(lab.health("s1", "--check=clocks")) == {"clocks": "PASS"}
 
 
 def test_the_given_user_applies_to_the_aliases_that_have_no_user_of_their_own(serve, tmp_path):
@@ -81,11 +75,10 @@ def test_the_given_user_applies_to_the_aliases_that_have_no_user_of_their_own(se
 def test_a_vip_that_nobody_holds_is_not_taken_for_a_cluster_without_keepalived(serve):
     lab = serve(KEEPALIVED)
     lab.plant("vip-nowhere")
-    result = lab.health("s1", "--check=inventory,vip")
-    assert get_statuses(result)["vip"] == "FAIL"
+    assert get_statuses(lab.health("s1", "--check=keepalived")) == {"keepalived": "FAIL"}
 
     lab.plant({"keepalived-included": "s1"})
-    assert get_statuses(lab.health("s1", "--check=vip")) != {"vip": "PASS"}
+    assert get_statuses(lab.health("s1", "--check=keepalived")) == {"keepalived": "UNKNOWN"}
 
 
 def test_the_lab_refuses_its_front_door_as_a_server(tmp_path):

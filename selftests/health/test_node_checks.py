@@ -75,7 +75,7 @@ def unit_file(state):
     return change
 
 
-def chain(*days):
+def chain(*days, file="request-header-ca"):
     key, name, now = (
         Ed25519PrivateKey.generate(),
         x509.Name.from_rfc4514_string("CN=ca"),
@@ -87,7 +87,7 @@ def chain(*days):
         .public_bytes(Encoding.PEM)
         for count in days
     )
-    return write(f"{DATA}/server/tls/request-header-ca.crt", b"".join(pems).decode())
+    return write(f"{DATA}/server/tls/{file}.crt", b"".join(pems).decode())
 
 
 def use_secretbox(world):
@@ -105,6 +105,12 @@ NEW_TOKEN = [token("new", f"rke-cp0{number}") for number in "123"]
 EXPIRED = "notAfter=Jan  1 00:00:00 2020 GMT\n"
 CASES = {
     "renewable certificate": ("H1.expiry", "WARN", fault("certificates-end", days=100)),
+    "certificate on an old release": (
+        "H1.expiry",
+        "FAIL",
+        reply(SERVER, "certificate check", stderr="flag provided but not defined: -output", rc=1),
+        chain(3000, 10, file="serving-kube-apiserver"),
+    ),
     "expired supervisor": ("H2.expiry", "FAIL", reply(SERVER, "s_client", EXPIRED)),
     "root of a chain": ("H3.expiry", "FAIL", chain(3000, 100)),
     "long-lived chain": ("H3", None, chain(3000, 400)),

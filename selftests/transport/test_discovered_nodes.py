@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+from base64 import b64encode
 from dataclasses import replace
 from ipaddress import IPv4Address
 
@@ -95,6 +96,37 @@ def test_no_login_is_tried_after_three_refusals(site, client):
     assert sum("no login was tried" in result.reason for result in results) == 3
 
 
+def test_one_accepted_login_does_not_lift_the_limit(site, client):
+    discover(client, SECOND)
+    assert run_everywhere(client)[0].rc == 0
+    site.cp02.accepted, site.cp02.offers = [], []
+    trust(site, site.cp02, "10.72.1.*")
+    client.bastion._dialer._read_known_hosts.cache_clear()
+    discover(client, *add_addresses(site, 6))
+    run_everywhere(client)
+    assert len(site.cp02.offers) == 3
+
+
+@pytest.mark.parametrize("form", ["list", "krl", "other-krl", "missing"])
+def test_revoked_host_keys_are_refused(site, client, form):
+    revoked, listed = site.folder / "revoked", site.folder / "revoked.pub"
+    host = client.bastion.get_host("first").connector
+    blob = (host.parent if form == "other-krl" else host).host_key
+    kind = blob[4 : 4 + int.from_bytes(blob[:4])].decode()
+    listed.write_text(f"# A comment\n{kind} {b64encode(blob).decode()}\n")
+    if form == "list":
+        listed.rename(revoked)
+    elif form != "missing":
+        subprocess.run(["ssh-keygen", "-qk", "-f", revoked, listed], check=True)
+    config = client.cluster.ssh_config
+    config.write_text(f"{config.read_text()}Host first\n RevokedHostKeys {revoked}\n")
+    result = site.run_command(connect(site, client.cluster), "exit 0", "first")
+    if form == "other-krl":
+        assert result.rc == 0
+    else:
+        assert_no_response(result, "cannot be read" if form == "missing" else "a revoked host key")
+
+
 def test_all_unknown_host_keys_are_listed_as_a_script_that_adds_them(site, client):
     addresses = add_addresses(site, 5)
     discover(client, *addresses)
@@ -151,6 +183,18 @@ def test_a_command_runs_only_if_the_host_has_the_ca_of_the_cluster(kube, site, c
         assert result.request.command == f"touch {marker}"
         site.run_command(client, "true", "node0")
         assert site.cp02.commands[2:] == ["true"]
+
+
+def test_a_node_whose_sudo_needs_a_password_is_not_called_another_machine(kube, site, client):
+    class RefusingShell(NodeShell):
+        def __getitem__(self, command):
+            refusal = "! echo 'sudo: a password is required' >&2 "
+            return super().__getitem__(re.sub(r"sudo -n grep [^|]*", refusal, command))
+
+    site.cp02.answers = RefusingShell(None)
+    discover(client, SECOND, machine_id=MACHINE_ID)
+    result = assert_no_response(site.run_command(client, "id", "node0"), "sudo requires a password")
+    assert result.reason.code != FindingCode.OTHER_MACHINE
 
 
 def test_an_inventory_may_give_every_node_a_machine_id(kube, site):

@@ -22,7 +22,12 @@ from rke2_acceptance.queries.commands import RKE2, TLS
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import parse_stdout, require_executed, require_success
+from rke2_acceptance.queries.results import (
+    ParseError,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
 from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
@@ -35,6 +40,7 @@ if TYPE_CHECKING:
 _CA_FILES: Final = tuple(
     f"{name}-ca.crt" for name in ("server", "client", "request-header", "etcd/server", "etcd/peer")
 )
+_UNKNOWN_OPTION: Final = re.compile("flag provided but not defined|No help topic for")
 
 
 class _Certificate(JsonModel, frozen=True, rename="pascal"):
@@ -52,10 +58,18 @@ class Certificates(Observer):
 
     @query
     def node_certificates(self, node: Node) -> Query[Iterator[_Certificate]]:
-        """Return the certificates that `rke2 certificate check` can read."""
+        """Return the certificates that `rke2 certificate check` can read.
+
+        Older releases lack that command or its JSON output, so the essential files are read there.
+        """
         command = f"sudo -n {RKE2} certificate check --output json"
-        output = require_success((yield self.command_on(node.name, command)))
-        report = parse_stdout(output, as_json(_Report))
+        output = require_executed((yield self.command_on(node.name, command)))
+        if output.rc and _UNKNOWN_OPTION.search(output.text + output.stderr_text):
+            paths = " ".join(_list_required_files(node).values())
+            loop = f'for crt in {paths}; do echo "file $crt"; sudo -n cat $crt; done'
+            files = require_success((yield self.command_on(node.name, loop)))
+            return iter(parse_stdout(files, _parse_certificate_files))
+        report = parse_stdout(require_success(output), as_json(_Report))
         return (convert_json(row, _Certificate) for row in report.certificates or ())
 
     @query
@@ -115,21 +129,35 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
         name = f"{names[0]}, like {len(names) - 1} more," if names[1:] else names[0]
         yield from _check_renewable(ctx, "H1.expiry", node, name, first)
     # RKE2 exits 0 whatever it finds, and leaves out the files that it cannot read.
-    if missing := sorted(_list_required_files(node) - expiries.keys()):
+    if missing := sorted(_list_required_files(node).keys() - expiries.keys()):
         message = f"`rke2 certificate check` does not list {', '.join(missing)}"
         yield Finding("H1.unknown", node.name, message, Level.UNKNOWN)
 
 
-def _list_required_files(node: Node) -> set[str]:
-    """Return the certificates that the node cannot work without, given its roles."""
+def _list_required_files(node: Node) -> dict[str, str]:
+    """Return the path of each certificate that the node cannot work without, by file name."""
+    agent = f"{Rke2Paths().data_dir}/agent"
     required = {
-        "client-kubelet.crt": node.role is Role.WORKER,
-        "serving-kubelet.crt": node.role is Role.WORKER,
-        "client-admin.crt": node.runs_api_server,
-        "serving-kube-apiserver.crt": node.runs_api_server,
-        "peer-server-client.crt": node.runs_etcd,
+        f"{agent}/client-kubelet.crt": node.role is Role.WORKER,
+        f"{agent}/serving-kubelet.crt": node.role is Role.WORKER,
+        f"{TLS}/client-admin.crt": node.runs_api_server,
+        f"{TLS}/serving-kube-apiserver.crt": node.runs_api_server,
+        f"{TLS}/etcd/peer-server-client.crt": node.runs_etcd,
     }
-    return {name for name, is_required in required.items() if is_required}
+    return {path.rpartition("/")[2]: path for path in filter(required.get, required)}
+
+
+def _parse_certificate_files(text: str) -> list[_Certificate]:
+    """Return the certificate that expires first in each of the files that a loop has printed."""
+    _, *parts = re.split(r"file \S+/(\S+\.crt)\n", text)
+    try:
+        certificates = dict(zip(parts[::2], map(_find_first_to_expire, parts[1::2]), strict=True))
+    except ValueError:
+        raise ParseError("a certificate is missing, or is not in the PEM format") from None
+    return [
+        _Certificate(name, "", f"{certificate.not_valid_after_utc:%Y-%m-%dT%H:%M:%SZ}")
+        for name, certificate in certificates.items()
+    ]
 
 
 def check_supervisor_certificate(ctx: HealthContext, node: Node) -> Iterator[Finding]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
 from rke2_acceptance.health.api_findings import needs_api
 from rke2_acceptance.health.detection import parts
-from rke2_acceptance.health.detection.network import read_server_settings
+from rke2_acceptance.health.detection.network import find_shared_endpoint, read_server_settings
 from rke2_acceptance.health.detection.nodes import ReportedNode
 from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.health.queries.objects import get_objects, request_lists
@@ -102,7 +102,7 @@ def _compare_node(ctx: HealthContext, node: Node, reported: ReportedNode) -> Ite
 
 @needs_api
 def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield each of the ranges, the domain, the profile, the CNI and the parts that differs."""
+    """Yield each range, domain, profile, endpoint, CNI and part that differs."""
     cluster, network = ctx.cluster, ctx.cluster.network
     servers = [node for node in get_objects(ctx, ReportedNode) if node.runs_api_server]
     configured = None
@@ -119,6 +119,14 @@ def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
             message = f"{server.name} runs with{'' if settings.cis_profile else 'out'} profile: cis"
             expected = f"expected it to run with{'' if cluster.cis_profile else 'out'} it"
             yield _build_finding(ctx, "profile", server.name, message, expected=expected)
+    joined = find_shared_endpoint(list(get_objects(ctx, ReportedNode)))
+    known = (network.endpoint and network.endpoint.host, network.vip, *network.tls_san)
+    if joined and str(joined) not in {str(host).lower() for host in known}:
+        message = f"the nodes join through {joined}, which the inventory does not name"
+        expected = "expected it as network.endpoint or in network.tls_san"
+        yield _build_finding(
+            ctx, "endpoint", "network.endpoint", message, expected=expected, level=Level.WARN
+        )
     installed = parts.detect_installed(cluster, ctx.client)
     cni = installed.get_cni(configured)
     # A CNI that is missing altogether is a fault that the checks of the workloads report.

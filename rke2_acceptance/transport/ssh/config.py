@@ -293,6 +293,7 @@ def _build_peer(alias: str, options: Options, tokens: Mapping[str, str]) -> Peer
         tuple(_expand_path(file.replace("%", "%%"), tokens) for file in files),
         _get_option(options, "hostkeyalias") or None,
         alias=alias,
+        revoked_keys=next(iter(get_paths("revokedhostkeys")), None),
     )
 
 

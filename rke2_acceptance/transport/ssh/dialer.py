@@ -119,8 +119,8 @@ def _open_tunnel(parent: HostConnector, peer: Peer, deadline: Deadline) -> Chann
 class _LoginLimit:
     """Stops logging in to discovered nodes after three refusals, which could lock the account.
 
-    Only as many logins run at once as may still be refused. That limit is lifted while logins have
-    succeeded and none was refused, because a large cluster would otherwise take minutes.
+    Only as many logins run at once as may still be refused. That limit is lifted while as many
+    have succeeded and none was refused, because a large cluster would otherwise take minutes.
     """
 
     def __init__(self) -> None:
@@ -132,7 +132,7 @@ class _LoginLimit:
         return (
             self._running + self._refused < MAX_REFUSED_LOGINS
             or self._refused >= MAX_REFUSED_LOGINS
-            or (self._accepted > 0 and not self._refused)
+            or (self._accepted >= MAX_REFUSED_LOGINS and not self._refused)
         )
 
     @contextmanager

@@ -10,11 +10,14 @@ from __future__ import annotations
 import re
 import threading
 from concurrent.futures import Future
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NoReturn
 
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Diagnose
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import require_executed
 from rke2_acceptance.transport.adaptation import adapt_command
 from rke2_acceptance.transport.deadline import Deadline
 from rke2_acceptance.transport.errors import TransportError
@@ -108,7 +111,14 @@ class IdentityGuard:
         if result.rc == 0:
             self._identified = connection
         elif result.rc == _EXIT_STATUS and _REFUSAL in result.stderr_lines:
-            messages = " ".join(line for line in result.stderr_lines if line != _REFUSAL)
+            # sudo warns about a host name that does not resolve, and then works all the same.
+            noise = (_REFUSAL, "sudo: unable to resolve host")
+            messages = " ".join(line for line in result.stderr_lines if not line.startswith(noise))
+            try:
+                require_executed(replace(result, stderr=messages.encode()))
+            except InconclusiveError as error:
+                self.refusal = TransportError(Finding(str(error)))
+                raise self.refusal.copy() from None
             problem = "it trusts the CA of another cluster"
             if messages:
                 problem = f"its CA cannot be read: {to_printable_line(messages)}"

@@ -10,6 +10,7 @@ import hashlib
 import hmac
 import os
 import shlex
+import subprocess
 import time
 from base64 import b64decode, b64encode
 from contextlib import suppress
@@ -39,6 +40,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.peer import Peer
 
 _MAX_FILE_BYTES = 16 * small_file.MIB
+_KEYGEN_TIMEOUT_SECONDS = 10
 
 
 class KnownHostsEntry(NamedTuple):
@@ -165,11 +167,13 @@ def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> 
     """Raise `AuthenticationError` unless known_hosts lists or certifies the peer's key."""
     name, blob = peer.known_hosts_name, key.asbytes()
     offered = f"it offers {key.get_name()} {format_fingerprint(blob)}"
+    where = ""
     if revoked := known_hosts.find_revocation(name, blob):
-        observed, where = (
-            f"{peer.name} presented a revoked host key",
-            f"see {shlex.quote(revoked.file)}, line {revoked.line}",
-        )
+        where = f"see {shlex.quote(revoked.file)}, line {revoked.line}"
+    elif peer.revoked_keys and _is_listed_as_revoked(peer.revoked_keys, key):
+        where = f"see {shlex.quote(str(peer.revoked_keys))}"
+    if where:
+        observed = f"{peer.name} presented a revoked host key"
         raise AuthenticationError(
             observed, offered, where, hint=Diagnose("find out why it still uses that key")
         )
@@ -210,6 +214,46 @@ def verify_host_key(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> 
             f"{compare}\nonly if {peer.name} was rebuilt and it matches:\n{remove}\nthen {add}"
         ),
     )
+
+
+def _is_listed_as_revoked(path: Path, key: paramiko.PKey) -> bool:
+    """Return whether the file of `RevokedHostKeys` revokes the key, its certificate or its CA.
+
+    Raises:
+        AuthenticationError: The file cannot be used. In that case `ssh` refuses every host too.
+    """
+    certificate = key.public_blob
+    kind = certificate.key_type if certificate else key.get_name()
+    blob = certificate.key_blob if certificate else key.asbytes()
+    try:
+        data = small_file.read_small_file(path, _MAX_FILE_BYTES).data
+        if data.startswith(b"SSHKRL\n"):
+            done = subprocess.run(
+                ["ssh-keygen", "-Q", "-f", str(path), "/dev/stdin"],
+                input=f"{kind} {b64encode(blob).decode()}\n".encode(),
+                capture_output=True,
+                timeout=_KEYGEN_TIMEOUT_SECONDS,
+                check=False,
+            )
+            if b"REVOKED" in done.stdout:
+                return True
+            done.check_returncode()
+            return False
+        lines = [line.split() for line in data.splitlines()]
+        keys = [b64decode(line[1], validate=True) for line in lines if line and line[0][:1] != b"#"]
+    except (
+        small_file.UnreadableFileError,
+        OSError,
+        subprocess.SubprocessError,
+        ValueError,
+        IndexError,
+    ):
+        raise AuthenticationError(
+            f"{path} cannot be read as a list of revoked host keys",
+            hint=Fix("correct that file, or RevokedHostKeys in your SSH configuration"),
+        ) from None
+    # A certificate contains the key of its CA.
+    return any(revoked == key.asbytes() or revoked in blob for revoked in keys)
 
 
 def _has_trusted_certificate(known_hosts: KnownHosts, peer: Peer, key: paramiko.PKey) -> bool:

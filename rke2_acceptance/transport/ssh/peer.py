@@ -56,6 +56,7 @@ class Peer:
         alias: The SSH alias from which these settings come, if any.
         section: The section of the inventory that has its key and known_hosts, if one has.
         is_vm: Whether it is known to be a virtual machine with a console.
+        revoked_keys: The file that `RevokedHostKeys` names, if any.
     """
 
     name: str
@@ -69,6 +70,7 @@ class Peer:
     alias: str | None = None
     section: str = ""
     is_vm: bool = False
+    revoked_keys: Path | None = None
 
     def __str__(self) -> str:
         return f"{self.name} ({self.address} port {self.port})"

@@ -7,6 +7,7 @@ import queue
 import threading
 from collections import deque
 from dataclasses import replace
+from importlib import import_module
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
@@ -257,6 +258,9 @@ class RemoteClient:
             for _ in requests[:_MAX_THREADS]:
                 # An executor is avoided because its threads would block the interpreter's exit.
                 threading.Thread(target=work, name="send-request", daemon=True).start()
+            if not all(isinstance(request, HostCommand | TcpProbe) for request in requests):
+                # The API's credential needs this module, and this thread is idle during the login.
+                import_module("cryptography.x509")
             outcomes = [wait_for_queue_item(results) for _ in requests]
         except BaseException:
             waiting.clear()

@@ -21,7 +21,7 @@ import rke2_acceptance.transport.ssh.connection  # noqa: F401 - silences paramik
         (paramiko.Transport, "_parse_disconnect _parse_request_success _parse_request_failure"),
         (paramiko.Channel, "_set_transport _set_window _unlink"),
         (paramiko.Channel, "_handle_request _handle_close _request_failed"),
-        (AuthHandler, "_parse_service_accept"),
+        (AuthHandler, "_parse_service_accept auth_publickey"),
         (AgentSSH, "_connect _send_message"),
         (BufferedPipe, "set_event"),
         (Packetizer, "start_handshake set_keepalive"),

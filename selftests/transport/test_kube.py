@@ -57,7 +57,7 @@ def test_a_write_carries_its_document(kube):
 
 def test_connections_are_pooled_and_concurrency_is_limited(kube):
     async def slow(received):
-        await asyncio.sleep(0.02)
+        await asyncio.sleep(0.1)
         await received.respond(b"{}")
 
     api = kube.serve(slow)

@@ -11,7 +11,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from rke2_acceptance.queries.findings import Fix
@@ -19,6 +18,7 @@ from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube.kubeconfig_parser import (
     UnsupportedKubeconfigError,
     extract_credentials,
+    parse_certificate,
 )
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ class AdminCertificate:
             server, authority, certificate, key = extract_credentials(content)
         except UnsupportedKubeconfigError as error:
             raise TransportError(f"{where} {error.problem}", hint=Fix(error.fix)) from None
-        parsed = x509.load_pem_x509_certificate(certificate.encode())
+        parsed = parse_certificate(certificate)
         validity = parsed.not_valid_before_utc, parsed.not_valid_after_utc
         return cls(where, renewal_hint, server, authority, certificate, key, *validity)
 
@@ -107,7 +107,7 @@ class AdminCertificate:
 
 def _compute_fingerprint(pem: str) -> str:
     """Return the SHA-256 fingerprint of a PEM certificate in hexadecimal."""
-    return x509.load_pem_x509_certificate(pem.encode()).fingerprint(hashes.SHA256()).hex()
+    return parse_certificate(pem).fingerprint(hashes.SHA256()).hex()
 
 
 @contextmanager

@@ -6,10 +6,14 @@ No message quotes the file, because any part of it may be a secret.
 from __future__ import annotations
 
 import base64
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import yaml
-from cryptography import x509
+
+from rke2_acceptance.inventory.fast_yaml import load_yaml
+
+if TYPE_CHECKING:
+    from cryptography import x509
 
 _EMBED_HINT: Final = "embed it: kubectl config view --raw --minify --flatten"
 _USE_CERTIFICATE_HINT: Final = (
@@ -67,10 +71,18 @@ def extract_credentials(content: bytes) -> KubeconfigCredentials:
     return KubeconfigCredentials(str(cluster["server"]), authority, certificate, key)
 
 
+def parse_certificate(pem: str) -> x509.Certificate:
+    """Return the first certificate in the PEM text, or raise `ValueError`."""
+    # This import is slow, so the client does it while it waits for the first SSH login.
+    from cryptography import x509  # noqa: PLC0415
+
+    return x509.load_pem_x509_certificate(pem.encode())
+
+
 def _load_yaml(content: bytes) -> dict[str, Any]:
     """Parse a kubeconfig as a YAML mapping, without quoting its content in errors."""
     try:
-        config = yaml.safe_load(content)
+        config = load_yaml(content)
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         mark = getattr(error, "problem_mark", None)
         line = f" at line {mark.line + 1}" if mark else ""
@@ -111,7 +123,7 @@ def _read_certificate(fields: dict[str, Any], name: str) -> str:
     """Return the PEM certificate in the field `<name>-data`, or raise if it is invalid."""
     pem = _read_embedded_data(fields, name)
     try:
-        x509.load_pem_x509_certificate(pem.encode())
+        parse_certificate(pem)
     except ValueError:
         raise _build_malformed_error(f"its {name}-data is not a PEM certificate") from None
     return pem

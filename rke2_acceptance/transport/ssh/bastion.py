@@ -20,9 +20,11 @@ from rke2_acceptance.transport.text import do_nothing
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from concurrent.futures import Future
 
     from rke2_acceptance.inventory.access import Login
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import CommandResult
     from rke2_acceptance.transport.ssh.channel import Channel
     from rke2_acceptance.transport.ssh.connection import SshConnection
     from rke2_acceptance.transport.ssh.connector import HostConnector
@@ -47,6 +49,7 @@ class BastionTransport:
         interruptions: The number of times that running commands were interrupted.
         show_progress: Called with a description of each wait. Replace it to display them.
         get_cluster_ca: Returns the cluster's CA as PEM, to identify nodes. The client sets it.
+        machine_ids: The machine ID that each connection has shown, so that it is read only once.
         tunnel_origin: The host that opens tunnels, which is the admin host unless that is down.
         ssh_config: Resolves aliases.
     """
@@ -62,6 +65,7 @@ class BastionTransport:
         self.interruptions = 0
         self.show_progress: Callable[[str], object] = do_nothing
         self.get_cluster_ca: Callable[[], str] = _raise_no_cluster_ca
+        self.machine_ids: dict[SshConnection, Future[CommandResult]] = {}
         self._credentials = SshCredentials(prompt_passphrase, register_secret, limits.connect)
         self._dialer = Dialer(self._credentials, limits.connect)
         self._route_table = RouteTable(cluster, self._dialer, self._report_progress)

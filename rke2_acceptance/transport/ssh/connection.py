@@ -13,6 +13,7 @@ import time
 from typing import TYPE_CHECKING, Any, ClassVar
 
 import paramiko
+from paramiko.auth_handler import AuthHandler
 from paramiko.common import (
     MSG_CHANNEL_CLOSE,
     MSG_CHANNEL_FAILURE,
@@ -56,6 +57,13 @@ _SESSION_RETRY_DELAY_SECONDS = 0.02
 # paramiko logs unescaped remote text, with tracebacks. The messages of TransportError already
 # contain what an operator needs, escaped.
 logging.getLogger("paramiko").setLevel(logging.CRITICAL + 1)
+
+
+class _PipelinedAuthHandler(AuthHandler):
+    """An authentication handler for a client that offers its first key without being asked."""
+
+    def _parse_service_accept(self, message: Message) -> None:
+        """Do nothing, because the key has already been offered."""
 
 
 class SshConnection(KeepaliveTransport):
@@ -136,17 +144,27 @@ class SshConnection(KeepaliveTransport):
         """Offer one key, and set `response_event` when the server accepts or rejects it.
 
         paramiko would request the authentication service again for each key, which costs a round
-        trip and makes some servers disconnect.
+        trip and makes some servers disconnect. The first key directly follows the request for that
+        service, which saves another round trip (RFC 4253, section 10). Only an RSA key waits,
+        because the server first has to say which signature algorithms it accepts.
         """
         handler = self.auth_handler
         if handler is None:
-            self.auth_publickey(self.peer.user, key, event=response_event)
-            return
+            if "rsa" in key.get_name() or not self.is_active():
+                self.auth_publickey(self.peer.user, key, event=response_event)
+                return
+            handler = self.auth_handler = _PipelinedAuthHandler(self)
+            handler.auth_publickey(self.peer.user, key, response_event)
         handler.auth_event = response_event
         handler.username = self.peer.user
         handler.private_key = key
         accepted = Message(build_ssh_message(b"", "ssh-userauth").asbytes())
-        handler._parse_service_accept(accepted)  # type: ignore[attr-defined]
+        try:
+            AuthHandler._parse_service_accept(handler, accepted)  # type: ignore[attr-defined]
+        except SEND_ERRORS as error:
+            # This keeps the reason if an agent refuses to sign.
+            self.saved_exception = self.saved_exception or error
+            raise
 
     def open_session(self, deadline: Deadline) -> Channel:  # type: ignore[override]
         """Open a channel for one command, retrying briefly if the server refuses.

@@ -46,11 +46,18 @@ class IdentityGuard:
         refusal: Why the host is not the node, once that is known.
     """
 
-    def __init__(self, cluster: Cluster, node: Node, get_cluster_ca: Callable[[], str]) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        node: Node,
+        get_cluster_ca: Callable[[], str],
+        readings: dict[SshConnection, Future[CommandResult]],
+    ) -> None:
+        """Guard the node. `readings` has the machine ID of each connection that has shown one."""
         self.refusal: TransportError | None = None
         self._cluster, self._node, self._get_cluster_ca = cluster, node, get_cluster_ca
         self._lock = threading.Lock()
-        self._readings: dict[SshConnection, Future[CommandResult]] = {}
+        self._readings = readings
         self._identified: SshConnection | None = None
 
     def is_identified(self, connection: SshConnection) -> bool:
@@ -62,8 +69,7 @@ class IdentityGuard:
         with self._lock:
             reading = self._readings.get(connection)
             if reading is None or (reading.done() and reading.exception()):
-                reading = Future()
-                self._readings = {connection: reading}
+                reading = self._readings[connection] = Future()
                 threading.Thread(target=self._read, args=(connection, reading), daemon=True).start()
             return reading
 

@@ -25,6 +25,7 @@ from rke2_acceptance.transport.text import do_nothing
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from concurrent.futures import Future
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import CommandResult
@@ -44,6 +45,7 @@ class RunnerOwner(Protocol):
     cluster: Cluster
     interruptions: int
     get_cluster_ca: Callable[[], str]
+    machine_ids: dict[SshConnection, Future[CommandResult]]
 
     def acquire_command_slot(
         self, sessions: threading.Semaphore, deadline: Deadline, interruptions: int
@@ -67,7 +69,9 @@ class HostRunner:
         self._guard: IdentityGuard | None = None
         for node in transport.cluster.nodes:
             if node.name == name and node.machine_id:
-                self._guard = IdentityGuard(transport.cluster, node, transport.get_cluster_ca)
+                self._guard = IdentityGuard(
+                    transport.cluster, node, transport.get_cluster_ca, transport.machine_ids
+                )
         self._sessions = threading.Semaphore(_MAX_SESSIONS)
 
     @property

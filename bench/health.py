@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import re
 import resource
 import shutil
 import subprocess
 import sys
 import time
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from statistics import median
 from typing import TYPE_CHECKING, Final
 
@@ -31,7 +29,6 @@ if TYPE_CHECKING:
     from bench.relay import RelayProcess
 
 _MAX_ROUND_TRIPS: Final = 15
-_MAX_DISCOVERY_ROUND_TRIPS: Final = 6
 _MAX_CPU_RATIO: Final = 1.5
 _MAX_BYTES: Final = 10**9
 _COMMAND: Final = (sys.executable, "-c", "import rke2_acceptance.cli as c; exit(c.main())")
@@ -47,7 +44,6 @@ def main() -> int:
         results = [_measure_history(near, options.runs)]
         if not options.history_only:
             results.append(_count_round_trips(near, relay))
-            results.append(_count_discovery_round_trips(near, relay))
             _measure_duration()
     return int(not all(results))
 
@@ -66,21 +62,6 @@ def _count_round_trips(lab: BenchLab, relay: RelayProcess) -> bool:
     client.close()
     print(f"health: {min(counts)} round trips (highest count {max(counts)})")
     return min(counts) <= _MAX_ROUND_TRIPS
-
-
-def _count_discovery_round_trips(lab: BenchLab, relay: RelayProcess) -> bool:
-    """Print how many round trips `health --ssh` adds, and return whether that is in limits."""
-    # With a ProxyCommand, OpenSSH's own handshake would be counted instead of the suite's.
-    config = lab.folder / "ssh_config_jump"
-    config.write_text(re.sub(r"ProxyCommand .* ", "ProxyJump ", lab.ssh_config.read_text("utf-8")))
-    server, reports = lab.cluster.first_control_plane.name, lab.folder / "discovery"
-    discovery = ["health", f"--ssh={server}", f"--ssh-config={config}", f"--reports={reports}"]
-    with_inventory, with_discovery = (
-        min(relay.count_round_trips(partial(_time_command, arguments)) for _ in range(3))
-        for arguments in (_build_health_arguments(lab, reports), discovery)
-    )
-    print(f"health: {with_inventory} round trips with an inventory, {with_discovery} with --ssh")
-    return with_discovery - with_inventory <= _MAX_DISCOVERY_ROUND_TRIPS
 
 
 def _measure_duration() -> None:

@@ -4,8 +4,9 @@ It measures all contestants in the same way, from outside their processes.
 
 Round trips are counted, not derived from times. While it counts, the relay holds back everything
 that the server sends until both sides have been silent for a moment, and then delivers it all at
-once. Each delivery is one round trip. A busy machine can split one delivery into two, but it cannot
-merge two, so the lowest of several counts is the best estimate.
+once. Each delivery is one round trip. On Linux, the relay also waits until every process of the
+benchmark is asleep, so that a slow or busy machine does not split one delivery into two. Nothing
+can merge two deliveries, so the lowest of several counts is the best estimate.
 """
 
 from __future__ import annotations
@@ -13,11 +14,15 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import os
 import socket
 import subprocess
 import sys
 from dataclasses import dataclass, field
+from functools import partial
 from typing import IO, TYPE_CHECKING
+
+from bench.activity import is_any_process_busy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,12 +38,14 @@ class Relay:
 
     Attributes:
         silence: While round trips are counted, the seconds of silence that end one; otherwise 0.
+        is_busy: Returns whether either side is still computing, and so may have more to send.
     """
 
     target: int
     connections: int = 0
     round_trips: int = 0
     silence: float = 0.0
+    is_busy: Callable[[], bool] = bool
     _buffered_replies: list[tuple[asyncio.StreamWriter, bytes]] = field(default_factory=list)
     _timer: asyncio.TimerHandle | None = None
 
@@ -88,7 +95,19 @@ class Relay:
             self._timer.cancel()
         if self._buffered_replies:
             loop = asyncio.get_running_loop()
-            self._timer = loop.call_later(self.silence, self._deliver_replies)
+            self._timer = loop.call_later(self.silence, self._deliver_when_idle)
+
+    def _deliver_when_idle(self, *, was_idle: bool = False) -> None:
+        """Deliver the replies once both sides have been idle twice in a row.
+
+        One look is not enough, because work can pass to a thread that has already been examined.
+        """
+        is_idle = not self.is_busy()
+        if is_idle and was_idle:
+            self._deliver_replies()
+        elif self._buffered_replies:
+            again = partial(self._deliver_when_idle, was_idle=is_idle)
+            self._timer = asyncio.get_running_loop().call_later(self.silence / 10, again)
 
     def _deliver_replies(self) -> None:
         """Write all buffered replies, and count them as one round trip."""
@@ -108,7 +127,7 @@ def _write(sink: asyncio.StreamWriter, piece: bytes) -> None:
 
 async def _run(target: int) -> None:
     """Answer each line of standard input, `connections` or `round-trips SILENCE`, with a count."""
-    relay = Relay(target)
+    relay = Relay(target, is_busy=partial(is_any_process_busy, os.getppid()))
     server = await relay.serve()
     print(server.sockets[0].getsockname()[1], flush=True)
     loop = asyncio.get_running_loop()

@@ -48,4 +48,4 @@ def load_yaml(content: bytes, max_depth: int = 16) -> Any:
     node = compose_ordinary_yaml(content.decode(), max_depth) if content.isascii() else None
     if node is None:
         return yaml.safe_load(content)
-    return yaml.constructor.SafeConstructor().construct_document(node)  # type: ignore[no-untyped-call]
+    return yaml.constructor.SafeConstructor().construct_document(node)

@@ -95,12 +95,22 @@ def use_secretbox(world):
         host.encryption = replace(host.encryption, kind="XSalsa20-POLY1305", key="secretboxkey")
 
 
-def node_args(*args):
+def node_args(*args, node=SERVER):
     annotations = {"rke2.io/node-args": json.dumps(["server", *args])}
-    return merge("Node", {"metadata": {"annotations": annotations}}, name=SERVER)
+    return merge("Node", {"metadata": {"annotations": annotations}}, name=node)
 
 
+# A node's files count only if its Node does not say what RKE2 was started with.
+NO_NODE_ARGS = merge(
+    "Node",
+    {"metadata": {"annotations": {"rke2.io/node-args": None}}},
+    labels={"node-role.kubernetes.io/etcd": "true"},
+)
+DAILY = configure('etcd-snapshot-schedule-cron: "0 3 * * *"')
 SECRETBOX = [configure("secrets-encryption-provider: secretbox\n", f"rke-cp0{n}") for n in "123"]
+STARTED_WITH_SECRETBOX = [
+    node_args("--secrets-encryption-provider", "secretbox", node=f"rke-cp0{n}") for n in "123"
+]
 NEW_TOKEN = [token("new", f"rke-cp0{number}") for number in "123"]
 EXPIRED = "notAfter=Jan  1 00:00:00 2020 GMT\n"
 CASES = {
@@ -116,7 +126,8 @@ CASES = {
     "long-lived chain": ("H3", None, chain(3000, 400)),
     "damaged CA file": ("H3.unknown", "UNKNOWN", write(f"{DATA}/server/tls/client-ca.crt", "x")),
     "late snapshot": ("H5.overdue", "FAIL", aged(14)),
-    "daily schedule": ("H5", None, aged(20), configure('etcd-snapshot-schedule-cron: "0 3 * * *"')),
+    "daily schedule": ("H5", None, aged(20), DAILY, NO_NODE_ARGS),
+    "daily schedule before the restart": ("H5.overdue", "FAIL", aged(20), DAILY),
     "hourly schedule": (
         "H5.overdue",
         "FAIL",
@@ -128,8 +139,21 @@ CASES = {
         "FAIL",
         aged(20),
         configure("# etcd-snapshot-schedule-cron: '@daily'"),
+        NO_NODE_ARGS,
     ),
-    "no schedule": ("H5.disabled", "WARN", aged(99), configure("etcd-disable-snapshots: true")),
+    "no schedule": (
+        "H5.disabled",
+        "WARN",
+        aged(99),
+        configure("etcd-disable-snapshots: true"),
+        NO_NODE_ARGS,
+    ),
+    "started without a schedule": (
+        "H5.disabled",
+        "WARN",
+        aged(99),
+        node_args("--etcd-disable-snapshots", "true"),
+    ),
     "empty snapshot": ("H5.failed", "FAIL", snapshot({"status": {"size": "0"}})),
     "older file gone": ("H5.older", "WARN", extra_snapshot(30)),
     "newest file gone": ("H5.missing", "FAIL", extra_snapshot(0)),
@@ -174,8 +198,9 @@ CASES = {
     ),
     "nopreempt": ("H24.configuration", "FAIL", fault("keepalived-nopreempt", node=SERVER)),
     "no encryption": ("H29.encryption", "FAIL", fault("encryption", enabled=False)),
-    "configured secretbox": ("H29", None, use_secretbox, *SECRETBOX),
-    "secretbox not active": ("H29.encryption", "FAIL", *SECRETBOX),
+    "configured secretbox": ("H29", None, use_secretbox, *SECRETBOX, NO_NODE_ARGS),
+    "started with secretbox": ("H29", None, use_secretbox, *STARTED_WITH_SECRETBOX),
+    "secretbox not active": ("H29.encryption", "FAIL", *SECRETBOX, NO_NODE_ARGS),
     "few PIDs left": ("H40.pids", "FAIL", write("/proc/sys/kernel/pid_max", "640\n")),
 }
 

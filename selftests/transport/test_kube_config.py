@@ -149,6 +149,7 @@ def test_an_intermediate_ca_is_trusted_without_its_root(kube, same_ca):
 
 def test_without_a_kubeconfig_path_the_credential_is_rke2_yaml(kube, monkeypatch):
     monkeypatch.delitem(kube.site.base.operations, bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY)
+    kube.serve(responding_with())
     assert kube.get().status == 200
     assert kube.read_count == 0
 

@@ -308,9 +308,9 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "asks": "compat.adapters.gates:queries_of",
     },
     "inventory.cluster:Cluster": {"accepted": "waivers"},
-    "inventory.cluster:Tofu": {"on_controller": "on_workstation"},
     "inventory.document:YamlTable": {"spot": "location"},
     "inventory.document:YamlValue": {"spot": "location"},
+    "inventory.site:Tofu": {"on_controller": "on_workstation"},
     "queries.findings:Finding": {
         "look": "hint",
         "right": "expected",

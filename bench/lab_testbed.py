@@ -13,7 +13,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from bench.relay import RelayProcess
 from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.commands import KUBECTL
@@ -24,6 +23,7 @@ from rke2_acceptance.session.order.prerequisites import get_gate_nodes
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from bench.relay import RelayProcess
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Request
@@ -147,6 +147,9 @@ def start_bench_lab(
     Raises:
         BenchLabError: The lab did not start.
     """
+    # The relay needs asyncio, which the measured processes should not have to import.
+    from bench.relay import RelayProcess  # noqa: PLC0415
+
     with ExitStack() as stack:
         directory = Path(stack.enter_context(TemporaryDirectory(prefix="rke2-bench-")))
         options = [f"--reports={directory}", f"--rtt={round_trip * 1000:.0f}ms", f"--nodes={nodes}"]

@@ -6,12 +6,6 @@ These names stay compatible from release to release. Every other module is inter
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.drills.availability.allowance import AllowedGap
-from rke2_acceptance.drills.context import DrillContext
-from rke2_acceptance.drills.placeholders import make_placeholder_node
-from rke2_acceptance.drills.run_drill import Drill, DrillMessages, run_drill
-from rke2_acceptance.drills.step import Step, StepMode
-from rke2_acceptance.drills.undo import NoUndo, Undo
 from rke2_acceptance.gates import Gate, GateScope, Phase
 from rke2_acceptance.inventory.cluster import Cluster, Node
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
@@ -40,12 +34,28 @@ from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 from rke2_acceptance.session.marks import check, gate
 
 if TYPE_CHECKING:
+    from rke2_acceptance.drills.availability.allowance import AllowedGap
     from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
+    from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.drills.placeholders import make_placeholder_node
+    from rke2_acceptance.drills.run_drill import Drill, DrillMessages, run_drill
+    from rke2_acceptance.drills.step import Step, StepMode
+    from rke2_acceptance.drills.undo import NoUndo, Undo
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.sandbox.sandbox import Sandbox
 else:
-    # Most tests need these only as annotations, and importing them would slow down collection.
+    # Most tests need these only as annotations or not at all, and importing them takes time.
     _LAZY_MODULES = {
+        "AllowedGap": "rke2_acceptance.drills.availability.allowance",
+        "DrillContext": "rke2_acceptance.drills.context",
+        "make_placeholder_node": "rke2_acceptance.drills.placeholders",
+        "Drill": "rke2_acceptance.drills.run_drill",
+        "DrillMessages": "rke2_acceptance.drills.run_drill",
+        "run_drill": "rke2_acceptance.drills.run_drill",
+        "Step": "rke2_acceptance.drills.step",
+        "StepMode": "rke2_acceptance.drills.step",
+        "NoUndo": "rke2_acceptance.drills.undo",
+        "Undo": "rke2_acceptance.drills.undo",
         "AvailabilityMonitor": "rke2_acceptance.drills.availability.monitor",
         "HealthContext": "rke2_acceptance.health.context",
         "Sandbox": "rke2_acceptance.sandbox.sandbox",

@@ -141,7 +141,7 @@ class ObjectStore:
     def get(self, kind: str, namespace: str, name: str) -> KubeObject | None:
         """Return a copy of the object, or None if it does not exist."""
         item = self.peek(kind, namespace, name)
-        return self._copy_for_reader(item) if item is not None else None
+        return self.copy_for_reader(item) if item is not None else None
 
     def peek(self, kind: str, namespace: str, name: str) -> KubeObject | None:
         """Return the stored object itself, or None. The caller must not modify it."""
@@ -156,7 +156,7 @@ class ObjectStore:
     def list_all(self) -> list[KubeObject]:
         """Return a copy of every object."""
         return [
-            self._copy_for_reader(item)
+            self.copy_for_reader(item)
             for items in self._objects.values()
             for item in items.values()
         ]
@@ -189,13 +189,13 @@ class ObjectStore:
     ) -> list[KubeObject]:
         """Return copies of the matching objects, sorted by namespace and then by name."""
         return [
-            self._copy_for_reader(item)
+            self.copy_for_reader(item)
             for item in self.iterate(kind, namespace)
             if (node_name is None or item.get("spec", {}).get("nodeName") == node_name)
             and has_labels(item, labels or {})
         ]
 
-    def _copy_for_reader(self, item: KubeObject) -> KubeObject:
+    def copy_for_reader(self, item: KubeObject) -> KubeObject:
         """Return a copy of the object with its kind's read hook applied."""
         copy: KubeObject = copy_json(item)
         read_hook = self.read_hooks.get(item["kind"])

@@ -62,8 +62,8 @@ def list_matching_objects(
         ]
     }
     items = [
-        item
-        for item in store.select(kind, namespace or None)
+        store.copy_for_reader(item)
+        for item in store.iterate(kind, namespace or None)
         if matches_label_selector(selector, item)
     ]
     for term in _parse_selector_terms(field_selector):

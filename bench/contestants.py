@@ -83,7 +83,11 @@ class SuiteContestant:
         self._send(self._testbed.quorum_requests)
 
     def state(self) -> None:
-        """List the nodes, pods, node Leases and CiliumNodes through the API, concurrently."""
+        """List the nodes, pods, node Leases and CiliumNodes through the API, concurrently.
+
+        As in a run, the login starts before the gates' requests are collected.
+        """
+        self._client.start_login()
         self._send(
             [
                 request

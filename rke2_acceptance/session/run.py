@@ -69,6 +69,7 @@ class Run(RunState):
         if first:
             unfinished_drills.recover_unfinished_drills(self)
             objects.remove_leftover_secrets(self)
+            self.client.start_login()
         requests: dict[Request, None] = dict.fromkeys(build_identity_requests(self.cluster))
         for gate, node, _ in self.selected:
             if gate.phase is phase:

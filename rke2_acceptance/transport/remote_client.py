@@ -27,7 +27,7 @@ from rke2_acceptance.queries.requests import (
 from rke2_acceptance.transport import workstation
 from rke2_acceptance.transport.adaptation import adapt_request
 from rke2_acceptance.transport.bundles import bundle_commands, can_bundle, split_bundle_result
-from rke2_acceptance.transport.deadline import Stopwatch
+from rke2_acceptance.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
     TransportError,
@@ -98,6 +98,20 @@ class RemoteClient:
                 self.record_evidence(credential_result)
             self.record_evidence(result)
         return results
+
+    def start_login(self) -> None:
+        """Begin logging in to the admin host, so that the login overlaps with building a batch.
+
+        A failure is not raised here, because the first request reports it.
+        """
+        self.bastion.load_credentials()
+
+        def log_in() -> None:
+            with contextlib.suppress(TransportError):
+                host = self.bastion.get_host(self.cluster.admin_host)
+                host.get_connection(Deadline(self.cluster.limits.connect))
+
+        threading.Thread(target=log_in, name="start-login", daemon=True).start()
 
     def prefetch(self, requests: Sequence[Request]) -> None:
         """Fill the cache, bundling the short commands for each host into one."""

@@ -62,6 +62,7 @@ class ReadOnlyContext:
         checks: The health checks that run before and after the drill.
         show_line: Prints a permanent line on the console without logging it.
         list_hosts_behind: Returns the hosts whose SSH connection passes through the named node.
+        list_ssh_addresses: Returns the addresses to which the suite connects, including jump hosts.
         interrupt_message: Describes what Ctrl-C would do at this moment.
     """
 
@@ -82,6 +83,7 @@ class ReadOnlyContext:
     list_hosts_behind: Callable[[str], Iterable[str]] = field(
         default=lambda _name: (), kw_only=True
     )
+    list_ssh_addresses: Callable[[], Iterable[str]] = field(default=tuple, kw_only=True)
     interrupt_message: str = "stop safely and undo"
     _step_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
     _recovery_deadline: float | None = None

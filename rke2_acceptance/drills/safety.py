@@ -6,6 +6,8 @@ The built-in drills choose a safe target. This is the last guard for them and fo
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.drills.locks import DrillRefusedError
@@ -16,6 +18,7 @@ from rke2_acceptance.inventory.drills.targets import (
     find_reason_not_to_stop,
 )
 from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.host.machine import BOOT_ID_PATH, Machines
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -36,13 +39,24 @@ def refuse_if(reason: str | None, hint: str = "") -> None:
 
 
 def require_safe_to_reboot(context: DrillContext, node: Node) -> None:
-    """Refuse the drill if the inventory or the SSH configuration leads through the node."""
+    """Refuse the drill if the suite runs on the node, or if its connections lead through it."""
     refuse_if(find_reason_not_to_reboot(node, context.cluster))
     if behind := ", ".join(context.list_hosts_behind(node.name)):
         refuse_if(
             f"the SSH configuration reaches {behind} through {node.name}",
             Fix(f"set `via: {node.name}` in the inventory, so that another node is chosen"),
         )
+    machines = Machines(context.cluster, context.client)
+    # Unlike a machine ID, a boot ID differs between clones and is the same inside a container.
+    if context.or_placeholder(lambda: machines.boot_id(node) == _read_own_boot_id(), False):
+        refuse_if(f"the suite itself runs on {node.name}", Fix("run it on another machine"))
+
+
+def _read_own_boot_id() -> str | None:
+    """Return the boot ID of the machine on which the suite runs, or None if it is not Linux."""
+    with suppress(OSError):
+        return Path(BOOT_ID_PATH).read_text("ascii").strip()
+    return None
 
 
 def require_safe_steps(context: DrillContext, steps: Iterable[Step]) -> None:

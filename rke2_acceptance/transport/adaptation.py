@@ -27,7 +27,10 @@ _FILES_IN_PREFIX: Final = (
     "lib/systemd/system/rke2-agent.env",
 )
 _END_OF_NAME: Final = r"(?![\w-]|\.\w)"
-_SUDO: Final = re.compile(r"(?<![\w/.-])sudo (?:-n )?(?:-u (?P<user>\S+) )?(?![ -])")
+# Without `-n`, the word is a command only where one can start. Elsewhere it may be a group's name.
+_SUDO: Final = re.compile(
+    r"(?:(?<![\w/.-])sudo -n |(?:^|(?<=[`(;&|])|(?<=[:;&|{] ))sudo )(?:-u (?P<user>\S+) )?(?![ -])"
+)
 # These subcommands do not find the data directory in config.yaml or in the unit's environment.
 _NEEDS_DATA_DIR: Final = re.compile(
     r"\brke2 (?:certificate|secrets-encrypt|etcd-snapshot) [a-z][a-z-]*+(?![^;|&\n]*--data-dir)"

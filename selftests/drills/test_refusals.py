@@ -2,20 +2,29 @@
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from rke2_acceptance.components.control_plane import health
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
+from rke2_acceptance.components.nodes.api import Api, Readyz
 from rke2_acceptance.components.vip.failover import VipFailover
+from rke2_acceptance.components.workers import reboot_drill
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
+from rke2_acceptance.drills import safety
 from rke2_acceptance.drills.dry_run import DryRunContext, DryRunMonitor
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.drills.step import Step, StepMode
+from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.cluster import Taint
+from rke2_acceptance.inventory.drills.targets import list_rebootable_agents
 from rke2_acceptance.inventory.loader import parse_inventory
+from rke2_acceptance.queries.host.machine import Machines
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 
 SERVER, AGENT = "role: server", "role: agent"
@@ -98,6 +107,11 @@ def assert_refused(drill_class, context, reason):
             "nowhere to go",
         ),
         (WorkerReboot, make_cluster(SERVER), "no agent to reboot"),
+        (
+            WorkerReboot,
+            make_cluster(SERVER, AGENT, settings="network: {endpoint: 192.0.2.2}"),
+            "n2 is the only API endpoint",
+        ),
         (WorkerReboot, make_cluster(SERVER, AGENT, entry_node="n2"), "n2 is the suite's way in"),
         (
             WorkerReboot,
@@ -114,6 +128,78 @@ def test_a_reboot_is_refused_if_only_the_ssh_configuration_leads_through_the_nod
     context = make_context(make_cluster(SERVER, AGENT))
     context.list_hosts_behind = lambda name: ["n1"] if name == "n2" else []
     assert_refused(WorkerReboot, context, "reaches n1 through n2")
+
+
+def make_live_context(cluster):
+    """Return a context that evaluates its queries, for a test that supplies their results."""
+    context = make_context(cluster)
+    context.or_placeholder = lambda read, _placeholder: read()
+    return context
+
+
+def test_the_node_on_which_the_suite_runs_is_not_rebooted(monkeypatch, tmp_path):
+    (tmp_path / "boot_id").write_text("boot of n2\n")
+    monkeypatch.setattr(safety, "BOOT_ID_PATH", tmp_path / "boot_id")
+    monkeypatch.setattr(Machines, "boot_id", lambda _self, node: f"boot of {node.name}")
+    context = make_live_context(make_cluster(SERVER, AGENT, AGENT))
+    safety.require_safe_to_reboot(context, context.cluster.node("n3"))
+    with pytest.raises(DrillRefusedError, match="the suite itself runs on n2"):
+        safety.require_safe_to_reboot(context, context.cluster.node("n2"))
+
+
+def test_an_agent_that_only_borrows_the_settings_of_an_alias_may_be_rebooted():
+    cluster = make_cluster(SERVER, AGENT)
+    agent = replace(cluster.node("n2"), login=Login(alias="n1", address="192.0.2.2", via="n1"))
+    assert list_rebootable_agents(replace(cluster, nodes=(cluster.node("n1"), agent))) == [agent]
+
+
+def test_the_vip_is_not_moved_if_an_alias_leads_to_it():
+    context = make_context(make_cluster(*[SERVER] * 3, settings=KEEPALIVED, parts="keepalived"))
+    context.list_ssh_addresses = lambda: ["192.0.2.100"]
+    assert_refused(VipFailover, context, "way in is the VIP")
+
+
+@pytest.mark.parametrize(("address", "target"), [("192.0.2.1", "n2"), ("192.0.2.100", "n3")])
+def test_the_holder_of_a_kube_vip_is_stopped_unless_the_suite_logs_in_there(address, target):
+    context = make_live_context(make_cluster(*[SERVER] * 3, settings=KEEPALIVED, parts="kube-vip"))
+    context.list_ssh_addresses, context.evaluate = lambda: [address], lambda _check: ()
+    drill = ControlPlaneOutage(context)
+    drill.vip = Mock(status=lambda: SimpleNamespace(holders=("n2",)))
+    assert drill.prepare().name == target
+
+
+def test_no_drill_starts_while_an_api_server_without_etcd_is_down(monkeypatch):
+    ready, down = Readyz("api", 200, "ok"), Readyz("127.0.0.1", None, refusal="refused")
+    monkeypatch.setattr(health, "Etcd", Mock())
+    monkeypatch.setattr(health, "check_etcd_voter_on_every_server", lambda *_: ())
+    monkeypatch.setattr(Api, "readyz_through_vip", lambda _self: ready)
+    monkeypatch.setattr(Api, "local_readyz", lambda _, node: down if node.name == "n3" else ready)
+    cluster = make_cluster(ETCD_ONLY, API_ONLY, API_ONLY)
+    (finding,) = health.check_control_plane_health(cluster, PlanningClient(cluster))
+    assert finding.observed == "the API server on n3 is not ready"
+
+
+def test_a_node_that_is_ready_at_the_reboot_deadline_has_time_to_stay_ready(monkeypatch):
+    context, now = make_live_context(make_cluster(SERVER, AGENT)), [0.0]
+    monkeypatch.setattr(reboot_drill, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(reboot_drill, "replace", lambda value, **_: value)
+    monkeypatch.setattr(reboot_drill, "check_nodes_ready", lambda *_: ())
+    drill = WorkerReboot(context, lambda *_: None)
+    node = Mock(get_condition=lambda _name: SimpleNamespace(status="True", since=None))
+    drill.nodes = Mock(node_object=lambda _node: node)
+    drill.heartbeats = Mock(for_node=lambda _node: SimpleNamespace(node=node))
+    drill.deadline = SimpleNamespace(remaining=0.0)
+
+    def sample_first_and_last(check, _description, *, within):
+        # The first sample is slower than the last one, because it has to log in again.
+        for now[0] in (2.0, within + 0.1):
+            findings = check()
+        raise StopIteration(findings)
+
+    context.wait_and_report = sample_first_and_last
+    with pytest.raises(StopIteration) as first_wait:
+        drill.check_during_fault()
+    assert first_wait.value.value == ()
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,9 @@ def test_a_data_directory_inside_the_default_one_is_replaced_only_once(wetopi):
         ("sudo -n cat /a", "cat /a"),
         ("a=$({ sudo -n sh -c 'id'; }); sudo -n id", "a=$({ sh -c 'id'; }); id"),
         ("sudo -n -u keepalived /check", "runuser -u keepalived -- /check"),
+        ("on a: sudo ls && x=$(sudo id); `sudo id`", "on a: ls && x=$(id); `id`"),
+        ("sudo -n usermod -aG sudo ada", "usermod -aG sudo ada"),
+        ("sudo -n grep 'sudo failed' /log", "grep 'sudo failed' /log"),
         ("cat /etc/sudo /etc/sudoers; visudo -c", "cat /etc/sudo /etc/sudoers; visudo -c"),
     ],
 )

@@ -300,4 +300,6 @@ def test_a_node_that_is_a_jump_host_is_recognized_by_its_host_key(site, sshd):  
     )
     site.known_hosts.write_text(known_hosts_line("*", sshd.host_key))
     cluster = build_cluster(site, Login(alias="first"), Login(alias="second"), ssh_config=config)
-    assert connect(site, cluster).bastion.list_hosts_behind("rke-cp01") == ["rke-cp02"]
+    transport = connect(site, cluster).bastion
+    assert transport.list_hosts_behind("rke-cp01") == ["rke-cp02"]
+    assert transport.list_ssh_addresses() >= {"localhost", "127.0.0.1"}

@@ -10,8 +10,8 @@ from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import check_all
-from rke2_acceptance.queries.host.units import Units
+from rke2_acceptance.queries.findings import Finding, check_all
+from rke2_acceptance.queries.host.units import Units, format_unit_hint
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -24,11 +24,18 @@ if TYPE_CHECKING:
 def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:
     """Return findings about etcd quorum, the VIP's holder, keepalived and API readiness.
 
-    Every etcd server must have a voting member, and the API must be ready at its endpoint. If the
-    cluster has keepalived, it must run on every API server, and the preferred one alone must hold
-    the VIP.
+    Every etcd server must have a voting member, and the API must be ready at its endpoint and on
+    every server without etcd. If the cluster has keepalived, it must run on every API server, and
+    the preferred one alone must hold the VIP.
     """
-    units = Units(cluster, client)
+    api, units = Api(cluster, client), Units(cluster, client)
+
+    def check_api_server(node: Node) -> Findings:
+        if (readyz := api.local_readyz(node)).ready:
+            return ()
+        observed = f"the API server on {node.name} is not ready"
+        hint = format_unit_hint(node.name, "rke2-server")
+        return (Finding(observed, where=node.name, details=[str(readyz)], hint=hint),)
 
     def check_keepalived(node: Node) -> Findings:
         return check_unit_running(units.keepalived(node), node.name)
@@ -40,5 +47,7 @@ def check_control_plane_health(cluster: Cluster, client: Client) -> Findings:
     return check_all(
         lambda: check_etcd_voter_on_every_server(Etcd(cluster, client).membership(), cluster),
         *(keepalived_checks if cluster.has(Part.KEEPALIVED) else ()),
-        lambda: check_api_ready(Api(cluster, client).readyz_through_vip(), cluster),
+        lambda: check_api_ready(api.readyz_through_vip(), cluster),
+        # The other servers are covered, because etcd is queried through their own API.
+        *(partial(check_api_server, node) for node in cluster.api_servers if not node.runs_etcd),
     )

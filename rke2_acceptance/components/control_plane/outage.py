@@ -34,6 +34,7 @@ from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import RKE2_SERVER_UNIT
 from rke2_acceptance.inventory.cluster import StopMethod
 from rke2_acceptance.inventory.drills.targets import (
+    find_reason_not_to_move_vip,
     find_reason_not_to_stop,
     find_server_stop_refusal,
     list_stoppable_servers,
@@ -147,13 +148,19 @@ class ControlPlaneOutage(Drill):
         )
 
     def _choose_by_vip(self, candidates: Sequence[Node]) -> Node:
-        """Prefer the VIP's holder with kube-vip, and any other server with keepalived."""
-        holders = self.vip.status().holders
-        wants_holder = self.context.cluster.has(Part.KUBE_VIP)
+        """Prefer the VIP's holder with kube-vip, and any other server with keepalived.
+
+        The holder is never stopped if the suite logs in at the VIP.
+        """
+        cluster, holders = self.context.cluster, self.vip.status().holders
+        if way_in := find_reason_not_to_move_vip(cluster, self.context.list_ssh_addresses()):
+            candidates = [node for node in candidates if node.name not in holders]
+            refuse_if(None if candidates else way_in)
+        wants_holder = cluster.has(Part.KUBE_VIP)
         target = min(candidates, key=lambda node: (node.name in holders) != wants_holder)
         if wants_holder and target.name not in holders:
-            reason = (
-                find_reason_not_to_stop(self.context.cluster.node(holders[0]), self.context.cluster)
+            reason = way_in or (
+                find_reason_not_to_stop(cluster.node(holders[0]), cluster)
                 if holders
                 else "no server is known to hold it"
             )

@@ -24,7 +24,7 @@ from rke2_acceptance.queries.requests import (
 from rke2_acceptance.queries.results import ParseError, parse_stdout, require_executed
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
 
 _CURL_NOT_SERVING_REASONS = {
     7: "refused",
@@ -88,6 +88,11 @@ class Api(Observer):
         observed = f"the API endpoint {host} sent no HTTP response to GET /readyz"
         hint = Diagnose(f"find out what answers at {self.cluster.api_endpoint}")
         raise InconclusiveError(Finding(observed, hint=hint))
+
+    @query
+    def local_readyz(self, node: Node) -> Query[Readyz]:
+        """Request `/readyz` from the API server on the node itself."""
+        return read_local_readyz((yield build_local_readyz_command(self.cluster, node.name)))
 
 
 def build_local_readyz_command(cluster: Cluster, host: str) -> HostCommand:

@@ -13,7 +13,10 @@ from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import KEEPALIVED_UNIT
-from rke2_acceptance.inventory.drills.targets import find_failover_refusal
+from rke2_acceptance.inventory.drills.targets import (
+    find_failover_refusal,
+    find_reason_not_to_move_vip,
+)
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, check_all
 from rke2_acceptance.queries.host.units import Units
@@ -47,7 +50,9 @@ class VipFailover(Drill):
 
     def prepare(self) -> Node:
         """Find the VIP's owner and a healthy successor, and return the owner."""
-        refuse_if(find_failover_refusal(self.context.cluster))
+        cluster = self.context.cluster
+        refuse_if(find_failover_refusal(cluster))
+        refuse_if(find_reason_not_to_move_vip(cluster, self.context.list_ssh_addresses()))
         placeholders = make_placeholder_node("vip-owner"), [make_placeholder_node("successor")]
         self.owner, self.successors = self.context.or_placeholder(
             self._find_owner_and_successors, placeholders

@@ -209,7 +209,8 @@ def _build_multiple_holders_finding(
     for node_status in status.nodes:
         priority = cluster.node(node_status.node).vip_priority
         note = "must not be here"
-        if priority is None:
+        # An operator who removes the VIP from every holder would take the API down.
+        if priority is None or preferred_node not in status.holders:
             note = "only one server may have it"
         elif node_status.node == preferred_node:
             note = f"belongs here (priority {priority}, API ready)"
@@ -219,6 +220,8 @@ def _build_multiple_holders_finding(
             details.append(f"{node_status.node}  not known")
         else:
             details += [f"{node_status.node}  {address}   {note}" for address in node_status.vip]
+    if preferred_node not in {"", *status.holders} and cluster.node(preferred_node).vip_priority:
+        details.append(f"{preferred_node} should have it (highest priority with a ready API)")
     observed = f"{len(status.holders)} nodes hold the VIP {cluster.network.vip}"
     hint = format_unit_hint(
         ", ".join(name for name in status.holders if name != preferred_node), "keepalived"

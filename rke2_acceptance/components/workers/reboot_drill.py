@@ -166,6 +166,9 @@ class WorkerReboot(WorkerDrill):
         """
         context, limits, node = self.context, self._limits, self.target
         agents = "Cilium agent is" if self._has_cilium else "DaemonSet pods are"
+        # If the node has only just met the deadline, the wait below is no longer than the period
+        # that it must observe. So that period starts with the result that confirmed the reboot.
+        context.or_placeholder(self._start_ready_period, None)
         context.wait_and_report(
             self._check_ready_long_enough,
             f"{node.name} is Ready again and stays so",
@@ -187,6 +190,13 @@ class WorkerReboot(WorkerDrill):
                 heartbeat.node, machine, self.previous_boot, node, context.cluster
             ),
         )
+
+    def _start_ready_period(self) -> None:
+        """Start counting how long the node is Ready, if the last query showed that it is."""
+        registered_node = self.nodes.node_object(self.target)
+        condition = registered_node.get_condition("Ready") if registered_node else None
+        if condition and condition.status == "True":
+            self._ready_period = time.monotonic(), condition.since
 
     def _check_ready_long_enough(self) -> Findings:
         """Return a finding unless the node has been Ready without interruption for long enough.

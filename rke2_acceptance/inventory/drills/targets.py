@@ -19,26 +19,31 @@ def find_reason_not_to_stop(node: Node, cluster: Cluster) -> str | None:
         return f"{node.name} is the only API server"
     if node.runs_etcd and members < _MIN_MEMBERS_TO_LOSE_ONE:
         return f"etcd would lose its quorum without {node.name} ({members - 1} of {members} left)"
-    if cluster.api_endpoint.host in map(str, (node.address, *node.other_addresses)):
-        return f"{node.name} is the only API endpoint"
-    return _find_admin_host_reason(node, cluster)
+    return _find_access_reason(node, cluster)
 
 
 def find_reason_not_to_reboot(node: Node, cluster: Cluster) -> str | None:
     """Return why this node must not be rebooted, or None if it may be."""
-    names = {node.name, node.login.alias, node.login.address}
-    names |= set(map(str, (node.address, *node.other_addresses)))
+    # Together with an address, an alias only lends its settings and names another host.
+    names = {node.login.address or node.login.alias, *_list_names(node)}
     hops = {other.login.via for other in cluster.nodes}
     hops |= {name for hop in cluster.jump_hosts for name in (hop.alias, hop.address)}
     if cluster.bastion:
         hops |= {cluster.bastion.login.alias, cluster.bastion.login.address}
     if (names & hops) - {None}:
         return f"the suite reaches other nodes through {node.name}"
-    return _find_admin_host_reason(node, cluster)
+    return _find_access_reason(node, cluster)
 
 
-def _find_admin_host_reason(node: Node, cluster: Cluster) -> str | None:
-    """Return a reason if the node stands in for a bastion."""
+def _list_names(node: Node) -> list[str]:
+    """Return the node's name and its addresses inside the cluster."""
+    return [node.name, *map(str, (node.address, *node.other_addresses))]
+
+
+def _find_access_reason(node: Node, cluster: Cluster) -> str | None:
+    """Return a reason if the node is the API endpoint or stands in for a bastion."""
+    if cluster.api_endpoint.host in _list_names(node):
+        return f"{node.name} is the only API endpoint"
     if node.name != cluster.admin_host:
         return None
     return f"{node.name} is the suite's way in: it keeps the drill lock and runs the probes"
@@ -79,9 +84,17 @@ def find_failover_refusal(cluster: Cluster) -> str | None:
     """Return why the VIP of this cluster cannot be moved in a drill, or None if it can."""
     if len(cluster.api_servers) == 1:
         return f"{cluster.api_servers[0].name} is the only API server, so none can take the VIP"
+    return find_reason_not_to_move_vip(cluster)
+
+
+def find_reason_not_to_move_vip(cluster: Cluster, ssh_addresses: Iterable[str] = ()) -> str | None:
+    """Return a reason if the suite logs in at the VIP, or else None.
+
+    `ssh_addresses` are those that only the SSH configuration knows.
+    """
     logins = [*cluster.jump_hosts, *(node.login for node in cluster.nodes)]
     logins += [cluster.bastion.login] if cluster.bastion else []
-    if any(login.address == str(cluster.network.vip) for login in logins):
+    if str(cluster.network.vip) in {*ssh_addresses, *(login.address for login in logins)}:
         return f"the suite's way in is the VIP {cluster.network.vip}; log in at a fixed address"
     return None
 

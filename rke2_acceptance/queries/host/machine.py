@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
 SERVER_DB_DIR = "/var/lib/rancher/rke2/server/db"
+BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 _MACHINE_ID_PATTERN = re.compile(r"[0-9a-f]{32}")
 _BOOT_ID_PATTERN = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -60,8 +61,7 @@ def parse_boot_id(text: str) -> str:
 
 def build_boot_id_request(cluster: Cluster, node: Node) -> HostCommand:
     """Return the request that reads a node's boot ID, for `parse_boot_id`."""
-    command = "cat /proc/sys/kernel/random/boot_id"
-    return HostCommand(node.name, command, cluster.limits.command)
+    return HostCommand(node.name, f"cat {BOOT_ID_PATH}", cluster.limits.command)
 
 
 class Machines(Observer):

@@ -189,6 +189,7 @@ class DrillManager:
             add_note=run.notes.append,
             checks=DRILL_HEALTH_CHECKS,
             list_hosts_behind=run.client.bastion.list_hosts_behind,
+            list_ssh_addresses=run.client.bastion.list_ssh_addresses,
             show_line=lambda line: progress.show_step(build_display_fields(line)),
         )
         has_vip = run.cluster.network.vip is not None

@@ -152,6 +152,15 @@ class BastionTransport:
                 deadline = Deadline(self.cluster.limits.connect * _MAX_ORIGINS)
                 self._call_on_origin(deadline, do_nothing)
 
+    def list_ssh_addresses(self) -> set[str]:
+        """Return the address of every host and jump host, with aliases resolved."""
+        return {
+            hop.peer.address
+            for host in self._hosts.values()
+            for route in host.routes
+            for hop in route.connector.chain
+        }
+
     def list_hosts_behind(self, name: str) -> list[str]:
         """Return the other hosts whose route passes through the named node, aliases included."""
         node, hosts = self.cluster.node(name), self._hosts

@@ -195,3 +195,13 @@ def test_finding_for_two_holders_has_all_its_fields(world):
     assert (
         finding.hint == "on rke-cp02: systemctl status keepalived; journalctl -u keepalived -n 50"
     )
+
+
+def test_two_holders_are_not_both_told_to_release_the_vip(world):
+    assign_vip(world, "rke-cp02", "rke-cp03")
+    (finding,) = run_gate(world, "B.3").text.findings
+    assert finding.details == (
+        "rke-cp02  10.72.0.20/23 on eth0   only one server may have it",
+        "rke-cp03  10.72.0.20/23 on eth0   only one server may have it",
+        "rke-cp01 should have it (highest priority with a ready API)",
+    )

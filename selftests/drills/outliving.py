@@ -150,7 +150,7 @@ class Outliving:
         self.world.delays = DELAYS
         workstation.create_workstation(self._folder, self.world, self.relay.port, ())
         self.inventory = inventory.write_inventory_files(
-            self.world, self._folder, self.relay.port, has_scenario=False, rtt=0.0
+            self.world, None, self._folder, self.relay.port, has_scenario=False, rtt=0.0
         )
 
     async def _handle_control_command(self, reader, writer):

@@ -262,7 +262,7 @@ def test_namespaces(health: HealthContext) -> None:
 
 @check("H37")
 def test_inventory(health: HealthContext) -> None:
-    """The cluster is what its inventory says, or what an earlier discovery found."""
+    """The cluster matches its inventory or its last discovery."""
     health.require(inventory.check_inventory(health))
 
 

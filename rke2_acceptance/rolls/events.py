@@ -1,0 +1,92 @@
+"""The events of a roll. The cluster keeps them, and the state of the roll is derived from them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any, Self
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+class RollKind(StrEnum):
+    """What a roll does to each node. Every kind but the first is a kind of maintenance."""
+
+    UPGRADE = "upgrade"
+    RESTART = "restart"
+    REBOOT = "reboot"
+    CERTIFICATES = "certificates"
+    ENCRYPTION_KEY = "encryption-key"
+    REPLACE = "replace"
+
+    @property
+    def command(self) -> str:
+        """Return the subcommand that runs a roll of this kind."""
+        return "upgrade" if self is RollKind.UPGRADE else "maintenance"
+
+
+class EventType(StrEnum):
+    """What happened to a roll. The comments name the keys of the event's `data`."""
+
+    OPENED = "opened"  # kind, target, order, drains, identity, baseline_sha256, accepted, facts
+    BEFORE_PASSED = "before-passed"  # accepted, facts
+    BEFORE_FAILED = "before-failed"  # reason
+    RESERVED = "reserved"  # facts
+    NODE_PASSED = "node-passed"  # facts
+    NODE_FAILED = "node-failed"  # reason
+    VIOLATION = "violation"  # reason
+    COMPLETED = "completed"  # facts
+    ABANDONED = "abandoned"  # reason
+
+
+@dataclass(frozen=True, slots=True)
+class RollEvent:
+    """One change to the state of a roll.
+
+    Attributes:
+        roll_id: The id of the roll, which is also a valid value for a label.
+        at: When it happened, by the clock of the workstation.
+        operator: Who caused it.
+        run: The id of the run that caused it.
+        node: The node that it concerns, if it concerns one.
+        data: The details, which must be serializable as JSON and must contain no secret.
+    """
+
+    type: EventType
+    roll_id: str
+    at: datetime
+    operator: str
+    run: str
+    node: str | None = None
+    data: Mapping[str, Any] = field(default_factory=dict)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the event as it is stored on the cluster and in the apply log."""
+        return {
+            "type": self.type.value,
+            "roll": self.roll_id,
+            "at": self.at.isoformat(),
+            "operator": self.operator,
+            "run": self.run,
+            "node": self.node,
+            "data": dict(self.data),
+        }
+
+    @classmethod
+    def from_json(cls, value: object) -> Self:
+        """Read a stored event, or raise `ValueError` if it is malformed."""
+        match value:
+            case {
+                "type": str(event_type),
+                "roll": str(roll_id),
+                "at": str(at),
+                "operator": str(operator),
+                "run": str(run),
+                "node": str() | None as node,
+                "data": dict(data),
+            }:
+                time = datetime.fromisoformat(at).astimezone(UTC)
+                return cls(EventType(event_type), roll_id, time, operator, run, node, data)
+        raise ValueError("it is not an event of a roll")

@@ -73,18 +73,23 @@ _LIMIT_SECONDS = (
         ),
     ),
     (5.0, ("peer_rejoin", "pod_ready", "hubble", "cilium_status_call")),
+    (0.3, ("roll_settle",)),
+    (4.0, ("roll_recovery",)),
+    (6.0, ("roll_node",)),
     (10.0, ("trial_removal", "snapshot_copy")),
     (15.0, ("connectivity_test",)),
     (20.0, ("undo_failover", "undo_outage", "undo_drain")),
     (60.0, ("trial_lives",)),
 )
 _INTERVAL_SECONDS = (
-    (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll")),
+    (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll", "roll_poll")),
     (0.2, ("reconnect_backoff", "sampler_interval", "worker_registered_poll", "nodes_ready_poll")),
 )
 _SCENARIO_LIMIT_SECONDS = (
     (2.0, (*_RESPONSE_TIMEOUT_NAMES, "api_request", "cilium_status_call")),
     (0.6, ("vip_settle",)),
+    (2.0, ("roll_recovery",)),
+    (3.0, ("roll_node",)),
 )
 
 

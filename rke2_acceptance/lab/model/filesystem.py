@@ -71,6 +71,7 @@ class FileError(Exception):
 
 NO_SUCH_FILE = "No such file or directory"
 PERMISSION_DENIED = "Permission denied"
+FILE_EXISTS = "File exists"
 IS_A_DIRECTORY = "Is a directory"
 NOT_A_DIRECTORY = "Not a directory"
 
@@ -112,6 +113,13 @@ class FileSystem:
     def add_binary(self, path: str, program: str, size: int = 1_234_560) -> None:
         """Create an executable that runs the emulated `program`."""
         self.put(path, FileEntry(FileType.FILE, 0o755, program=program, size=size))
+
+    def link(self, path: str, entry: FileEntry, user: str) -> None:
+        """Give a file another name, which must be new. Later writes change only one of them."""
+        if path in self._entries:
+            raise FileError(path, FILE_EXISTS)
+        self.require_writable_parent(path, user)
+        self.put(path, entry)
 
     def update_entry(self, path: str, **fields: object) -> None:
         """Replace fields of the entry at `path`."""

@@ -15,7 +15,7 @@ _UBUNTU_PROGRAMS = {
     "components.nodes.systemd_run": ("systemd-run",),
     "components.preconditions.git": ("git",),
     "components.workers.power": ("reboot", "shutdown"),
-    "tools.file_changes": ("chmod", "mkdir", "mktemp", "mv", "rm", "sync", "touch"),
+    "tools.file_changes": ("chmod", "ln", "mkdir", "mktemp", "mv", "rm", "sync", "touch"),
     "tools.clocks": ("date", "sleep", "timeout"),
     "tools.curl": ("curl",),
     "tools.files": ("cat", "gzip", "head", "md5sum", "od", "sha256sum", "tail", "wc", "xxd"),

@@ -103,6 +103,21 @@ async def mv(call: Invocation) -> int:
     return call.rc
 
 
+async def ln(call: Invocation) -> int:
+    """Emulate `ln [-T] FILE NEW`. It never waits, so of two concurrent calls only one succeeds."""
+    options = call.parse_options("-T")
+    if len(options.positional) != 2:
+        raise UsageError("ln: missing file operand\nTry 'ln --help' for more information.")
+    source, target = options.positional
+    try:
+        entry = call.files.get_entry(call.make_absolute(source), call.user)
+    except FileError as error:
+        return call.fail(f"ln: failed to access '{source}': {error.reason}")
+    with call.report_file_errors(f"failed to create hard link '{target}'"):
+        call.files.link(posixpath.normpath(call.make_absolute(target)), entry, call.user)
+    return call.rc
+
+
 async def sync(_call: Invocation) -> None:
     """Emulate `sync [FILES…]`, which has nothing to do in the lab."""
 

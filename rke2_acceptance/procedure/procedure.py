@@ -19,6 +19,15 @@ if TYPE_CHECKING:
 ALL_PARTS: Final = frozenset(Part)
 
 
+def explain_missing_parts(required: frozenset[Part], present: Iterable[Part]) -> str | None:
+    """Return a sentence about the most basic required part that is missing, or None if none is."""
+    if not (missing := required.difference(present)):
+        return None
+    if Part.RUNBOOK_SITE in missing:
+        return "this cluster was not brought up with the built-in runbook"
+    return f"this cluster has no {next(part for part in Part if part in missing).description}"
+
+
 @dataclass(frozen=True, eq=False)
 class Procedure:
     """Steps that have gates, and the rules that apply to them.
@@ -125,11 +134,7 @@ class TaskGraph:
 
     def explain_missing_parts(self, required: frozenset[Part]) -> str | None:
         """Return a sentence about the most basic part that the cluster lacks, or None if none."""
-        if not (missing := required - self.parts):
-            return None
-        if Part.RUNBOOK_SITE in missing:
-            return "this cluster was not brought up with the built-in runbook"
-        return f"this cluster has no {next(part for part in Part if part in missing).description}"
+        return explain_missing_parts(required, self.parts)
 
     def get_gate(self, key: str) -> Gate:
         """Return the procedure's gate for an ID or a task's key, or raise `KeyError`."""

@@ -93,6 +93,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if collection_path == SUITE_DIR / "tests" / "health":
         # The runbook has no such phase: health checks run only when selected.
         return "health" not in option.markexpr or None
+    if collection_path == SUITE_DIR / "tests" / "roll":
+        return True
     in_suite = collection_path.suffix == ".py" and collection_path.is_relative_to(
         SUITE_DIR / "tests"
     )

@@ -1,0 +1,210 @@
+"""A procedure that runs many times on one cluster, and whose steps may roll node by node."""
+
+from __future__ import annotations
+
+import inspect
+from dataclasses import dataclass, field
+from itertools import groupby
+from pathlib import Path
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.procedure.gate import Gate
+from rke2_acceptance.procedure.procedure import Task, explain_missing_parts
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.procedure.step import Step
+
+CheckT = TypeVar("CheckT")
+TestT = TypeVar("TestT", bound="Callable[..., None]")
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredGate(Generic[CheckT]):
+    """A gate together with its test. `RepeatableStep.gate` describes the fields."""
+
+    gate: Gate
+    test: Callable[..., None]
+    kinds: frozenset[str]
+    applies: Callable[[Node], bool] | None
+    acceptable: bool
+    checks: tuple[CheckT, ...]
+    first: bool
+    last: bool
+
+    @property
+    def location(self) -> tuple[str, int]:
+        """Return the name of the test's file, without its suffix, and the test's line."""
+        code = self.test.__code__
+        return Path(code.co_filename).stem, code.co_firstlineno
+
+    def is_part_of(self, kind: str) -> bool:
+        """Return whether this kind of the procedure has the gate."""
+        return not self.kinds or kind in self.kinds
+
+    def explain_left_out(self, cluster: Cluster, node: Node | None) -> str | None:
+        """Return why the gate does not apply to the cluster or the node, or None if it does."""
+        if reason := explain_missing_parts(self.gate.requires, filter(cluster.has, Part)):
+            return reason
+        if node and self.applies and not self.applies(node):
+            return f"it does not apply to {node.name}"
+        return None
+
+
+@dataclass(eq=False)
+class RepeatableStep(Generic[CheckT]):
+    """A step whose gates are declared by their tests. It runs only as a whole.
+
+    Attributes:
+        phase: The step's name and its place among the steps of its procedure.
+        title: A few words that describe the step.
+        rolling: Whether the step runs once for each node.
+    """
+
+    phase: Step
+    title: str
+    rolling: bool = False
+    _gates: dict[str, DeclaredGate[CheckT]] = field(default_factory=dict, repr=False)
+
+    @property
+    def name(self) -> str:
+        """Return the name of the step, with which the ids of its gates begin."""
+        return self.phase.value
+
+    def gate(
+        self,
+        name: str,
+        *,
+        stop: str,
+        kinds: Iterable[str] = (),
+        requires: Iterable[Part] = (),
+        applies: Callable[[Node], bool] | None = None,
+        depends_on: Iterable[str] = (),
+        acceptable: bool = False,
+        checks: Iterable[CheckT] = (),
+        first: bool = False,
+        last: bool = False,
+    ) -> Callable[[TestT], TestT]:
+        """Return a decorator that declares a test as a gate of this step.
+
+        The first line of the test's docstring is the gate's title.
+
+        Args:
+            name: The part of the gate's id after the step's name.
+            stop: What a failure means, and what to do.
+            kinds: The kinds of the procedure that have this gate. By default, all of them do.
+            requires: The parts without which the gate is left out.
+            applies: Returns whether the gate applies to a node of a rolling step.
+            depends_on: The ids of the step's gates that must pass first, unless they are left out.
+            acceptable: Whether an operator may accept its failure.
+            checks: The checks that the test runs, for the step's batch and for its plan.
+            first: Whether the gate runs before the step's other gates.
+            last: Whether the gate runs after all other gates, and only if they have passed.
+        """
+
+        def declare(test: TestT) -> TestT:
+            title = (inspect.getdoc(test) or name).partition("\n")[0].removesuffix(".")
+            gate = Gate(
+                f"{self.name}.{name}",
+                self.phase,
+                title,
+                section="",
+                stop=stop,
+                depends_on=tuple(depends_on),
+                verdict_reusable=False,
+                requires=frozenset(requires),
+            )
+            declared = DeclaredGate(
+                gate, test, frozenset(kinds), applies, acceptable, tuple(checks), first, last
+            )
+            # A file that is imported a second time declares the same gates again.
+            if self._gates.get(gate.id, declared).location != declared.location:
+                raise ValueError(f"the gate {gate.id} is declared twice")
+            self._gates[gate.id] = declared
+            return test
+
+        return declare
+
+    def list_gates(self, kind: str | None = None) -> list[DeclaredGate[CheckT]]:
+        """Return the gates of one kind of the procedure, or of all kinds, in running order.
+
+        The gates in the step's own file come first, then those in the other files by file name,
+        each in the order in which they are written. A gate's dependencies move in front of it.
+        """
+        ordered: dict[str, DeclaredGate[CheckT]] = {}
+
+        def add(declared: DeclaredGate[CheckT]) -> None:
+            for gate_id in declared.gate.depends_on:
+                add(self._gates[gate_id])
+            ordered.setdefault(declared.gate.id, declared)
+
+        def rank(declared: DeclaredGate[CheckT]) -> tuple[object, ...]:
+            is_in_own_file = declared.location[0] == f"test_{self.name}"
+            return declared.last, not declared.first, not is_in_own_file, declared.location
+
+        for declared in sorted(self._gates.values(), key=rank):
+            add(declared)
+        return [entry for entry in ordered.values() if kind is None or entry.is_part_of(kind)]
+
+    def expand(self, kind: str, cluster: Cluster, node: Node | None = None) -> StepTasks[CheckT]:
+        """Return the step's tasks in running order, which for a rolling step are one node's."""
+        expanded, keys = StepTasks[CheckT](), dict[str, str]()
+        for declared in self.list_gates(kind):
+            gate = declared.gate
+            if reason := declared.explain_left_out(cluster, node):
+                expanded.left_out[gate.id] = reason
+                continue
+            waits_for = (
+                key for id_, key in keys.items() if declared.last or id_ in gate.depends_on
+            )
+            task = Task(gate, node.name if node else None, tuple(waits_for))
+            expanded.tasks.append((task, declared))
+            keys[gate.id] = task.key
+        return expanded
+
+
+@dataclass
+class StepTasks(Generic[CheckT]):
+    """One run of a step: its tasks with their gates, and why each other gate is left out."""
+
+    tasks: list[tuple[Task, DeclaredGate[CheckT]]] = field(default_factory=list)
+    left_out: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, eq=False)
+class RepeatableProcedure(Generic[CheckT]):
+    """Steps in running order. No verdict of one instance of the procedure counts for another."""
+
+    steps: Sequence[RepeatableStep[CheckT]]
+
+    def list_gates(self, kind: str | None = None) -> list[DeclaredGate[CheckT]]:
+        """Return the gates of all steps, for one kind of the procedure or for all kinds."""
+        return [declared for step in self.steps for declared in step.list_gates(kind)]
+
+    def list_runs(self, nodes: Sequence[Node]) -> list[tuple[RepeatableStep[CheckT], Node | None]]:
+        """Return each step with its node, in running order.
+
+        Consecutive rolling steps all finish for one node before they start for the next.
+        """
+        runs: list[tuple[RepeatableStep[CheckT], Node | None]] = []
+        for is_rolling, group in groupby(self.steps, key=lambda step: step.rolling):
+            steps = list(group)
+            runs += [(step, node) for node in (nodes if is_rolling else [None]) for step in steps]
+        return runs
+
+    def to_json(self, kind: str) -> list[dict[str, object]]:
+        """Return the steps and their gates, so that a log can be read without their code."""
+        return [
+            {
+                "step": step.name,
+                "rolling": step.rolling,
+                "gates": [
+                    {"id": declared.gate.id, "title": declared.gate.title}
+                    for declared in step.list_gates(kind)
+                ],
+            }
+            for step in self.steps
+        ]

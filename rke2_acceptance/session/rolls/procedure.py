@@ -1,0 +1,41 @@
+"""The four steps of a roll. The tests in `tests/roll/` declare their gates."""
+
+from __future__ import annotations
+
+import runpy
+from functools import cache
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from rke2_acceptance.inventory.installation import SUITE_DIR
+from rke2_acceptance.procedure.repeatable import RepeatableProcedure, RepeatableStep
+from rke2_acceptance.procedure.step import Step
+
+if TYPE_CHECKING:
+    from rke2_acceptance.roll_checks.context import RollCheck
+
+ROLL_TESTS: Final = SUITE_DIR / "tests" / "roll"
+RollStep: TypeAlias = RepeatableStep["RollCheck"]
+
+
+class RollPhase(Step):
+    """The names of the steps, in running order."""
+
+    BEFORE = "before"
+    NEXT = "next"
+    NODE = "node"
+    AFTER = "after"
+
+
+before: Final[RollStep] = RepeatableStep(RollPhase.BEFORE, "may the roll start?")
+next_node: Final[RollStep] = RepeatableStep(RollPhase.NEXT, "may this node go now?", rolling=True)
+node: Final[RollStep] = RepeatableStep(RollPhase.NODE, "has this node recovered?", rolling=True)
+after: Final[RollStep] = RepeatableStep(RollPhase.AFTER, "is everything back?")
+ROLL: Final[RepeatableProcedure[RollCheck]] = RepeatableProcedure([before, next_node, node, after])
+
+
+@cache
+def load_procedure() -> RepeatableProcedure[RollCheck]:
+    """Return the procedure with all of its gates, for use where pytest has not collected them."""
+    for path in sorted(ROLL_TESTS.glob("test_*.py")):
+        runpy.run_path(str(path), run_name=path.stem)
+    return ROLL

@@ -1,0 +1,288 @@
+"""Keeps the events of a cluster's roll beside the lock, where every operator finds them.
+
+Each event is a numbered file. A writer creates the next number as a hard link, which fails if that
+number exists. So only one of two writers that read the same state succeeds, and a writer that dies
+leaves neither a lock nor a partial event behind.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import secrets
+import shlex
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix, format_findings
+from rke2_acceptance.queries.host.state_directory import format_state_advice, get_state_directory
+from rke2_acceptance.queries.query import or_unknown, run_query
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import Unknown, excerpt, require_success
+from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
+from rke2_acceptance.rolls.state import Roll, replay_events
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.queries.requests import Client, Result
+
+_MAX_DETAIL_LENGTH: Final = 200
+
+
+class RollConflictError(Exception):
+    """Another run changed the roll after this one had read it, so this change was not made."""
+
+
+@dataclass(frozen=True, slots=True)
+class _HostEvents:
+    """The events that one host keeps, by their numbers, and the latest roll among them."""
+
+    host: str
+    events: Mapping[int, RollEvent]
+    roll: Roll | None
+
+
+def create_roll_id(now: datetime) -> str:
+    """Return a new id, which shows the date and is a valid value for a label."""
+    return f"{now:%Y%m%d-%H%M}-{secrets.token_hex(3)}"
+
+
+class RollStore:
+    """Reads and writes the latest roll of one cluster.
+
+    A roll stays on the host on which it was opened. Without a bastion every server is searched,
+    because a colleague may log in through another one.
+
+    Args:
+        replaced_node: The node that a new roll is to replace. It may be unreachable, and it is not
+            chosen to keep the roll.
+    """
+
+    def __init__(self, cluster: Cluster, client: Client, replaced_node: str | None = None) -> None:
+        self.cluster, self.client, self.replaced_node = cluster, client, replaced_node
+        self.directory = f"{get_state_directory(cluster)}/roll"
+        self._by_host: dict[str, _HostEvents] = {}
+        self._current: _HostEvents | None = None
+
+    @property
+    def host(self) -> str:
+        """Return the host that keeps the open roll, or else the one that would keep a new one."""
+        if self._current and self._current.roll and self._current.roll.is_open:
+            return self._current.host
+        hosts = self._list_candidate_hosts()
+        return next((host for host in hosts if host != self.replaced_node), hosts[0])
+
+    def read(self) -> Roll | None:
+        """Return the open roll, or else the latest closed one, or None. This bypasses the cache.
+
+        Raises:
+            InconclusiveError: The state is damaged, or a host that may keep it is unreachable.
+        """
+        return run_query(self.client, self.read_query(), refresh=True)
+
+    def read_query(self) -> Query[Roll | None]:
+        """Return `read` as a subquery, which may take its result from a batch."""
+        if self._current and self._current.roll and self._current.roll.is_open:
+            self._current = yield self._read_host(self._current.host)
+            if self._current and self._current.roll and self._current.roll.is_open:
+                return self._current.roll
+        results = yield {
+            host: or_unknown(self._read_host(host)) for host in self._list_candidate_hosts()
+        }
+        self._by_host = {
+            host: result for host, result in results.items() if isinstance(result, _HostEvents)
+        }
+        rolls = [(stored.roll, stored) for stored in self._by_host.values() if stored.roll]
+        roll, self._current = max(
+            rolls, key=lambda pair: (pair[0].is_open, pair[0].events[0].at), default=(None, None)
+        )
+        errors = [
+            result.reason
+            for host, result in results.items()
+            if isinstance(result, Unknown) and (host != self.replaced_node or not self._by_host)
+        ]
+        if errors and not (roll and roll.is_open):
+            raise InconclusiveError(format_findings(errors, "cannot tell whether a roll is open"))
+        return roll
+
+    def append(self, event: RollEvent) -> Roll:
+        """Add an event to the roll that was last read, and return the roll's new state.
+
+        After an `InconclusiveError` it is safe to call this again with the same event.
+
+        Raises:
+            RollConflictError: Another run has added an event since the last read.
+            InconclusiveError: It is not known whether the event was stored.
+        """
+        assert self._current is not None
+        return self._write_event(self._current, event)
+
+    def open_roll(self, event: RollEvent, baseline: Mapping[str, Any]) -> Roll:
+        """Store the baseline and the event that opens a roll, after a `read` that found none open.
+
+        The baseline's digest is added to the event.
+
+        Raises:
+            RollConflictError: Another run has opened a roll since that read.
+            InconclusiveError: It is not known whether the roll was opened.
+        """
+        if self._current and self._current.roll and self._current.roll.is_open:
+            raise RollConflictError(_describe_conflict(self._current.roll))
+        previous = self._by_host[self.host]
+        content = json.dumps(baseline, sort_keys=True, separators=(",", ":")).encode()
+        digest = hashlib.sha256(content).hexdigest()
+        path = self._get_baseline_path(digest)
+        self._send(self._build_write(previous.host, content, f'mv "$new" {path}'))
+        event = replace(event, data={**event.data, "baseline_sha256": digest})
+        roll = self._write_event(previous, event)
+        self._yield_to_other_roll(previous.host, event)
+        self._remove_previous_roll(previous, digest)
+        return roll
+
+    def read_baseline(self, roll: Roll) -> dict[str, Any]:
+        """Return the baseline of the roll that was last read.
+
+        Raises:
+            InconclusiveError: It cannot be read, or it was changed.
+        """
+        return run_query(self.client, self.read_baseline_query(roll))
+
+    def read_baseline_query(self, roll: Roll) -> Query[dict[str, Any]]:
+        """Return `read_baseline` as a subquery."""
+        host = self._current.host if self._current else self.host
+        path = self._get_baseline_path(roll.baseline_sha256)
+        content = require_success((yield self._build_command(host, f"cat {path}"))).text
+        if hashlib.sha256(content.encode()).hexdigest() != roll.baseline_sha256:
+            raise self._build_damage_error(host, "its baseline was changed")
+        baseline: dict[str, Any] = json.loads(content)
+        return baseline
+
+    def _list_candidate_hosts(self) -> list[str]:
+        """Return the hosts that can keep a roll, starting with the admin host."""
+        servers = () if self.cluster.bastion else self.cluster.control_planes
+        return list(dict.fromkeys([self.cluster.admin_host, *(node.name for node in servers)]))
+
+    def _get_baseline_path(self, digest: str) -> str:
+        """Return the path of the baseline with this digest, as a word for the shell."""
+        return f"{self.directory}/{shlex.quote(f'{digest}.baseline')}"
+
+    def _read_host(self, host: str) -> Query[_HostEvents]:
+        """Query the events that one host keeps."""
+        script = f'set -- {self.directory}/*.json; test ! -e "$1" || cat "$@"'
+        return self._parse_events(host, (yield self._build_command(host, script)))
+
+    def _parse_events(self, host: str, result: Result) -> _HostEvents:
+        """Return the events in a command's output, or raise `InconclusiveError`."""
+        text = require_success(result).text
+        try:
+            entries = [json.loads(line) for line in text.splitlines()]
+            events = {
+                int(entry["number"]): RollEvent.from_json(entry["event"]) for entry in entries
+            }
+            numbers = sorted(events)
+            openings = [number for number in numbers if events[number].type is EventType.OPENED]
+            if numbers and not openings:
+                raise self._build_damage_error(host, "its first event is missing")
+            latest = range(openings[-1], numbers[-1] + 1) if numbers else range(0)
+            if len(latest) > len(events) or not events.keys() >= set(latest):
+                raise self._build_damage_error(host, "one of its events is missing")
+            return _HostEvents(host, events, replay_events(events[number] for number in latest))
+        except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
+            raise self._build_damage_error(host, excerpt(str(error))) from None
+
+    def _write_event(self, previous: _HostEvents, event: RollEvent) -> Roll:
+        """Store the event after the ones that were read, and verify that by reading it back."""
+        number = max(previous.events, default=0) + 1
+        content = json.dumps({"number": number, "event": event.to_json()}).encode() + b"\n"
+        path = f"{self.directory}/{number:08}.json"
+        link = (
+            f'{{ ln "$new" {path} || test -e {path}; }} && rm -f "$new" && '
+            f"sync {self.directory} && cat {self.directory}/*.json"
+        )
+        stored = self._parse_events(
+            previous.host, self._send(self._build_write(previous.host, content, link))
+        )
+        expected = RollEvent.from_json(json.loads(content)["event"])
+        roll = stored.roll
+        if roll is None or stored.events.get(number) != expected or expected not in roll.events:
+            # The caller decided on an outdated state, so it must read again before it writes.
+            raise RollConflictError(_describe_conflict(roll))
+        self._current = self._by_host[stored.host] = stored
+        return roll
+
+    def _yield_to_other_roll(self, host: str, opened: RollEvent) -> None:
+        """Abandon the new roll if another one was opened on another server at the same time."""
+        others = [other for other in self._list_candidate_hosts() if other != host]
+        if RollKind(opened.data["kind"]) is RollKind.REPLACE:
+            others = [other for other in others if other not in opened.data["order"]]
+
+        def read_others() -> Query[list[_HostEvents]]:
+            results: list[_HostEvents] = yield [self._read_host(other) for other in others]
+            return results
+
+        for stored in run_query(self.client, read_others(), refresh=True) if others else ():
+            if stored.roll and stored.roll.is_open:
+                reason = {"reason": "another roll was opened at the same time"}
+                self.append(replace(opened, type=EventType.ABANDONED, data=reason))
+                raise RollConflictError(_describe_conflict(stored.roll))
+
+    def _remove_previous_roll(self, previous: _HostEvents, baseline_digest: str) -> None:
+        """Delete the files of the closed roll, so that reading never gets slower."""
+        if previous.roll is None:
+            return
+        paths = [f"{number:08}.json" for number in previous.events]
+        if previous.roll.baseline_sha256 != baseline_digest:
+            paths.append(self._get_baseline_path(previous.roll.baseline_sha256))
+        with suppress(InconclusiveError):
+            script = f"cd {self.directory} && rm -f {' '.join(paths)}"
+            self._send(self._build_command(previous.host, script))
+
+    def _build_write(self, host: str, content: bytes, publish: str) -> HostCommand:
+        """Return a command that writes a temporary file `$new` and then runs `publish`.
+
+        The size is checked because a lost connection looks like the end of the input.
+        """
+        script = (
+            f"umask 077; new={self.directory}/{secrets.token_hex(8)}.new; "
+            f'mkdir -p {self.directory} && cat > "$new" && '
+            f'test "$(wc -c < "$new")" -eq {len(content)} && sync "$new" && {publish}'
+        )
+        return replace(self._build_command(host, script), stdin=content)
+
+    def _build_command(self, host: str, script: str) -> HostCommand:
+        """Return a request that runs the script in a POSIX shell, as root on a node."""
+        sudo = "" if self.cluster.bastion else "sudo -n "
+        return HostCommand(host, f"{sudo}sh -c {shlex.quote(script)}", self.cluster.limits.command)
+
+    def _send(self, request: HostCommand) -> Result:
+        """Send a command, and raise `InconclusiveError` unless it exits 0."""
+        return require_success(self.client.refresh([request])[request])
+
+    def _build_damage_error(self, host: str, detail: str) -> InconclusiveError:
+        """Return the error for files that this suite did not write in that form."""
+        command = f"mv {self.directory} {self.directory}.damaged-{secrets.token_hex(2)}"
+        hint = (
+            "make sure that no node is being changed and that no Plan selects one; then "
+            f"{format_state_advice(self.cluster, host, command)}\nand start again with `before`"
+        )
+        observed = f"the state of the roll in {self.directory} is damaged"
+        return InconclusiveError(Finding(observed, where=host, details=[detail], hint=Fix(hint)))
+
+
+def _describe_conflict(roll: Roll | None) -> Finding:
+    """Return a finding that says what another run did first."""
+    if roll is None:
+        return Finding("the state of the roll was removed while this command ran")
+    event = roll.events[-1]
+    change = f"{event.type} {event.node or roll.id}"
+    return Finding(
+        "another run changed the roll while this one was checking",
+        details=[sanitize(f"{change}, by {event.operator}", _MAX_DETAIL_LENGTH)],
+    )

@@ -22,3 +22,5 @@ class RollLimits:
     """Suite: The maximum age of the snapshot and of `before` when the first node starts."""
     roll_mixed_versions: float = 86400.0
     """Suite: How long after the start of an upgrade health excuses mixed versions."""
+    roll_disk_free_bytes: int = 3 * 2**30
+    """Suite: The free space that each node needs for the images of the new RKE2 version."""

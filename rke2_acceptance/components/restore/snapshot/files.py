@@ -132,7 +132,8 @@ class SnapshotFiles(Observer):
 
     def _build_command(self, host: str, command: str, limit: float | None = None) -> HostCommand:
         """Build a command for a host, with sudo unless the host is the bastion."""
-        sudo = "" if host == self.cluster.admin_host else "sudo -n "
+        bastion = self.cluster.bastion
+        sudo = "" if bastion and host == bastion.name else "sudo -n "
         return HostCommand(host, sudo + command, limit or self.cluster.limits.command)
 
     @query

@@ -165,7 +165,7 @@ class Rke2(Observer):
         """
         values: ConfigValues
         values, _ = yield (
-            self._query_config_values(node.name),
+            self.query_config_values(node.name),
             self._build_config_read_command(node.name, _CONFIG_PATH),
         )
         return values
@@ -186,11 +186,13 @@ class Rke2(Observer):
     def _query_node_config(self, node: str) -> Query[Rke2NodeConfig]:
         """Query the permissions of a node's RKE2 configuration directory and its settings."""
         stat = self.command_on(node, f"sudo -n stat -c '%a %U %G %F' {RKE2_CONFIG}")
-        folder, values = yield stat, or_unknown(self._query_config_values(node))
+        folder, values = yield stat, or_unknown(self.query_config_values(node))
         return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
 
-    def _query_config_values(self, node: str) -> Query[ConfigValues]:
-        """Read a node's RKE2 configuration files and merge them in load order."""
+    def query_config_values(
+        self, node: str, parse: Callable[[str], ConfigValues] = parse_rke2_config
+    ) -> Query[ConfigValues]:
+        """Read a node's RKE2 configuration files, parse each, and merge them in load order."""
         find = f"sudo -n find {RKE2_CONFIG} -maxdepth 2 -name '*.y*ml'"
         find_result = yield self.command_on(node, find)
         paths = self.or_placeholder(
@@ -199,8 +201,7 @@ class Rke2(Observer):
         )
         texts = yield [self._build_config_read_command(node, path) for path in paths]
         return merge_rke2_configs(
-            parse_stdout(require_success(result), parse_rke2_config, quote=False)
-            for result in texts
+            parse_stdout(require_success(result), parse, quote=False) for result in texts
         )
 
     def _build_config_read_command(self, node: str, path: str) -> HostCommand:

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.parts import Part
     from rke2_acceptance.queries.query import Observer
     from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.rolls.state import Roll
 
 ObserverT = TypeVar("ObserverT", bound="Observer")
 _PARSE_ERRORS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
@@ -55,6 +56,7 @@ class HealthContext:
         previous_facts: The facts of the check's previous row.
         drill_count: How many drills so far may have increased its counters.
         running_drills: The drills that other runs are performing right now.
+        roll: The open upgrade or maintenance, which excuses the findings that it explains.
     """
 
     cluster: Cluster
@@ -66,6 +68,7 @@ class HealthContext:
     history: CheckHistory
     drill_count: int = 0
     running_drills: Sequence[RunningDrill] = ()
+    roll: Roll | None = None
     _removals: list[Finding] = field(default_factory=list)
 
     @property

@@ -203,7 +203,10 @@ def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[C
     pass_times = _find_last_pass_times(log) if groups else {}
     return [
         _build_failure_card(
-            group, log, format_command, pass_times.get((group[0].gate, group[0].node), "")
+            group,
+            log,
+            format_command,
+            pass_times.get((group[0].gate, group[0].node, group[0].roll_id), ""),
         )
         for group in groups.values()
     ]
@@ -296,10 +299,11 @@ def _format_rerun_advice(
     return format_command(*advice.build_rerun_options(graph, runbook_gates))
 
 
-def _find_last_pass_times(log: LogState) -> dict[tuple[str, str | None], str]:
-    """Return when each gate last passed on the current cluster, by gate and node."""
+def _find_last_pass_times(log: LogState) -> dict[tuple[str | None, ...], str]:
+    """Return when each gate last passed on the current cluster, by gate, node and roll."""
+    names = ("gate", "node", "instance")
     return {
-        (str(line.fields.get("gate")), str(line.fields.get("node") or "") or None): line.at
+        tuple(str(line.fields.get(name) or "") or None for name in names): line.at
         for line in log.lines
         if line.fields.get("verdict") == "PASS"
         and line.fields.get("identity") in (None, log.current.identity)

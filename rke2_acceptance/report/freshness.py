@@ -14,7 +14,9 @@ if TYPE_CHECKING:
 def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateRecord]]:
     """Return the latest results of checks: those of this cluster, and those of a replaced one."""
     identities = [
-        (line.seq, identity) for line in log.lines if (identity := get_line_identity(line))
+        (line.seq, identity)
+        for line in log.lines
+        if (identity := get_line_identity(line)) and not line.is_from_roll
     ]
     last_other = max(
         (seq for seq, identity in identities if identity != log.current.identity), default=0

@@ -27,6 +27,7 @@ from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.report.freshness import format_record_date, split_checks_by_cluster
 from rke2_acceptance.report.health.cards import build_health_cards, has_health_cards
 from rke2_acceptance.report.left_out import explain_left_out_check
+from rke2_acceptance.report.rolls import cards as roll_cards
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -74,15 +75,25 @@ def _list_phases(keys: Iterable[str]) -> list[Step]:
 
 
 def build_run_cards(
-    records: Sequence[GateRecord], log: LogState, *, selected_count: int, abort_reason: str = ""
+    records: Sequence[GateRecord],
+    log: LogState,
+    *,
+    selected_count: int,
+    abort_reason: str = "",
+    run_id: str = "",
 ) -> list[Card]:
     """Return the cards that summarize a run; there is always at least one.
 
     `abort_reason` says what ended the run early, if anything did.
     """
-    cards = _build_failure_cards(records, log)
+    roll_run = log.rolls.runs.get(run_id)
+    cards = (
+        roll_cards.build_roll_problem_cards(roll_run, records, log)
+        if roll_run
+        else _build_failure_cards(records, log)
+    )
     missed = max(0, selected_count - len({record.key for record in records}))
-    if abort_reason or missed or not records:
+    if abort_reason or missed or not (records or roll_run):
         reasons = [abort_reason, missed and f"{format_count(missed, 'gate')} not reached"]
         cards.append(
             Card(
@@ -91,6 +102,10 @@ def build_run_cards(
                 "; ".join(reason for reason in reasons if reason) or "no gate was run",
             )
         )
+    if roll_run and not cards:
+        verdicts = list({record.key: record.verdict for record in records}.values())
+        summary = _format_pass_summary(records, verdicts, "gate") if records else ""
+        return [roll_cards.build_roll_success_card(roll_run, log, summary)]
     return cards or [_build_success_card(records, log)]
 
 
@@ -201,7 +216,7 @@ def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Ca
         *advice.list_open_problems(statuses, log),
         *(check for check in checks if check.verdict in FAILING_VERDICTS),
     ]
-    open_cards = _build_failure_cards(failing, log)
+    open_cards = _build_failure_cards(failing, log) + roll_cards.build_roll_status_cards(log)
     for card in open_cards:
         # The card of an undo states its own times.
         has_times = card.status is CardStatus.FROZEN or card.status.is_about_undo

@@ -24,6 +24,7 @@ _SOURCE_PATTERNS: Final = (
     "applylog/**/*.py",
     "gates/*.py",
     "procedure/*.py",
+    "rolls/events.py",
     "runbook/**/*.py",
     "queries/finding_codes.py",
     "queries/milestones.py",
@@ -36,6 +37,7 @@ _DATA_CLASSES: Final = {
     ("collections", "deque"),
     *(("datetime", name) for name in ("datetime", "timedelta", "timezone")),
     (f"{PACKAGE_DIR.name}.inventory.verdicts", "Verdict"),
+    *((f"{PACKAGE_DIR.name}.rolls.events", name) for name in ("EventType", "RollEvent")),
 }
 
 

@@ -15,6 +15,7 @@ from rke2_acceptance.applylog.record import GateRecord, LineKind, LogLine
 from rke2_acceptance.applylog.state import checkpoint, history
 from rke2_acceptance.applylog.state.excerpt import LogExcerpt
 from rke2_acceptance.applylog.state.logged_cluster import LoggedCluster
+from rke2_acceptance.applylog.state.rolls import RollHistory
 from rke2_acceptance.applylog.state.undos import UndoTracker
 from rke2_acceptance.applylog.state.valid_records import ValidRecords
 from rke2_acceptance.procedure.gate import GateScope
@@ -36,6 +37,7 @@ class LogState:
         self.historical = ValidRecords(across_restores=True)  # what has been demonstrated
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
         self.checks: dict[str, GateRecord] = {}
+        self.rolls = RollHistory()
         self._cluster: LoggedCluster | None = None
 
     @classmethod
@@ -48,9 +50,21 @@ class LogState:
 
     def add_line(self, line: LogLine) -> None:
         """Update the state with the next line. A compact line counts as the lines it represents."""
+        if line.is_from_roll:
+            self._add_roll_line(line)
+            return
         for check in compact.expand_compact_line(line, self.checks):
             self._add_expanded_line(check)
         self._add_expanded_line(compact.strip_compact_line(line))
+
+    def _add_roll_line(self, line: LogLine) -> None:
+        """Add a line of a roll's run, which changes no verdict of the runbook or of health."""
+        self.rolls.add_line(line)
+        self.excerpt.add_line(line)
+        # Any run may find that the cluster has recovered from a killed drill.
+        self.undo_tracker.add_line(line, None, self.current.identity)
+        if line.kind is LineKind.RUN_START:
+            self._update_cluster(LoggedCluster.from_fields(line.fields))
 
     def _add_expanded_line(self, line: LogLine) -> None:
         """Update the gate results, pending undos and health history from one log line."""
@@ -81,6 +95,11 @@ class LogState:
     def cluster(self) -> LoggedCluster:
         """Return what the last run logged about the cluster."""
         return self._cluster or LoggedCluster()
+
+    @property
+    def has_only_rolls(self) -> bool:
+        """Return whether the log has rolls and no gate of the runbook, which is then not due."""
+        return bool(self.rolls.runs) and not self.latest_records
 
     @property
     def lines(self) -> list[LogLine]:

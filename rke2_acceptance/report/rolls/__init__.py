@@ -1,0 +1,1 @@
+"""Describes upgrades and maintenance for the console and the HTML pages."""

@@ -76,6 +76,8 @@ def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site):
     client.refresh([HostCommand("rke-cp01", "exit 0", 5)])
     assert len(times) == 4
     assert min(after - before for before, after in pairwise(times)) >= 0.2
+    # A host that stays down, as in a reboot, is tried half as often.
+    assert times[3] - times[2] >= 0.4
 
 
 def test_a_closed_port_is_reported(site):

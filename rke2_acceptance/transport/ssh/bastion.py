@@ -231,9 +231,11 @@ class BastionTransport:
     def allow_reconnect(self, host_names: set[str] | None = None) -> None:
         """Allow new attempts to connect to these hosts, or to all. The backoff still applies."""
         wanted = {*(self._hosts if host_names is None else host_names), self.tunnel_origin}
+        # Any of these may have to take over the tunnels, even if it was down earlier.
+        wanted.update(self._origins[:_MAX_ORIGINS])
         hosts = [host for name, host in self._hosts.items() if name in wanted]
         for hop in {hop for host in hosts for way in host.routes for hop in way.connector.chain}:
-            hop.allow_reconnect()
+            hop.allow_reconnect(self.cluster.limits.reconnect_backoff)
 
     def interrupt(self) -> None:
         """End the running commands and cancel the queued ones, but keep the connections."""

@@ -36,7 +36,8 @@ class HostConnector:
     failed before the key exchange ended or an established connection was lost. Attempts are at
     least `backoff` seconds apart, because a rate limiter blocks rapid retries for longer. Without a
     `backoff`, as for a node, a failed first attempt is not retried automatically. A rejected host
-    key or rejected credentials are never retried.
+    key or rejected credentials are never retried. After two failed batches the pause doubles, so
+    that waiting for a host to reboot stays within its rate limit.
 
     `show_progress` is called with a description of each wait.
 
@@ -68,6 +69,7 @@ class HostConnector:
         self.failure: TransportError | None = None
         self._remaining_attempts = _MAX_ATTEMPTS
         self._last_attempt_at = _NEVER
+        self._failures_in_a_row = 0
         self._last_error_message = ""
         self._closed = threading.Event()
 
@@ -75,6 +77,11 @@ class HostConnector:
     def chain(self) -> list[HostConnector]:
         """Return the connectors on the way to the host, outermost first, and then this one."""
         return [*(self.parent.chain if self.parent else ()), self]
+
+    @property
+    def _keeps_failing(self) -> bool:
+        """Return whether the host could not be reached in the last two batches."""
+        return self._failures_in_a_row > 1
 
     def rename(self, peer: Peer) -> None:
         """Use another description of the same host in messages."""
@@ -124,10 +131,20 @@ class HostConnector:
         except TransportError as error:
             raise error.copy() from None
 
-    def allow_reconnect(self) -> None:
-        """Allow new connection attempts for a new batch. The backoff still applies."""
+    def allow_reconnect(self, backoff: float) -> None:
+        """Allow new connection attempts for a new batch. The pause between attempts still applies.
+
+        Args:
+            backoff: The cluster's backoff. A node that is reached directly and keeps failing is
+                left alone for twice as long. Its requests do not wait for that, but fail at once,
+                so that another node can take over the tunnels.
+        """
         with self._lock:
             if isinstance(self.failure, AuthenticationError) or self._closed.is_set():
+                return
+            is_direct_node = self.parent is None and self.backoff is None
+            is_too_soon = time.monotonic() < self._last_attempt_at + 2 * backoff
+            if is_direct_node and is_too_soon and self._keeps_failing:
                 return
             self.failure = None
             self._remaining_attempts = _MAX_ATTEMPTS if self._last_attempt_at == _NEVER else 1
@@ -157,7 +174,7 @@ class HostConnector:
             )
         else:
             with self._lock:
-                self._attempt = None
+                self._attempt, self._failures_in_a_row = None, 0
                 self.current_connection = connection
                 self.host_key = connection.host_key.asbytes()
             attempt.set_result(connection)
@@ -171,6 +188,7 @@ class HostConnector:
         )
         with self._lock:
             self._attempt = None
+            self._failures_in_a_row += 1
             # Losing a jump host's connection while connecting through it says nothing about this
             # host, so that error is cached only when no attempts remain.
             if not isinstance(error, ConnectionLostError) or self._remaining_attempts <= 0:
@@ -181,7 +199,8 @@ class HostConnector:
         """Wait for the backoff and connect, retrying while attempts remain."""
         name = self.peer.name
         while True:
-            if (pause := self._last_attempt_at + (self.backoff or 0) - time.monotonic()) > 0:
+            backoff = (self.backoff or 0) * (2 if self._keeps_failing else 1)
+            if (pause := self._last_attempt_at + backoff - time.monotonic()) > 0:
                 self._show_progress(
                     f"waiting {pause:.1f} s to connect to {name} again ({self._last_error_message})"
                 )

@@ -18,6 +18,8 @@ class RollLimits:
     """Suite: The interval between checks of a node or of the cluster during a roll."""
     roll_settle: float = 60.0
     """Suite: How long a changed node must stay healthy before it passes."""
+    roll_idle: float = 14400.0
+    """Suite: How long `watch` waits for the next node to change, or for the final snapshot."""
     roll_start_max_age: float = 3600.0
     """Suite: The maximum age of the snapshot and of `before` when the first node starts."""
     roll_mixed_versions: float = 86400.0

@@ -1,0 +1,149 @@
+"""Checks of the versions, charts, labels, taints and encryption at the end of a roll."""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.secrets.encryption import CONFIG_HASH_ANNOTATION, Encryption
+from rke2_acceptance.health.checks.jobs import HelmChart
+from rke2_acceptance.health.queries.objects import Object, Status
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
+from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.results import Unknown, excerpt
+from rke2_acceptance.roll_checks.baseline import get_labels, get_taints, query_versions
+from rke2_acceptance.roll_checks.localize import localize
+from rke2_acceptance.roll_checks.next.nodes import VERSION_CHECKS
+from rke2_acceptance.roll_checks.node import versions
+from rke2_acceptance.roll_checks.node.etcd import check_leader_and_alarms, query_members
+from rke2_acceptance.roll_checks.waiting import check_each_node
+from rke2_acceptance.roll_checks.workloads import query_list
+
+if TYPE_CHECKING:
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.roll_checks.context import RollContext
+
+_RKE2_CHART_PREFIX: Final = "kube-system/rke2-"
+
+
+class _JobStatus(Status, frozen=True):
+    succeeded: int = 0
+
+
+class _Job(Object, frozen=True):
+    status: _JobStatus = _JobStatus()
+
+
+def check_etcd(roll: RollContext) -> Query[Findings]:
+    """Return findings unless etcd has one leader, and no learner or alarm."""
+    return tuple(check_leader_and_alarms((yield query_members(roll))))
+
+
+def check_versions(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each node that does not run the target, and save the versions.
+
+    This includes the nodes that are registered but are not in the inventory.
+    """
+    cluster, target = roll.cluster, roll.state.target
+    running, nodes, servers, agents = yield (
+        query_versions(roll),
+        roll.query(Nodes).via_api.subquery(),
+        check_each_node(roll, cluster.control_planes, VERSION_CHECKS if target else ()),
+        check_each_node(roll, cluster.workers, [versions.check_rke2_version]),
+    )
+    roll.saved["versions"] = {node.name: sanitize(node.kubelet, 60) for node in nodes.nodes}
+    if target:
+        allowed = [[versions.normalize_version(target)]]
+    else:
+        allowed = [entry["versions"] for entry in roll.baseline["nodes"].values()]
+    return (*servers, *agents) or tuple(
+        Finding(
+            f"the kubelet and static pods of {sanitize(name, 253)} run {' and '.join(found)}",
+            where=sanitize(name, 253),
+            expected=f"expected {target or 'a version that the cluster had before the roll'}",
+            hint=Diagnose("kubectl get nodes"),
+        )
+        for name, found in running.items()
+        if found not in allowed
+    )
+
+
+def check_charts(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each of RKE2's charts whose installation has not succeeded.
+
+    The Job decides, because a HelmChart's `Failed` condition stays false for 1000 retries.
+    """
+    charts, jobs = yield (
+        query_list(roll.cluster, HelmChart.path, HelmChart),
+        query_list(roll.cluster, "/apis/batch/v1/namespaces/kube-system/jobs", _Job),
+    )
+    findings = []
+    for name, chart in charts.items():
+        job_name = f"helm-install-{name.partition('/')[2]}"
+        job = jobs.get(f"kube-system/{job_name}")
+        is_incomplete = job and not (job.status.succeeded or job.status.find("Complete", "True"))
+        failure = chart.status.find("Failed", "True")
+        if name.startswith(_RKE2_CHART_PREFIX) and (is_incomplete or failure):
+            finding = Finding(
+                f"the chart {name} is not installed",
+                where=name,
+                details=[excerpt(str(failure)) if failure else f"{job_name} has not succeeded"],
+                hint=Diagnose(f"kubectl -n kube-system logs {shlex.quote(f'job/{job_name}')}"),
+            )
+            findings.append(finding)
+    return tuple(findings)
+
+
+def check_labels_and_taints(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each node that lost a label, or whose taints have changed."""
+    nodes = yield roll.query(Nodes).via_api.subquery()
+    findings = []
+    for node in nodes.nodes:
+        if (recorded := roll.baseline["nodes"].get(node.name)) is None:
+            continue
+        labels, taints, name = get_labels(node), get_taints(node), sanitize(node.name, 253)
+        lost_labels = [
+            f"{key}={value}"
+            for key, value in recorded["labels"].items()
+            if labels.get(key) != value
+        ]
+        lost_taints = [taint for taint in recorded["taints"] if taint not in taints]
+        new_taints = [taint for taint in taints if taint not in recorded["taints"]]
+        for change, items, verb, suffix in (
+            ("has lost the label", lost_labels, "label", ""),
+            ("has the new taint", new_taints, "taint", "-"),
+            ("has lost the taint", lost_taints, "taint", ""),
+        ):
+            if words := [sanitize(item, 400) for item in items]:
+                command = ["kubectl", verb, "node", name, *(word + suffix for word in words)]
+                hint = Fix(shlex.join(command if suffix else [*command, "--overwrite"]))
+                observed = f"{name} {change}{'s' if words[1:] else ''} {', '.join(words)}"
+                findings.append(Finding(observed, where=name, hint=hint))
+    return tuple(findings)
+
+
+def check_encryption_hashes(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless all servers have the same encryption configuration."""
+    state = yield localize(roll.cluster, roll.query(Encryption).cluster_status.subquery())
+    known = {name: item for name, item in state.statuses.items() if not isinstance(item, Unknown)}
+    details = [
+        f"{name} reports {excerpt(status.hash_error)}"
+        for name, status in known.items()
+        if status.enabled and not status.hashes_match
+    ]
+    hashes = {name: state.get_config_hash(name) or "" for name in state.statuses}
+    if len(set(hashes.values())) > 1:
+        details = [f"{CONFIG_HASH_ANNOTATION} of {n} is {excerpt(v)}" for n, v in hashes.items()]
+    elif len({(status.stage, status.active) for status in known.values()}) > 1:
+        details = [f"{name} reports {status}" for name, status in known.items()]
+    finding = Finding(
+        "the servers' encryption hashes do not match",
+        details=details,
+        hint=Diagnose("rotate no key yet; find out which server has not been restarted"),
+    )
+    return combine_findings(
+        [finding] if details else [],
+        list_unknown_reasons(*state.statuses.values(), state.registered),
+    )

@@ -1,0 +1,96 @@
+"""Records what the cluster looked like before a roll, for `next` and `after` to compare with.
+
+The baseline has these keys, and contains no annotation and no Secret:
+
+- `nodes`: for each node, its `labels`, `taints` and `versions`, and whether it was `ready`.
+- `workloads`: for each workload, the numbers of desired and of available pods.
+- `claims`: for each bound PersistentVolumeClaim, the name of its volume.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.health.checks.versions import StaticPods
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.roll_checks.node.versions import get_image_version, normalize_version
+from rke2_acceptance.roll_checks.workloads import query_claims, query_workloads
+from rke2_acceptance.rolls.state import RELEASE_LABEL
+
+if TYPE_CHECKING:
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.roll_checks.context import RollContext
+
+# The suite, the upgrade controller, RKE2, Kubernetes and hardware discovery change these.
+_MANAGED_LABEL: Final = re.compile(
+    rf"{RELEASE_LABEL}|node-role\.kubernetes\.io/master|([^/]+\.)?(upgrade\.cattle\.io"
+    r"|rke2?\.cattle\.io|rke2\.io|beta\.kubernetes\.io|feature\.node\.kubernetes\.io)/.*"
+)
+# These follow a node's conditions and its cordon, which other gates check.
+_MANAGED_TAINT: Final = re.compile(r"node\.(kubernetes|cilium)\.io/.*|\w+ClusterAutoscaler")
+
+
+def get_labels(node: RegisteredNode) -> dict[str, str]:
+    """Return the labels that a roll must not change."""
+    return {item.key: item.value for item in node.labels if not _MANAGED_LABEL.fullmatch(item.key)}
+
+
+def get_taints(node: RegisteredNode) -> list[str]:
+    """Return the taints that a roll must not change, as `kubectl taint` takes them."""
+    return sorted(
+        f"{taint.key}{taint.value and f'={taint.value}'}:{taint.effect}"
+        for taint in node.taints
+        if not _MANAGED_TAINT.fullmatch(taint.key)
+    )
+
+
+def query_versions(roll: RollContext) -> Query[dict[str, list[str]]]:
+    """Return for each node the distinct versions of its kubelet and its static pods."""
+    nodes, pods = yield roll.query(Nodes).via_api.subquery(), roll.query(StaticPods).pods.subquery()
+    versions = {node.name: {normalize_version(node.kubelet)} for node in nodes.nodes}
+    for pod in pods.pods:
+        if pod.node in versions and pod.images and (version := get_image_version(pod.images[0])):
+            versions[pod.node].add(version)
+    return {name: sorted(found) for name, found in versions.items()}
+
+
+def record_baseline(roll: RollContext) -> Query[Findings]:
+    """Fill the baseline of a new roll. A roll that is resumed keeps the one that it has."""
+    if not roll.is_opening:
+        return ()
+    nodes, versions, workloads, claims = yield (
+        roll.query(Nodes).via_api.subquery(),
+        query_versions(roll),
+        query_workloads(roll.cluster),
+        query_claims(roll.cluster),
+    )
+    roll.baseline["nodes"] = {
+        node.name: {
+            "labels": get_labels(node),
+            "taints": get_taints(node),
+            "versions": versions[node.name],
+            "ready": node.ready_status == "True",
+        }
+        for node in nodes.nodes
+    }
+    roll.baseline["workloads"] = {
+        key: [workload.desired, workload.available] for key, workload in workloads.items()
+    }
+    roll.baseline["claims"] = {
+        name: claim.spec.volume_name
+        for name, claim in claims.items()
+        if claim.status.phase == "Bound"
+    }
+    # The `node` step does not load the baseline, so what it needs is saved with the roll.
+    roll.saved["cordoned"] = [node.name for node in nodes.nodes if node.unschedulable]
+    unready_nodes = sum(node.ready_status != "True" for node in nodes.nodes)
+    roll.saved["degraded_daemon_sets"] = [
+        workload.name
+        for workload in workloads.values()
+        if workload.kind == "DaemonSet" and workload.available + unready_nodes < workload.desired
+    ]
+    roll.facts.update({key: len(roll.baseline[key]) for key in ("nodes", "workloads", "claims")})
+    return ()

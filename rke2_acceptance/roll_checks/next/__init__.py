@@ -1,0 +1,1 @@
+"""The checks that the cluster can spare the next node."""

@@ -1,0 +1,1 @@
+"""The checks that a changed node runs what it should, and has recovered."""

@@ -1,0 +1,172 @@
+"""Checks that a node works again after its restart: its service, kubelet, API server and pods."""
+
+from __future__ import annotations
+
+import re
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
+from rke2_acceptance.components.nodes.readiness import check_nodes_ready
+from rke2_acceptance.components.nodes.units import check_unit_running
+from rke2_acceptance.components.pods.health import format_pod_state
+from rke2_acceptance.inventory.parts import Cni
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries import fields
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.queries.kube import kubectl as kube
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.nodes import Nodes, build_node_request
+from rke2_acceptance.queries.results import ParseError, excerpt
+from rke2_acceptance.roll_checks.node.queries import NodeRuntime, parse_start_time
+from rke2_acceptance.roll_checks.node.versions import (
+    check_api_version,
+    check_kubelet_version,
+    format_log_hint,
+)
+from rke2_acceptance.roll_checks.waiting import find_first_cause
+from rke2_acceptance.roll_checks.workloads import CNI_AGENT, format_kubectl
+
+if TYPE_CHECKING:
+    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.roll_checks.context import RollContext
+
+# A kubelet compares its status with the Node's every 10 s, but may not write an unchanged one.
+# Once it has renewed its Lease for this long, the Ready condition is its own in either case.
+_STATUS_CONFIRMED_AFTER: Final = timedelta(minutes=5)
+
+
+def check_service(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless RKE2's unit is running. It is `activating` until RKE2 is ready."""
+    unit = yield roll.query(NodeRuntime).unit.subquery(roll.node)
+    return check_unit_running(unit, roll.node.name)
+
+
+def check_kubelet(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the node is Ready, as reported by the kubelet that it should run."""
+    return find_first_cause(roll, [_check_ready_since_restart, check_kubelet_version])
+
+
+def _check_ready_since_restart(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the kubelet has reported Ready since RKE2 last started.
+
+    All three times that are compared come from the node's own clock.
+    """
+    node = roll.node
+    unit, heartbeat, node_result = yield (
+        roll.query(NodeRuntime).unit.subquery(node),
+        roll.query(NodeHeartbeat).for_node.subquery(node),
+        build_node_request(roll.cluster, node),
+    )
+    findings = check_nodes_ready([heartbeat], roll.limits)
+    if heartbeat.node is None or heartbeat.node.ready_status != "True":
+        return findings
+    try:
+        started = parse_start_time(unit.started or "")
+    except ParseError:
+        observed = f"the start time of {unit.name} is {excerpt(unit.started or '')}"
+        hint = format_log_hint(node)
+        raise InconclusiveError(Finding(observed, where=node.name, hint=hint)) from None
+    reported = objects.parse_response(node_result, parse_ready_heartbeat)
+    if (renewed := heartbeat.lease_renewed_at) is None:
+        return findings
+    if renewed < started + _STATUS_CONFIRMED_AFTER and min(reported, renewed) < started:
+        finding = Finding(
+            "Ready is stale: the kubelet has not reported since RKE2 restarted",
+            where=node.name,
+            details=[
+                f"RKE2 started at {started:%F %T} UTC by the node's clock",
+                f"the kubelet last reported at {min(reported, renewed):%F %T} UTC",
+            ],
+            hint=format_log_hint(node),
+        )
+        return (finding,)
+    return findings
+
+
+def parse_ready_heartbeat(text: str) -> datetime:
+    """Parse a Node object, and return when its kubelet last wrote the Ready condition."""
+    status = kube.get_object_field(kube.parse_object(text, "Node"), "status")
+    for condition in kube.get_object_list(status, "conditions"):
+        if condition.get("type") == "Ready":
+            return fields.require_time(condition.get("lastHeartbeatTime"), "lastHeartbeatTime")
+    raise ParseError("the Node has no Ready condition")
+
+
+def check_api_server(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the node's API server is the target, is ready and reads Secrets."""
+    return find_first_cause(roll, [check_api_version, check_api_ready, _check_secret_readable])
+
+
+def check_api_ready(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the node's own API server, if it has one, is ready."""
+    if not (node := roll.node).runs_api_server:
+        return ()
+    readyz = yield roll.query(NodeRuntime).readyz.subquery(node)
+    observed = f"its API server is not ready ({readyz})"
+    return () if readyz.ready else (Finding(observed, where=node.name, hint=format_log_hint(node)),)
+
+
+def _check_secret_readable(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the node's own API server, if it has one, can decrypt a Secret."""
+    if not (node := roll.node).runs_api_server:
+        return ()
+    response = yield roll.query(NodeRuntime).secret_status.subquery(node)
+    if response.status == 200:
+        return ()
+    finding = Finding(
+        f"its API server cannot read Secrets ({response.refusal or f'HTTP {response.status}'})",
+        where=node.name,
+        details=["it may lack the current encryption key"] if response.status == 500 else [],
+        hint=Diagnose(
+            f"restart no other server yet\n{format_log_hint(node)}\n"
+            f"kubectl -n kube-system logs kube-apiserver-{node.name} --tail=50"
+        ),
+    )
+    if response.status in {401, 403, 404}:
+        raise InconclusiveError(finding)
+    return (finding,)
+
+
+def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each DaemonSet without a Ready pod on the node, or only for the CNI."""
+    node = roll.node
+    pods: tuple[Pod, ...] = yield roll.query(NodeRuntime).pods.subquery(node)
+    # If a DaemonSet has several pods here, the best one is last and represents it.
+    by_daemon_set = {
+        f"{pod.namespace}/{pod.controller.name}": pod
+        for pod in sorted(pods, key=lambda pod: (pod.healthy, not pod.finished))
+        if pod.controller and pod.controller.kind == "DaemonSet"
+    }
+    cni = [name for name in by_daemon_set if re.fullmatch(CNI_AGENT, name)]
+    if not cni and roll.cluster.network.cni is not Cni.OTHER:
+        observed = f"{node.name} has no pod of the CNI ({roll.cluster.network.cni})"
+        return (Finding(observed, hint=Diagnose("kubectl get daemonsets -A")),)
+    excused = roll.state.facts.get("degraded_daemon_sets", ())
+    unready = {name: pod for name, pod in by_daemon_set.items() if not pod.healthy}
+    names = [name for name in unready if name in cni] or [
+        name for name in unready if name not in excused
+    ]
+    return tuple(
+        Finding(
+            f"the {'CNI ' if name in cni else ''}pod of DaemonSet {sanitize(name, 320)} on "
+            f"{node.name} is {format_pod_state(unready[name])}",
+            where=sanitize(name, 320),
+            hint=Diagnose(format_kubectl("describe", "pod", str(unready[name]))),
+        )
+        for name in names
+    )
+
+
+def check_uncordoned(roll: RollContext) -> Query[Findings]:
+    """Return a finding if the node is cordoned, unless it already was before the roll."""
+    name = roll.node.name
+    registered = yield roll.query(Nodes).node_object.subquery(roll.node)
+    if registered is None:
+        return (Finding(f"{name} is not registered", hint=format_log_hint(roll.node)),)
+    if not registered.unschedulable or name in roll.state.facts.get("cordoned", ()):
+        return ()
+    hint = Fix(f"once the work on it is finished: kubectl uncordon {name}")
+    return (Finding(f"{name} is still cordoned", where=name, hint=hint),)

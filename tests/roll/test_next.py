@@ -1,0 +1,111 @@
+"""The gates of `next`: the cluster can spare this node now."""
+
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.roll_checks.context import RollContext
+from rke2_acceptance.roll_checks.next import control_plane, nodes, workloads
+from rke2_acceptance.roll_checks.waiting import wait_until
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import next_node
+
+CONTROL_PLANE_CHECKS = [
+    control_plane.check_other_api_server,
+    control_plane.check_quorum_without_node,
+]
+VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
+
+
+@next_node.gate(
+    "quorum",
+    stop="Changing this node could take etcd down. Wait for the other members, or repair them.",
+    requires=[Part.ETCD],
+    checks=[control_plane.check_quorum_without_node],
+)
+def test_quorum(roll: RollContext) -> None:
+    """The etcd cluster keeps quorum without this node."""
+    wait_until(roll, f"etcd can spare {roll.node.name}", control_plane.check_quorum_without_node)
+
+
+@next_node.gate(
+    "outage",
+    stop="Running pods continue, but nothing can be scheduled or changed until the node is back.",
+    applies=lambda node: node.role is Role.CONTROL_PLANE,
+    acceptable=True,
+)
+def test_outage(roll: RollContext) -> None:
+    """No API outage is expected, or it is acknowledged."""
+    roll.require(control_plane.check_no_outage)
+
+
+@next_node.gate(
+    "nodes",
+    stop="Only one node may be in transition. Wait for the node that is named, or repair it.",
+    depends_on=["next.quorum"],
+    acceptable=True,
+    checks=[nodes.check_nodes],
+)
+def test_nodes(roll: RollContext) -> None:
+    """No node is in transition."""
+    wait_until(roll, "no node is in transition", nodes.check_nodes)
+
+
+@next_node.gate(
+    "order",
+    stop="A kubelet must not be newer than any API server. Finish the servers first.",
+    kinds=[RollKind.UPGRADE],
+    applies=lambda node: node.role is Role.WORKER,
+    depends_on=["next.nodes"],
+    checks=[nodes.check_servers_upgraded],
+)
+def test_order(roll: RollContext) -> None:
+    """Every server runs the target before this agent goes."""
+    wait_until(roll, f"every server runs {roll.state.target}", nodes.check_servers_upgraded)
+
+
+@next_node.gate(
+    "addons",
+    stop="The first upgraded server updates these charts for the whole cluster. Repair them first.",
+    depends_on=["next.nodes"],
+    acceptable=True,
+    checks=[workloads.check_add_ons],
+)
+def test_add_ons(roll: RollContext) -> None:
+    """DNS, the CNI and ingress are available."""
+    wait_until(roll, "DNS, the CNI and ingress are available", workloads.check_add_ons)
+
+
+@next_node.gate(
+    "workloads",
+    stop="The next node could take the remaining pods away. Wait for the workload, or repair it.",
+    depends_on=["next.addons"],
+    acceptable=True,
+    checks=[workloads.check_workloads],
+)
+def test_workloads(roll: RollContext) -> None:
+    """The workloads of the baseline are available."""
+    wait_until(roll, "the workloads are available", workloads.check_workloads)
+
+
+@next_node.gate(
+    "volumes",
+    stop="This node may hold a volume's last healthy replica. Wait for the rebuild, or repair it.",
+    depends_on=["next.nodes"],
+    acceptable=True,
+    checks=VOLUME_CHECKS,
+)
+def test_volumes(roll: RollContext) -> None:
+    """No volume is lost or degraded."""
+    wait_until(roll, "the volumes are healthy", *VOLUME_CHECKS)
+
+
+@next_node.gate(
+    "api",
+    stop="Changing this node could take the API down. Wait for the other servers, or repair them.",
+    applies=lambda node: node.role is Role.CONTROL_PLANE,
+    checks=CONTROL_PLANE_CHECKS,
+    last=True,
+)
+def test_api(roll: RollContext) -> None:
+    """The other servers, if any, can keep the API up."""
+    # Quorum is checked again, because the gates in between may have waited for minutes.
+    wait_until(roll, "another API server is ready", *CONTROL_PLANE_CHECKS)

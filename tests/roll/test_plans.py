@@ -1,0 +1,75 @@
+"""The gates that keep system-upgrade-controller from starting a node out of turn."""
+
+from rke2_acceptance.roll_checks import plans
+from rke2_acceptance.roll_checks.context import RollContext
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import after, before, next_node
+
+
+@before.gate(
+    "plans",
+    stop="Correct the Plan. As it is, the upgrade would stall or change servers unchecked.",
+    kinds=[RollKind.UPGRADE],
+    acceptable=True,
+    checks=[plans.check_plan_settings],
+)
+def test_plan_settings(roll: RollContext) -> None:
+    """No Plan for RKE2 has unsafe settings."""
+    roll.require(plans.check_plan_settings)
+
+
+@before.gate(
+    "plan-selector",
+    stop="Make the Plan wait for the release label before you edit its version.",
+    kinds=[RollKind.UPGRADE],
+    acceptable=True,
+    checks=[plans.check_plans_wait_for_release],
+)
+def test_plan_selector(roll: RollContext) -> None:
+    """No Plan can start a node by itself."""
+    roll.require(plans.check_plans_wait_for_release)
+
+
+@before.gate(
+    "release-label",
+    stop="Remove the label, because a Plan may start any node that has it.",
+    kinds=[RollKind.UPGRADE],
+    checks=[plans.check_no_stray_labels],
+)
+def test_no_earlier_release(roll: RollContext) -> None:
+    """No node carries the label of an earlier roll."""
+    roll.require(plans.check_no_stray_labels)
+
+
+@next_node.gate(
+    "plans",
+    stop="Correct the Plan. As it is, this node would stall or would not go alone.",
+    kinds=[RollKind.UPGRADE],
+    acceptable=True,
+    checks=[plans.check_no_other_node_can_start],
+)
+def test_plans_start_no_other_node(roll: RollContext) -> None:
+    """No Plan would stall or start another node."""
+    roll.require(plans.check_no_other_node_can_start)
+
+
+@next_node.gate(
+    "release-label",
+    stop="Remove the label, because only one node at a time may have it.",
+    kinds=[RollKind.UPGRADE],
+    checks=[plans.check_no_stray_labels],
+)
+def test_no_other_release(roll: RollContext) -> None:
+    """No other node carries the release label."""
+    roll.require(plans.check_no_stray_labels)
+
+
+@after.gate(
+    "release-label",
+    stop="Remove the label, because the next edit of a Plan would start that node.",
+    kinds=[RollKind.UPGRADE],
+    checks=[plans.check_no_stray_labels],
+)
+def test_no_release_is_left(roll: RollContext) -> None:
+    """No node carries the release label any more."""
+    roll.require(plans.check_no_stray_labels)

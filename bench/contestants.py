@@ -87,7 +87,7 @@ class SuiteContestant:
 
         As in a run, the login starts before the gates' requests are collected.
         """
-        self._client.start_login()
+        self._client.start_login(needs_api=True)
         self._send(
             [
                 request

@@ -69,7 +69,7 @@ class Run(RunState):
         if first:
             unfinished_drills.recover_unfinished_drills(self)
             objects.remove_leftover_secrets(self)
-            self.client.start_login()
+            self.client.start_login(needs_api=self.graph.rules.has_api_access(phase))
         requests: dict[Request, None] = dict.fromkeys(build_identity_requests(self.cluster))
         for gate, node, _ in self.selected:
             if gate.phase is phase:

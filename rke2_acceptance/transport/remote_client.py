@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import queue
+import sys
 import threading
 from collections import deque
 from dataclasses import replace
-from importlib import import_module
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
@@ -50,6 +50,9 @@ if TYPE_CHECKING:
 
 _MAX_THREADS = 48
 """The most requests in progress at once. A timeout starts when its request does."""
+_DEFAULT_SWITCH_SECONDS = sys.getswitchinterval()
+_LOGIN_SWITCH_SECONDS = 0.0003
+"""How soon a busy thread must let the login continue. The default makes it twice as slow."""
 
 
 class RemoteClient:
@@ -99,18 +102,25 @@ class RemoteClient:
             self.record_evidence(result)
         return results
 
-    def start_login(self) -> None:
+    def start_login(self, *, needs_api: bool = False) -> None:
         """Begin logging in to the admin host, so that the login overlaps with building a batch.
 
-        A failure is not raised here, because the first request reports it.
+        With `needs_api`, the API's credential is read too. A failure is not raised here, because
+        the first request reports it.
         """
         self.bastion.load_credentials()
 
         def log_in() -> None:
-            with contextlib.suppress(TransportError):
-                host = self.bastion.get_host(self.cluster.admin_host)
-                host.get_connection(Deadline(self.cluster.limits.connect))
+            try:
+                with contextlib.suppress(TransportError):
+                    host = self.bastion.get_host(self.cluster.admin_host)
+                    host.get_connection(Deadline(self.cluster.limits.connect))
+                    if needs_api:
+                        self._kube.kubeconfig.load()
+            finally:
+                sys.setswitchinterval(_DEFAULT_SWITCH_SECONDS)
 
+        sys.setswitchinterval(_LOGIN_SWITCH_SECONDS)
         threading.Thread(target=log_in, name="start-login", daemon=True).start()
 
     def prefetch(self, requests: Sequence[Request]) -> None:
@@ -249,6 +259,9 @@ class RemoteClient:
     def _send_in_parallel(self, requests: Sequence[Request]) -> Iterator[tuple[Request, Result]]:
         """Send the requests from a pool of threads, and yield each with its result."""
         self.bastion.load_credentials()
+        self._kube.prepare_batch(
+            sum(_get_destination(request) == KUBERNETES for request in requests)
+        )
         results: queue.SimpleQueue[tuple[Request, Result | Exception]] = queue.SimpleQueue()
         interruptions = self.bastion.interruptions
         by_host: dict[str, list[Request]] = {}
@@ -272,9 +285,6 @@ class RemoteClient:
             for _ in requests[:_MAX_THREADS]:
                 # An executor is avoided because its threads would block the interpreter's exit.
                 threading.Thread(target=work, name="send-request", daemon=True).start()
-            if not all(isinstance(request, HostCommand | TcpProbe) for request in requests):
-                # The API's credential needs this module, and this thread is idle during the login.
-                import_module("cryptography.x509")
             outcomes = [wait_for_queue_item(results) for _ in requests]
         except BaseException:
             waiting.clear()

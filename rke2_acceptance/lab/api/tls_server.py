@@ -174,6 +174,8 @@ class ApiTlsServer:
                 host_name, names, use_foreign_ca=host.has_foreign_certificate
             )
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            # kube-apiserver sends one session ticket, and OpenSSL two by default.
+            context.num_tickets = 1
             context.verify_mode = ssl.CERT_OPTIONAL
             context.verify_flags = ssl.VerifyFlags(_NO_CHECK_TIME)
             context.load_verify_locations(cadata=world.pki.client_ca.certificate.decode())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -41,13 +41,16 @@ from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from rke2_acceptance.inventory.access import Endpoint
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import KubeRequest, Result
     from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
+_SMALL_BATCH_REQUESTS: Final = 12
+_SMALL_BATCH_CONNECTIONS: Final = 4
+_SMALL_BATCH_WAIT_SECONDS: Final = 0.2
 _CHECK_API_HINT: Final = Diagnose(f"check the VIP and the API: {COMMAND.gates} --gate=C.2,C.3")
 _RAISE_READ_CAP_HINT: Final = Fix("raise `limits: read_cap_bytes` in the inventory")
 _WRONG_CLUSTER_HINT: Final = Diagnose(
@@ -81,6 +84,18 @@ class KubeTransport:
         self._endpoints = routes.list_api_endpoints(cluster)
         self._slots = threading.Semaphore(cluster.limits.parallel_commands)
         self._clients: dict[tuple[Endpoint, ssl.SSLContext], KubeHttpClient] = {}
+        self._small_batch_slots: threading.Semaphore | None = None
+
+    def prepare_batch(self, size: int) -> None:
+        """Let a small first batch share a few connections.
+
+        A TLS handshake costs about as much as a round trip to a nearby cluster, so a connection
+        that would carry only one request is slower than waiting for another one.
+        """
+        is_small = not self._clients and size <= _SMALL_BATCH_REQUESTS
+        self._small_batch_slots = (
+            threading.Semaphore(_SMALL_BATCH_CONNECTIONS) if is_small else None
+        )
 
     def extend(self, cluster: Cluster) -> None:
         """Switch to a fuller description of the cluster, and keep a credential that works."""
@@ -105,7 +120,7 @@ class KubeTransport:
         while True:
             context = self.kubeconfig.get_ssl_context()
             self._bastion.connect_tunnel_origin()
-            with self._slots:
+            with self._take_slot():
                 if self._bastion.interruptions != interruptions:
                     raise TransportError("not sent: the run was interrupted")
                 result = self._send_once(self._choose_client(context, request.limit), request)
@@ -132,6 +147,18 @@ class KubeTransport:
         """Abort the requests that are in progress."""
         for client in list(self._clients.values()):
             client.close()
+
+    @contextmanager
+    def _take_slot(self) -> Iterator[None]:
+        """Wait until a request may be sent. A slow link or API ends the sharing of connections."""
+        shared = self._small_batch_slots
+        is_sharing = shared is not None and shared.acquire(timeout=_SMALL_BATCH_WAIT_SECONDS)
+        try:
+            with self._slots:
+                yield
+        finally:
+            if shared is not None and is_sharing:
+                shared.release()
 
     def _create_client(
         self, endpoint: Endpoint, ssl_context: ssl.SSLContext, max_idle: int = 0

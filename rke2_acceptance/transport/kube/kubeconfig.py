@@ -11,14 +11,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from cryptography.hazmat.primitives import hashes
-
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.kube.certificate import parse_certificate
 from rke2_acceptance.transport.kube.kubeconfig_parser import (
     UnsupportedKubeconfigError,
     extract_credentials,
-    parse_certificate,
 )
 
 if TYPE_CHECKING:
@@ -63,7 +61,7 @@ class AdminCertificate:
         except UnsupportedKubeconfigError as error:
             raise TransportError(f"{where} {error.problem}", hint=Fix(error.fix)) from None
         parsed = parse_certificate(certificate)
-        validity = parsed.not_valid_before_utc, parsed.not_valid_after_utc
+        validity = parsed.not_before, parsed.not_after
         return cls(where, renewal_hint, server, authority, certificate, key, *validity)
 
     def require_valid_now(self) -> None:
@@ -83,12 +81,12 @@ class AdminCertificate:
     @property
     def authority_digest(self) -> str:
         """Return the SHA-256 fingerprint of the CA certificate in hexadecimal."""
-        return _compute_fingerprint(self.authority)
+        return parse_certificate(self.authority).fingerprint
 
     @property
     def certificate_digest(self) -> str:
         """Return the SHA-256 fingerprint of the client certificate in hexadecimal."""
-        return _compute_fingerprint(self.certificate)
+        return parse_certificate(self.certificate).fingerprint
 
     def create_ssl_context(self) -> ssl.SSLContext:
         """Return a TLS context that trusts only this CA and presents the client certificate."""
@@ -103,11 +101,6 @@ class AdminCertificate:
         except (ssl.SSLError, ValueError):
             raise TransportError(f"certificates and key in {self.where} do not match") from None
         return context
-
-
-def _compute_fingerprint(pem: str) -> str:
-    """Return the SHA-256 fingerprint of a PEM certificate in hexadecimal."""
-    return parse_certificate(pem).fingerprint(hashes.SHA256()).hex()
 
 
 @contextmanager

@@ -6,14 +6,12 @@ No message quotes the file, because any part of it may be a secret.
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import yaml
 
 from rke2_acceptance.inventory.fast_yaml import load_yaml
-
-if TYPE_CHECKING:
-    from cryptography import x509
+from rke2_acceptance.transport.kube.certificate import parse_certificate
 
 _EMBED_HINT: Final = "embed it: kubectl config view --raw --minify --flatten"
 _USE_CERTIFICATE_HINT: Final = (
@@ -69,14 +67,6 @@ def extract_credentials(content: bytes) -> KubeconfigCredentials:
         problem = "has an encrypted client key, which is not supported"
         raise UnsupportedKubeconfigError(problem, _USE_CERTIFICATE_HINT)
     return KubeconfigCredentials(str(cluster["server"]), authority, certificate, key)
-
-
-def parse_certificate(pem: str) -> x509.Certificate:
-    """Return the first certificate in the PEM text, or raise `ValueError`."""
-    # This import is slow, so the client does it while it waits for the first SSH login.
-    from cryptography import x509  # noqa: PLC0415
-
-    return x509.load_pem_x509_certificate(pem.encode())
 
 
 def _load_yaml(content: bytes) -> dict[str, Any]:

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 def find_first_cause(roll: RollContext, checks: Sequence[RollCheck]) -> Query[Findings]:
     """Run the checks concurrently, and return the findings of the first that does not pass."""
     results: list[Findings | Unknown] = yield [or_unknown(check(roll)) for check in checks]
-    return require_known(next(filter(None, results), ()))
+    failures = [result for result in results if result]
+    return require_known(failures[0]) if failures else ()
 
 
 def check_each_node(
@@ -40,12 +41,15 @@ def check_each_node(
 def wait_until(roll: RollContext, description: str, *checks: RollCheck) -> None:
     """Wait within the step's timeout until the checks pass, or raise with the first cause.
 
-    Without quorum almost every check fails or is inconclusive, so that is reported in their place.
+    Without quorum almost every check fails or is inconclusive, so that is reported first.
     """
     is_node_step = roll.gate_id.startswith("node.")
     within = roll.limits.roll_node if is_node_step else roll.limits.roll_recovery
     try:
         roll.require_eventually(*checks, description=description, within=within)
-    except (CheckFailedError, InconclusiveError):
-        require_no_findings(roll.evaluate(check_quorum_not_lost, refresh=True))
+    except (CheckFailedError, InconclusiveError) as error:
+        if lost := roll.evaluate(check_quorum_not_lost, refresh=True):
+            require_no_findings(
+                (*lost, str(error)) if isinstance(error, CheckFailedError) else lost
+            )
         raise

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
@@ -33,8 +34,7 @@ VERSION_CHECKS: Final[tuple[RollCheck, ...]] = (
 
 def check_servers_upgraded(roll: RollContext) -> Query[Findings]:
     """Return a finding for each server that does not really run the target."""
-    findings = yield check_each_node(roll, roll.cluster.control_planes, VERSION_CHECKS)
-    return tuple(findings)
+    return check_each_node(roll, roll.cluster.control_planes, VERSION_CHECKS)
 
 
 def check_no_node_in_transition(roll: RollContext) -> Query[Findings]:
@@ -43,9 +43,9 @@ def check_no_node_in_transition(roll: RollContext) -> Query[Findings]:
     The servers that have passed must still pass. The step's own node may be cordoned already.
     """
     passed = roll.state.list_nodes(NodeStatus.PASSED)
-    nodes = [node for node in roll.cluster.nodes if not _is_excused(roll, node)]
+    nodes = tuple(node for node in roll.cluster.nodes if not _is_excused(roll, node))
     heartbeats, running = yield (
-        roll.query(NodeHeartbeat).for_all_nodes.subquery(),
+        NodeHeartbeat(replace(roll.cluster, nodes=nodes), roll.client).for_all_nodes.subquery(),
         query_versions(roll),
     )
     by_name = {heartbeat.name: heartbeat for heartbeat in heartbeats.heartbeats}

@@ -12,6 +12,7 @@ from rke2_acceptance.health.queries.etcd import EtcdMetrics, Metrics
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Finding, Findings
 from rke2_acceptance.queries.query import Query, or_unknown
+from rke2_acceptance.queries.requests import HttpResponse, KubeGet
 from rke2_acceptance.queries.results import (
     Unknown,
     excerpt,
@@ -132,12 +133,15 @@ def check_voter(roll: RollContext, *, allow_lag: bool = False) -> Query[Findings
 
 
 def check_quorum_not_lost(roll: RollContext) -> Query[Findings]:
-    """Return a finding if etcd is known to have no quorum. This does not need the API."""
+    """Return a finding if etcd is known to have no quorum, according to its own metrics."""
     etcd, servers = roll.query(EtcdMetrics), roll.cluster.etcd_nodes
-    metrics, alarms = yield (
+    readyz, metrics, alarms = yield (
+        KubeGet("/readyz", roll.limits.api_request),
         [or_unknown(etcd.metrics.subquery(node)) for node in servers],
         [or_unknown(etcd.alarms.subquery(node)) for node in servers],
     )
+    if isinstance(readyz, HttpResponse) and readyz.status == 200:
+        return ()
     has_leader = [
         value
         for member in metrics

@@ -130,15 +130,22 @@ def _check_secret_readable(roll: RollContext) -> Query[Findings]:
     return (finding,)
 
 
+def get_daemon_set(pod: Pod) -> str | None:
+    """Return the pod's DaemonSet as `namespace/name`, or None if it belongs to none."""
+    if pod.controller is None or pod.controller.kind != "DaemonSet":
+        return None
+    return sanitize(f"{pod.namespace}/{pod.controller.name}", 320)
+
+
 def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     """Return a finding for each DaemonSet without a Ready pod on the node, or only for the CNI."""
     node = roll.node
     pods: tuple[Pod, ...] = yield roll.query(NodeRuntime).pods.subquery(node)
     # If a DaemonSet has several pods here, the best one is last and represents it.
     by_daemon_set = {
-        f"{pod.namespace}/{pod.controller.name}": pod
+        name: pod
         for pod in sorted(pods, key=lambda pod: (pod.healthy, not pod.finished))
-        if pod.controller and pod.controller.kind == "DaemonSet"
+        if (name := get_daemon_set(pod))
     }
     cni = [name for name in by_daemon_set if re.fullmatch(CNI_AGENT, name)]
     if not cni and roll.cluster.network.cni is not Cni.OTHER:
@@ -151,9 +158,9 @@ def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     ]
     return tuple(
         Finding(
-            f"the {'CNI ' if name in cni else ''}pod of DaemonSet {sanitize(name, 320)} on "
+            f"the {'CNI ' if name in cni else ''}pod of DaemonSet {name} on "
             f"{node.name} is {format_pod_state(unready[name])}",
-            where=sanitize(name, 320),
+            where=name,
             hint=Diagnose(format_kubectl("describe", "pod", str(unready[name]))),
         )
         for name in names

@@ -6,16 +6,19 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, require_no_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, require_no_findings
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import Unknown, require_known
 from rke2_acceptance.roll_checks.node import etcd, recovery, versions
 from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.roll_checks.waiting import find_first_cause, wait_until
+from rke2_acceptance.roll_checks.workloads import format_kubectl
 
 if TYPE_CHECKING:
+    from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.roll_checks.context import RollCheck, RollContext
 
 CORE_CHECKS: Final[tuple[RollCheck, ...]] = (
@@ -89,13 +92,28 @@ def require_settled(roll: RollContext) -> None:
 
 def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
     """Sample the node for the settling time, and return the first sample that does not pass."""
-    samples = 0
+    samples, restart_counts = 0, dict[str, int]()
+
+    def check_containers(context: RollContext) -> Query[Findings]:
+        # A container that is crash-looping can be Ready at every sample.
+        pods: tuple[Pod, ...] = yield context.query(NodeRuntime).pods.subquery(context.node)
+        excused = context.state.facts.get("degraded_daemon_sets", ())
+        return tuple(
+            Finding(
+                f"a container of the pod {sanitize(str(pod), 320)} has restarted",
+                where=context.node.name,
+                hint=Diagnose(format_kubectl("describe", "pod", str(pod))),
+            )
+            for pod in pods
+            if pod.mirror or (recovery.get_daemon_set(pod) not in {None, *excused})
+            if pod.restarts > restart_counts.setdefault(pod.uid, pod.restarts)
+        )
 
     def sample() -> Findings | Unknown:
         nonlocal samples
         samples += 1
         try:
-            return roll.evaluate(detector, check_node, refresh=samples > 1)
+            return roll.evaluate(detector, check_node, check_containers, refresh=samples > 1)
         except InconclusiveError as error:
             return Unknown(str(error))
 

@@ -85,25 +85,17 @@ def check_rke2_version(roll: RollContext) -> Query[Findings]:
 
 
 def check_kubelet_version(roll: RollContext) -> Query[Findings]:
-    """Return a finding unless the kubelet is the target. Maintenance brings no new version."""
+    """Return a finding unless the kubelet reports the target."""
     node, target = roll.node, roll.state.target
+    if target is None:
+        return ()
     registered = yield roll.query(Nodes).node_object.subquery(node)
     if registered is None:
         return (Finding(f"{node.name} is not registered", hint=format_log_hint(node)),)
-    running = normalize_version(registered.kubelet)
-    versions = [target] if target else roll.state.facts.get("versions", {}).values()
-    expected = sorted(set(map(normalize_version, versions)))
-    if running in expected or not expected:
+    if (running := normalize_version(registered.kubelet)) == normalize_version(target):
         return ()
-    reason = "the new kubelet has not reported" if target else "maintenance keeps the version"
-    finding = Finding(
-        f"the kubelet is {running}",
-        where=node.name,
-        expected=f"expected {' or '.join(expected)}",
-        details=[reason],
-        hint=format_log_hint(node),
-    )
-    return (finding,)
+    observed = f"the kubelet is {running}, expected {target}: the new one has not reported"
+    return (Finding(observed, where=node.name, hint=format_log_hint(node)),)
 
 
 def check_static_pods(roll: RollContext) -> Query[Findings]:

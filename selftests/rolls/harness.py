@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
+from inspect import signature
 
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
@@ -58,7 +59,7 @@ class RollLab:
 
     def __init__(self, lab, loop, client):
         self.lab, self._loop, self.client, self.cluster = lab, loop, client, client.cluster
-        self.roll, self.baseline = None, {}
+        self.roll, self.baseline, self.run = None, {}, None
 
     def apply(self, *changes):
         """Apply parts of scenarios, or functions of the `World`, which may be coroutines."""
@@ -122,7 +123,7 @@ class RollLab:
         Args:
             step: Its name.
             node: The name of the node of a rolling step.
-            gates: The ids of the gates to run. By default, all are run.
+            gates: The ids of the gates to run. By default, all but those in test_before.py are run.
             limits: Limits that differ for this step.
             options: The command's options, such as `resume=True`.
         """
@@ -131,12 +132,12 @@ class RollLab:
         stopped = set()
         for task, declared in expanded.tasks:
             gate = declared.gate
-            if gates is not None and gate.id not in gates:
+            if declared.location[0] == "test_before" if gates is None else gate.id not in gates:
                 continue
             verdict = "BLOCKED"
             if not (stopped if declared.last else stopped.intersection(gate.depends_on)):
                 try:
-                    declared.test(_for_gate(context, declared, result.saved))
+                    self._run_gate(declared, context, result.saved)
                     verdict = "PASS"
                 except (CheckFailedError, InconclusiveError) as error:
                     verdict = "FAIL" if isinstance(error, CheckFailedError) else "UNKNOWN"
@@ -146,10 +147,10 @@ class RollLab:
                 stopped.add(gate.id)
         return result
 
-
-def _for_gate(context, declared, saved):
-    """Return the context of one gate of a step."""
-    return replace(context, gate_id=declared.gate.id, facts={}, saved=saved)
+    def _run_gate(self, declared, context, saved):
+        """Call a gate's test. One that takes the fixture `run` gets this object's `run`."""
+        fixtures = {"run": self.run} if "run" in signature(declared.test).parameters else {}
+        declared.test(replace(context, gate_id=declared.gate.id, facts={}, saved=saved), **fixtures)
 
 
 @cache

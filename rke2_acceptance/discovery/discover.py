@@ -18,7 +18,7 @@ from rke2_acceptance.health.detection import network, parts
 from rke2_acceptance.inventory.access import Endpoint, Login
 from rke2_acceptance.inventory.cluster import Cluster, Network, Node, Role
 from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Cni, Part
 from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
@@ -51,9 +51,9 @@ class Discovery:
 
 def build_seed(host: str, ssh_config: Path | None, *, rehearsal: bool = False) -> Cluster:
     """Return a cluster that consists of the login server alone, and is named after it."""
-    words = re.findall(r"[a-z0-9]+", host.removeprefix("ssh://").rpartition("@")[2].lower())
-    name = "-".join(words)[:_MAX_NAME_LENGTH].rstrip("-") or "server"
-    pods, services = IPv4Network("10.42.0.0/16"), IPv4Network("10.43.0.0/16")
+    name_parts = re.findall(r"[a-z0-9]+", host.removeprefix("ssh://").rpartition("@")[2].lower())
+    name = "-".join(name_parts)[:_MAX_NAME_LENGTH].rstrip("-") or "server"
+    pods, services = IPv4Network(DEFAULT_POD_RANGE), IPv4Network(DEFAULT_SERVICE_RANGE)
     return Cluster(
         name=f"lab-{name}" if rehearsal else name,
         source=Path(),
@@ -202,10 +202,10 @@ def _use_nodes(cluster: Cluster, nodes: Iterable[Node], client: RemoteClient) ->
 
 
 def _apply_server_settings(
-    seed: Cluster, server: LoginServer, own: Node
+    seed: Cluster, server: LoginServer, login_node: Node
 ) -> tuple[Cluster, Cni | None]:
     """Return the cluster with the login server's settings, and the CNI that RKE2 installs."""
-    reported = next(node for node in server.nodes if node.name == own.name)
+    reported = next(node for node in server.nodes if node.name == login_node.name)
     if not reported.runs_api_server:
         # The ranges, the profile and the CNI are settings of the servers with a control plane.
         reported = next((node for node in server.nodes if node.runs_api_server), reported)
@@ -226,7 +226,7 @@ def _apply_server_settings(
         network=cluster_network,
         cis_profile=settings.cis_profile,
         disabled=settings.disabled,
-        entry_node=own.name,
+        entry_node=login_node.name,
     )
     return cluster, settings.cni
 

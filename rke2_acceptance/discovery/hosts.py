@@ -77,10 +77,10 @@ def parse_host_facts(text: str) -> HostFacts:
     sections = text.split(f"{_SEPARATOR}\n")
     if len(sections) != _COMMAND.count(_SEPARATOR) + 1:
         raise ParseError("expected a machine ID, addresses and units")
-    machine_id, addresses, shown = sections
+    machine_id, addresses, unit_properties = sections
     blocks = [
         dict(line.split("=", 1) for line in block.splitlines() if "=" in line)
-        for block in shown.split("\n\n")
+        for block in unit_properties.split("\n\n")
     ]
     units = {block["Id"].removesuffix(".service"): block for block in blocks if "Id" in block}
     if not units:

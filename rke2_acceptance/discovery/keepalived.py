@@ -45,11 +45,11 @@ def find_vip(
     text = require_success(client.send([request])[request]).text
     configured = parse_virtual_addresses(text)
     # The addresses may be in an included file. The server that holds one still shows it.
-    own = {address for node in cluster.nodes for address in node.ip_addresses}
+    node_addresses = {address for node in cluster.nodes for address in node.ip_addresses}
     held = {address for name in servers for address in facts[name].addresses}
     for name in cluster.network.tls_san:
         is_virtual = name in configured or (not configured and str(name) in held)
-        if isinstance(name, IPv4Address) and is_virtual and name not in own:
+        if isinstance(name, IPv4Address) and is_virtual and name not in node_addresses:
             return name
     if not configured and re.search(r"(?m)^\s*include\w*\s", text):
         observed = (

@@ -31,12 +31,14 @@ def build_nodes(server: LoginServer, login: Login, aliases: Aliases) -> list[Nod
     """
     reported = sorted(server.nodes, key=lambda node: (node.role is Role.WORKER, node.name))
     nodes = [_build_node(node, number) for number, node in enumerate(reported, start=1)]
-    own = _find_login_node(nodes, server.facts, str(login.alias))
+    login_node = _find_login_node(nodes, server.facts, str(login.alias))
     others = (
         node if node.unreachable_reason else replace(node, login=_get_login(node, login, aliases))
-        for node in _reject_duplicates([node for node in nodes if node.name != own.name], own)
+        for node in _reject_duplicates(
+            [node for node in nodes if node.name != login_node.name], login_node
+        )
     )
-    return [replace(own, login=login), *others]
+    return [replace(login_node, login=login), *others]
 
 
 def reject(node: Node, problem: str) -> Node:
@@ -119,7 +121,7 @@ def _find_login_node(nodes: list[Node], facts: HostFacts, alias: str) -> Node:
     return node
 
 
-def _reject_duplicates(nodes: list[Node], own: Node) -> Iterator[Node]:
+def _reject_duplicates(nodes: list[Node], login_node: Node) -> Iterator[Node]:
     """Yield the nodes, rejecting those that cannot be told from another one.
 
     If nodes share only an address, the machine ID of the host there shows whose it is.
@@ -128,8 +130,10 @@ def _reject_duplicates(nodes: list[Node], own: Node) -> Iterator[Node]:
     for node in nodes:
         if node.unreachable_reason:
             yield node
-        elif node.address in own.ip_addresses:
-            yield reject(node, f"it reports {node.address}, which is the address of {own.name}")
+        elif node.address in login_node.ip_addresses:
+            yield reject(
+                node, f"it reports {node.address}, which is the address of {login_node.name}"
+            )
         elif claims[node.address, node.machine_id] > 1:
             yield reject(
                 node, f"another node reports the same machine ID and address {node.address}"

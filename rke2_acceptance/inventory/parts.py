@@ -3,6 +3,9 @@
 from enum import StrEnum
 from typing import Final
 
+DEFAULT_POD_RANGE: Final = "10.42.0.0/16"
+DEFAULT_SERVICE_RANGE: Final = "10.43.0.0/16"
+
 
 class Part(StrEnum):
     """Something that not every RKE2 cluster has.

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from rke2_acceptance.health.detection.nodes import NAME_PATTERN, parse_host
 from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Cni, Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.health.detection.nodes import ReportedNode
     from rke2_acceptance.inventory.access import HostAddress
 
-_DEFAULT_RANGES: Final = {"cluster-cidr": "10.42.0.0/16", "service-cidr": "10.43.0.0/16"}
+_DEFAULT_RANGES: Final = {"cluster-cidr": DEFAULT_POD_RANGE, "service-cidr": DEFAULT_SERVICE_RANGE}
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,14 @@ from rke2_acceptance.inventory.cluster import Role, StopMethod
 from rke2_acceptance.inventory.document import YamlValue
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.limits import Limits
-from rke2_acceptance.inventory.parts import BUNDLED_PARTS, LISTED_PARTS, Cni, Part
+from rke2_acceptance.inventory.parts import (
+    BUNDLED_PARTS,
+    DEFAULT_POD_RANGE,
+    DEFAULT_SERVICE_RANGE,
+    LISTED_PARTS,
+    Cni,
+    Part,
+)
 from rke2_acceptance.inventory.schema import runbook_keys
 from rke2_acceptance.inventory.schema.structure import Key, ListOf, MapOf, Required, Table
 from rke2_acceptance.inventory.text import sanitize
@@ -175,8 +182,8 @@ NETWORK: Final = Table(
         "endpoint": Key(values.read_endpoint, "The shared endpoint of the API, as host[:port]."),
         "vip": Key(values.read_vip, "The address that moves between the servers.", _FOR_RUNBOOK),
         "cni": Key(values.define_choice({cni.value: cni for cni in Cni}), "The network plugin."),
-        "pods": Key(_RANGES, "RKE2's cluster-cidr.", _FOR_RUNBOOK, "10.42.0.0/16"),
-        "services": Key(_RANGES, "RKE2's service-cidr.", _FOR_RUNBOOK, "10.43.0.0/16"),
+        "pods": Key(_RANGES, "RKE2's cluster-cidr.", _FOR_RUNBOOK, DEFAULT_POD_RANGE),
+        "services": Key(_RANGES, "RKE2's service-cidr.", _FOR_RUNBOOK, DEFAULT_SERVICE_RANGE),
         "domain": Key(values.read_domain, "RKE2's cluster-domain.", default="cluster.local"),
         "node_lan": Key(values.read_cidr, "The network that contains every node.", _FOR_RUNBOOK),
         "tls_san": Key(

@@ -18,10 +18,10 @@ from rke2_acceptance.inventory.document import (
     InventoryError,
     Location,
     YamlValue,
-    find_closest_key,
     parse_document,
 )
 from rke2_acceptance.inventory.schema.structure import ListOf, MapOf, Required, Table, ValueType
+from rke2_acceptance.inventory.text import find_similar
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -155,7 +155,7 @@ class Reader:
                 section.values[name] = self.read(table.keys[name].type, entry)
                 continue
             self.report(entry.location.unknown_key_error(name, list(table.keys)))
-            if intended := find_closest_key(name, [k for k in table.keys if k not in entries], 0.7):
+            if intended := find_similar(name, [k for k in table.keys if k not in entries], 0.7):
                 section.values[intended] = None
         for name, key in table.keys.items():
             if key.required is Required.ALWAYS and name not in section:

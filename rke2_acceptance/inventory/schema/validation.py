@@ -188,8 +188,8 @@ def _validate_routes(root: Section) -> Errors:
             )
     routes: dict[str, Section] = {}
     for node in nodes:
-        if "via" in (own := node.get_section("ssh")):
-            routes[node["name"]] = own
+        if "via" in (ssh_settings := node.get_section("ssh")):
+            routes[node["name"]] = ssh_settings
         elif ssh["via"] != node["name"]:
             routes[node["name"]] = ssh
     # Each node is removed when it is visited, so that all routes together take linear time.
@@ -201,10 +201,10 @@ def _validate_routes(root: Section) -> Errors:
             name = path[name]["via"]
         if name in path:
             loop = [*list(path)[list(path).index(name) :], name]
-            shown = loop if len(loop) <= 6 else [*loop[:4], "…", name]
+            hosts = loop if len(loop) <= 6 else [*loop[:4], "…", name]
             location = path[name].locate("via")
             yield location.error(
-                f"found the loop {' -> '.join(shown)}, expected a route that begins at a host "
+                f"found the loop {' -> '.join(hosts)}, expected a route that begins at a host "
                 "without `via`"
             )
 

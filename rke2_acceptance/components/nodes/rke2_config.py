@@ -38,6 +38,34 @@ def list_config_files_in_load_order(paths: Iterable[str]) -> tuple[str, ...]:
 
 def parse_rke2_config(text: str) -> ConfigValues:
     """Parse one configuration file into its retained keys, keeping any `+` suffix on a key."""
+    return {
+        key: _parse_string_list(value, key)
+        for key, value in _load_mapping(text).items()
+        if isinstance(key, str) and key.removesuffix("+") in RETAINED_CONFIG_KEYS
+    }
+
+
+def parse_all_settings(text: str) -> ConfigValues:
+    """Parse one configuration file into all of its keys, with values as RKE2 passes them to flags.
+
+    The caller must have removed the secrets from the text.
+    """
+
+    def format_value(value: object) -> str:
+        if isinstance(value, list | dict):
+            raise ParseError("a value is neither a scalar nor a list of scalars")
+        return (
+            str(value).lower() if isinstance(value, bool) else "" if value is None else str(value)
+        )
+
+    return {
+        str(key): tuple(map(format_value, value if isinstance(value, list) else [value]))
+        for key, value in _load_mapping(text).items()
+    }
+
+
+def _load_mapping(text: str) -> dict[Any, Any]:
+    """Parse a configuration file as a YAML mapping, which is empty for an empty file."""
     if len(text) > _MAX_CONFIG_LENGTH:
         raise ParseError("too long to be a configuration")
     try:
@@ -48,11 +76,7 @@ def parse_rke2_config(text: str) -> ConfigValues:
         return {}
     if not isinstance(document, dict):
         raise ParseError("not a mapping")
-    return {
-        key: _parse_string_list(value, key)
-        for key, value in document.items()
-        if isinstance(key, str) and key.removesuffix("+") in RETAINED_CONFIG_KEYS
-    }
+    return document
 
 
 def _parse_string_list(value: object, key: str) -> tuple[str, ...]:

@@ -42,7 +42,7 @@ _KEYS: Final = (
 _SETTING: Final = rf"""({_KEYS})[\"']?[ :=]+[\"']?[^#:\"']*"""
 
 
-def _build_config_dump_command(node: Node) -> str:
+def build_config_dump_command(node: Node) -> str:
     """Return a command that prints every source of settings, in the order of their precedence."""
     unit = get_rke2_unit_name(node).removesuffix(".service")
     files = (
@@ -56,7 +56,7 @@ def _build_config_dump_command(node: Node) -> str:
 def lookup_path(node: Node, keys: str) -> str:
     """Return a shell expression for the path that a setting has on the node, or for nothing."""
     extract = rf"s,^[^#]*({keys})[^/#a-z]*(/[[:alnum:]_./@+-]*).*,\2,p"
-    return f"$({_build_config_dump_command(node)} | sed -nE '{extract}' | tail -n 1)"
+    return f"$({build_config_dump_command(node)} | sed -nE '{extract}' | tail -n 1)"
 
 
 def localize_request(cluster: Cluster, request: Request) -> Request:
@@ -125,7 +125,7 @@ class Installation(Observer):
     @query
     def settings(self, node: Node) -> Query[dict[str, str]]:
         """Return the settings that the checks need, as the node's files have them."""
-        command = f"{_build_config_dump_command(node)} | grep -v '^ *#' | grep -oE \"{_SETTING}\""
+        command = f"{build_config_dump_command(node)} | grep -v '^ *#' | grep -oE \"{_SETTING}\""
         output = require_executed((yield self.command_on(node.name, command)))
         text = "" if output.rc == 1 else require_success(output).text
         pairs = re.findall(rf"""(?m)^({_KEYS})["']?[ :=]+["']?(.*)""", text)

@@ -6,36 +6,42 @@ when they restart, and cannot read Secrets until then.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.secrets.encryption import (
     STABLE_ROTATION_STAGES,
     EncryptionStatus,
     parse_encryption_status,
 )
-from rke2_acceptance.health.queries.installation import localize_request
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, PermanentFinding
+from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.query import Query, or_unknown, run_query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import parse_stdout, require_success
+from rke2_acceptance.queries.results import excerpt, parse_stdout, require_success
+from rke2_acceptance.roll_checks.maintenance.hosts import build_command, format_advice
 from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.roll_checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
+
+_KEY_FACT: Final = "encryption_key"
+"""The fact with the name of the active key: the old one in `before`, and the new one in `node`."""
 
 
 def _query_status(cluster: Cluster, node: Node) -> Query[EncryptionStatus]:
     """Query the encryption status of one API server."""
-    command = f"sudo -n {RKE2} secrets-encrypt status -o json"
-    request = localize_request(cluster, HostCommand(node.name, command, cluster.limits.command))
+    request = build_command(cluster, node, f"sudo -n {RKE2} secrets-encrypt status -o json")
     return parse_stdout(require_success((yield request)), parse_encryption_status)
 
 
 def _has_rotated(status: EncryptionStatus, roll: Roll) -> bool:
     """Return whether the server has a newer key than at the start, or is switching to one."""
-    old_key = roll.facts.get("encryption_key", status.active)
+    old_key = roll.facts.get(_KEY_FACT, status.active)
     return status.active != old_key or status.stage not in STABLE_ROTATION_STAGES
 
 
@@ -56,3 +62,81 @@ def find_rotated_server(cluster: Cluster, client: Client, roll: Roll) -> str | N
         return next(rotated, cluster.api_servers[0].name)
 
     return run_query(client, find())
+
+
+def check_rotation_possible(roll: RollContext) -> Query[Findings]:
+    """Return findings unless every API server encrypts Secrets, and save the current key's name."""
+    cluster = roll.cluster
+    statuses = yield {node: _query_status(cluster, node) for node in cluster.api_servers}
+    if roll.is_opening:
+        # A key's name ends with its time, so this is the old key even if `rotate-keys` has run.
+        keys = [status.active for status in statuses.values()]
+        roll.saved[_KEY_FACT] = min(keys, key=lambda key: key.partition("key-")[2])
+    return tuple(
+        Finding(
+            f"its rotation stage is {excerpt(status.stage)}"
+            if status.enabled
+            else "it does not encrypt Secrets",
+            where=node.name,
+            expected="expected encryption in the stage start or reencrypt_finished",
+            hint=format_advice(cluster, node, f"sudo {RKE2} secrets-encrypt status"),
+        )
+        for node, status in statuses.items()
+        if not status.enabled or status.stage not in STABLE_ROTATION_STAGES
+    )
+
+
+def format_rotation(cluster: Cluster) -> str:
+    """Return the command that rotates the key."""
+    command = f"sudo {RKE2} secrets-encrypt rotate-keys"
+    return format_advice(cluster, cluster.api_servers[0], command)
+
+
+def check_may_restart(roll: RollContext) -> Query[Findings]:
+    """Return findings unless re-encryption has finished, and the server that did it goes first."""
+    cluster, name = roll.cluster, roll.node.name
+    # A node that is being resumed may be down, and that must not prevent its repair.
+    is_resumed = roll.state.nodes[name].reservation is not None
+    servers = [node for node in cluster.api_servers if not (is_resumed and node.name == name)]
+    statuses = yield {node.name: _query_status(cluster, node) for node in servers}
+    if unfinished := tuple(
+        Finding(
+            f"Secrets are still being re-encrypted: the stage is {excerpt(status.stage)}",
+            where=server,
+            expected="expected reencrypt_finished",
+            hint=f"restart no server; {format_unit_hint(server, 'rke2-server')}",
+        )
+        for server, status in statuses.items()
+        if status.stage not in STABLE_ROTATION_STAGES
+    ):
+        return unfinished
+    if is_resumed:
+        return ()
+    rotated = [server for server, status in statuses.items() if _has_rotated(status, roll.state)]
+    if not rotated:
+        hint = Fix(format_rotation(cluster))
+        return (PermanentFinding("no server has a new encryption key yet", hint=hint),)
+    if not roll.state.has_started and name not in rotated:
+        observed = f"{rotated[0]} has rotated the key, so it must restart before {name}"
+        return (PermanentFinding(observed, hint=f"repeat this step for {rotated[0]}"),)
+    return ()
+
+
+def check_new_key_loaded(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the server has the same new key as those that passed before it."""
+    cluster, node = roll.cluster, roll.node
+    if (old_key := roll.state.facts.get(_KEY_FACT)) is None:
+        raise InconclusiveError(Finding("the roll has not saved the name of the old key"))
+    status = yield _query_status(cluster, node)
+    roll.saved[_KEY_FACT] = status.active
+    passed = roll.state.list_nodes(NodeStatus.PASSED)
+    events = (roll.state.nodes[name].latest for name in passed)
+    other_keys = {event.data.get("facts", {}).get(_KEY_FACT) for event in events if event} - {None}
+    if status.active == old_key or not status.enabled:
+        observed = "it does not have the new key, so it cannot read the re-encrypted Secrets"
+    elif status.stage != "reencrypt_finished" or other_keys - {status.active}:
+        observed = "its key or its rotation stage is not that of the finished rotation"
+    else:
+        return ()
+    hint = f"restart no other server; {format_unit_hint(node.name, 'rke2-server')}"
+    return (Finding(observed, where=node.name, details=[f"it reports {status}"], hint=hint),)

@@ -1,0 +1,260 @@
+"""The gates that only maintenance has. Those of `node` prove that the node was really changed."""
+
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.roll_checks.context import RollCheck, RollContext
+from rke2_acceptance.roll_checks.maintenance import (
+    certificates,
+    changes,
+    configuration,
+    encryption_key,
+    replacement,
+)
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import before, next_node, node
+
+MAINTENANCE = [kind for kind in RollKind if kind is not RollKind.UPGRADE]
+IN_PLACE = [kind for kind in MAINTENANCE if kind is not RollKind.REPLACE]
+RESTARTS = [RollKind.RESTART, RollKind.CERTIFICATES, RollKind.ENCRYPTION_KEY]
+
+
+def wait_for_node(roll: RollContext, description: str, *checks: RollCheck) -> None:
+    """Repeat the checks for as long as a node may take."""
+    roll.require_eventually(*checks, description=description, within=roll.limits.roll_node)
+
+
+@before.gate(
+    "node-states",
+    stop="Without this record, no gate could prove that a node has changed.",
+    kinds=MAINTENANCE,
+    checks=[changes.save_state],
+)
+def test_node_states(roll: RollContext) -> None:
+    """The state of each node can be read and is saved."""
+    roll.require(changes.save_state)
+
+
+@before.gate(
+    "encryption",
+    stop="Enable encryption, or finish the rotation that is under way.",
+    kinds=[RollKind.ENCRYPTION_KEY],
+    checks=[encryption_key.check_rotation_possible],
+)
+def test_rotation_possible(roll: RollContext) -> None:
+    """Secrets are encrypted, and no rotation is under way."""
+    roll.require(encryption_key.check_rotation_possible)
+    if roll.is_opening:
+        advice = encryption_key.format_rotation(roll.cluster)
+        roll.facts["remarks"] = [f"Now rotate the key, unless you have done so: {advice}"]
+
+
+@before.gate(
+    "other-members",
+    stop="Repair the other etcd members before you remove one.",
+    kinds=[RollKind.REPLACE],
+    requires=[Part.ETCD],
+    checks=[replacement.check_other_members],
+)
+def test_other_members(roll: RollContext) -> None:
+    """The etcd members that stay are healthy."""
+    roll.require(replacement.check_other_members)
+
+
+@next_node.gate(
+    "node-state",
+    stop="Without this record, no gate could prove that the node has changed.",
+    kinds=IN_PLACE,
+    checks=[changes.save_state],
+)
+def test_node_state(roll: RollContext) -> None:
+    """The state of the node can be read and is saved."""
+    roll.require(changes.save_state)
+
+
+@next_node.gate(
+    "key-rotated",
+    stop="A restart during re-encryption, or in the wrong order, can make Secrets unreadable.",
+    kinds=[RollKind.ENCRYPTION_KEY],
+    checks=[encryption_key.check_may_restart],
+    first=True,
+)
+def test_key_rotated(roll: RollContext) -> None:
+    """The key is rotated, and that server restarts first."""
+    wait_for_node(roll, "all Secrets are re-encrypted", encryption_key.check_may_restart)
+    if roll.cluster.api_servers[1:]:
+        roll.facts["remarks"] = [
+            (
+                "Until its restart, a server reports a hash mismatch and answers 500 for Secrets. "
+                "That is expected: continue the roll."
+            )
+        ]
+
+
+@next_node.gate(
+    "removed",
+    stop="Do not start RKE2 on the new host while the cluster remembers the old one.",
+    kinds=[RollKind.REPLACE],
+    checks=[replacement.check_old_node_removed],
+    first=True,
+)
+def test_removed(roll: RollContext) -> None:
+    """The old Node, etcd member and node password are gone."""
+    roll.require_eventually(
+        replacement.check_old_node_removed,
+        description="the old node is removed",
+        within=roll.limits.roll_recovery,
+    )
+
+
+@next_node.gate(
+    "wiped",
+    stop="Rebuild the host, add its new host key to known_hosts, and do not start RKE2 yet.",
+    kinds=[RollKind.REPLACE],
+    checks=[replacement.check_host_wiped],
+    first=True,
+)
+def test_wiped(roll: RollContext) -> None:
+    """The host is reachable, and RKE2 has not started on it."""
+    roll.require(replacement.check_host_wiped)
+
+
+@next_node.gate(
+    "join-settings",
+    stop="Do not start RKE2. A server without `server` founds a new cluster.",
+    kinds=[RollKind.REPLACE],
+    depends_on=["next.wiped"],
+    checks=[configuration.check_join_settings],
+    first=True,
+)
+def test_join_settings(roll: RollContext) -> None:
+    """The host is configured to join this cluster."""
+    roll.require(configuration.check_join_settings)
+
+
+@next_node.gate(
+    "join-token",
+    stop="The cluster would reject the node. Accept this gate if it has a bootstrap token.",
+    kinds=[RollKind.REPLACE],
+    depends_on=["next.wiped"],
+    acceptable=True,
+    checks=[configuration.check_join_token],
+    first=True,
+)
+def test_join_token(roll: RollContext) -> None:
+    """The host has this cluster's token."""
+    roll.require(configuration.check_join_token)
+
+
+@next_node.gate(
+    "same-version",
+    stop="Starting RKE2 would change its version, without the gates of an upgrade.",
+    kinds=MAINTENANCE,
+    depends_on=["next.wiped"],
+    checks=[changes.check_installed_version],
+)
+def test_installed_version(roll: RollContext) -> None:
+    """Starting RKE2 will not change the node's version."""
+    roll.require(changes.check_installed_version)
+
+
+@node.gate(
+    "restarted",
+    stop="Restart RKE2 on the node.",
+    kinds=RESTARTS,
+    checks=[changes.check_node_changed],
+    first=True,
+)
+def test_restarted(roll: RollContext) -> None:
+    """RKE2 runs as a new process."""
+    wait_for_node(roll, "RKE2 is restarted", changes.check_node_changed)
+
+
+@node.gate(
+    "rebooted",
+    stop="Reboot the node.",
+    kinds=[RollKind.REBOOT],
+    checks=[changes.check_node_changed],
+    first=True,
+)
+def test_rebooted(roll: RollContext) -> None:
+    """The node has a new boot ID."""
+    wait_for_node(roll, "the node is rebooted", changes.check_node_changed)
+
+
+@node.gate(
+    "same-cluster",
+    stop="If the node has another CA, stop it at once. Restore nothing.",
+    kinds=[RollKind.REPLACE],
+    checks=[replacement.check_same_cluster],
+    first=True,
+)
+def test_same_cluster(roll: RollContext) -> None:
+    """The new node has the CAs of this cluster."""
+    wait_for_node(roll, "RKE2 starts with the cluster's CAs", replacement.check_same_cluster)
+
+
+@node.gate(
+    "replaced",
+    stop="The new node has not joined. RKE2's log on it says why.",
+    kinds=[RollKind.REPLACE],
+    depends_on=["node.same-cluster"],
+    checks=[changes.check_node_changed],
+    first=True,
+)
+def test_replaced(roll: RollContext) -> None:
+    """The node has joined with a new identity."""
+    wait_for_node(roll, "the new node joins", changes.check_node_changed)
+
+
+@node.gate(
+    "arguments",
+    stop="RKE2 does not run with the settings in its configuration files.",
+    kinds=[RollKind.RESTART],
+    depends_on=["node.restarted"],
+    acceptable=True,
+    checks=[configuration.check_arguments],
+    first=True,
+)
+def test_arguments(roll: RollContext) -> None:
+    """The running arguments match the configuration."""
+    wait_for_node(roll, "RKE2 reports its configured arguments", configuration.check_arguments)
+
+
+@node.gate(
+    "certificates",
+    stop="Rotate the node's certificates again, and leave the other nodes alone until it passes.",
+    kinds=[RollKind.CERTIFICATES],
+    depends_on=["node.restarted"],
+    checks=[certificates.check_certificates_renewed, certificates.check_same_authorities],
+    first=True,
+)
+def test_certificates(roll: RollContext) -> None:
+    """New certificates are served, and the CAs are the same."""
+    checks = certificates.check_certificates_renewed, certificates.check_same_authorities
+    wait_for_node(roll, "the new certificates are served", *checks)
+
+
+@node.gate(
+    "encryption-key",
+    stop="Restart no other server until this one has the new key.",
+    kinds=[RollKind.ENCRYPTION_KEY],
+    applies=lambda server: server.runs_api_server,
+    depends_on=["node.restarted"],
+    checks=[encryption_key.check_new_key_loaded],
+    first=True,
+)
+def test_encryption_key(roll: RollContext) -> None:
+    """The server has loaded the new encryption key."""
+    wait_for_node(roll, "the server has the new key", encryption_key.check_new_key_loaded)
+
+
+@node.gate(
+    "same-version",
+    stop="The node changed its version without the gates of an upgrade.",
+    kinds=MAINTENANCE,
+    depends_on=["node.restarted", "node.rebooted", "node.replaced"],
+    checks=[changes.check_installed_version, changes.check_running_version],
+)
+def test_same_version(roll: RollContext) -> None:
+    """The node runs the same version as before."""
+    checks = changes.check_installed_version, changes.check_running_version
+    wait_for_node(roll, "the node reports its version", *checks)

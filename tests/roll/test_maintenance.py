@@ -1,7 +1,7 @@
 """The gates that only maintenance has. Those of `node` prove that the node was really changed."""
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.roll_checks.context import RollCheck, RollContext
+from rke2_acceptance.roll_checks.context import RollContext
 from rke2_acceptance.roll_checks.maintenance import (
     certificates,
     changes,
@@ -9,17 +9,13 @@ from rke2_acceptance.roll_checks.maintenance import (
     encryption_key,
     replacement,
 )
+from rke2_acceptance.roll_checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import before, next_node, node
 
 MAINTENANCE = [kind for kind in RollKind if kind is not RollKind.UPGRADE]
 IN_PLACE = [kind for kind in MAINTENANCE if kind is not RollKind.REPLACE]
 RESTARTS = [RollKind.RESTART, RollKind.CERTIFICATES, RollKind.ENCRYPTION_KEY]
-
-
-def wait_for_node(roll: RollContext, description: str, *checks: RollCheck) -> None:
-    """Repeat the checks for as long as a node may take."""
-    roll.require_eventually(*checks, description=description, within=roll.limits.roll_node)
 
 
 @before.gate(
@@ -79,7 +75,11 @@ def test_node_state(roll: RollContext) -> None:
 )
 def test_key_rotated(roll: RollContext) -> None:
     """The key is rotated, and that server restarts first."""
-    wait_for_node(roll, "all Secrets are re-encrypted", encryption_key.check_may_restart)
+    roll.require_eventually(
+        encryption_key.check_may_restart,
+        description="all Secrets are re-encrypted",
+        within=roll.limits.roll_node,
+    )
     if roll.cluster.api_servers[1:]:
         roll.facts["remarks"] = [
             (
@@ -98,11 +98,7 @@ def test_key_rotated(roll: RollContext) -> None:
 )
 def test_removed(roll: RollContext) -> None:
     """The old Node, etcd member and node password are gone."""
-    roll.require_eventually(
-        replacement.check_old_node_removed,
-        description="the old node is removed",
-        within=roll.limits.roll_recovery,
-    )
+    wait_until(roll, "the old node is removed", replacement.check_old_node_removed)
 
 
 @next_node.gate(
@@ -165,7 +161,7 @@ def test_installed_version(roll: RollContext) -> None:
 )
 def test_restarted(roll: RollContext) -> None:
     """RKE2 runs as a new process."""
-    wait_for_node(roll, "RKE2 is restarted", changes.check_node_changed)
+    wait_until(roll, "RKE2 is restarted", changes.check_node_changed)
 
 
 @node.gate(
@@ -177,7 +173,7 @@ def test_restarted(roll: RollContext) -> None:
 )
 def test_rebooted(roll: RollContext) -> None:
     """The node has a new boot ID."""
-    wait_for_node(roll, "the node is rebooted", changes.check_node_changed)
+    wait_until(roll, "the node is rebooted", changes.check_node_changed)
 
 
 @node.gate(
@@ -189,7 +185,7 @@ def test_rebooted(roll: RollContext) -> None:
 )
 def test_same_cluster(roll: RollContext) -> None:
     """The new node has the CAs of this cluster."""
-    wait_for_node(roll, "RKE2 starts with the cluster's CAs", replacement.check_same_cluster)
+    wait_until(roll, "RKE2 starts with the cluster's CAs", replacement.check_same_cluster)
 
 
 @node.gate(
@@ -202,7 +198,7 @@ def test_same_cluster(roll: RollContext) -> None:
 )
 def test_replaced(roll: RollContext) -> None:
     """The node has joined with a new identity."""
-    wait_for_node(roll, "the new node joins", changes.check_node_changed)
+    wait_until(roll, "the new node joins", changes.check_node_changed)
 
 
 @node.gate(
@@ -216,7 +212,7 @@ def test_replaced(roll: RollContext) -> None:
 )
 def test_arguments(roll: RollContext) -> None:
     """The running arguments match the configuration."""
-    wait_for_node(roll, "RKE2 reports its configured arguments", configuration.check_arguments)
+    wait_until(roll, "RKE2 reports its configured arguments", configuration.check_arguments)
 
 
 @node.gate(
@@ -230,7 +226,7 @@ def test_arguments(roll: RollContext) -> None:
 def test_certificates(roll: RollContext) -> None:
     """New certificates are served, and the CAs are the same."""
     checks = certificates.check_certificates_renewed, certificates.check_same_authorities
-    wait_for_node(roll, "the new certificates are served", *checks)
+    wait_until(roll, "the new certificates are served", *checks)
 
 
 @node.gate(
@@ -244,7 +240,7 @@ def test_certificates(roll: RollContext) -> None:
 )
 def test_encryption_key(roll: RollContext) -> None:
     """The server has loaded the new encryption key."""
-    wait_for_node(roll, "the server has the new key", encryption_key.check_new_key_loaded)
+    wait_until(roll, "the server has the new key", encryption_key.check_new_key_loaded)
 
 
 @node.gate(
@@ -257,4 +253,4 @@ def test_encryption_key(roll: RollContext) -> None:
 def test_same_version(roll: RollContext) -> None:
     """The node runs the same version as before."""
     checks = changes.check_installed_version, changes.check_running_version
-    wait_for_node(roll, "the node reports its version", *checks)
+    wait_until(roll, "the node reports its version", *checks)

@@ -54,9 +54,9 @@ def parse_all_settings(text: str) -> ConfigValues:
     def format_value(value: object) -> str:
         if isinstance(value, list | dict):
             raise ParseError("a value is neither a scalar nor a list of scalars")
-        return (
-            str(value).lower() if isinstance(value, bool) else "" if value is None else str(value)
-        )
+        if isinstance(value, bool):
+            return str(value).lower()
+        return "" if value is None else str(value)
 
     return {
         str(key): tuple(map(format_value, value if isinstance(value, list) else [value]))

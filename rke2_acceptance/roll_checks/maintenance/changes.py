@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.host.machine import Machines
 from rke2_acceptance.queries.host.units import (
@@ -16,8 +15,9 @@ from rke2_acceptance.queries.host.units import (
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import ParseError, excerpt, parse_stdout, require_success
 from rke2_acceptance.roll_checks.maintenance import certificates, replacement
-from rke2_acceptance.roll_checks.maintenance.hosts import build_command, format_advice
+from rke2_acceptance.roll_checks.maintenance.hosts import format_advice
 from rke2_acceptance.roll_checks.maintenance.saved_state import SAVED_STATE, get_saved
+from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
@@ -91,14 +91,8 @@ def check_node_changed(roll: RollContext) -> Query[Findings]:
 
 def check_installed_version(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the binary on disk has the version that the node ran before."""
-
-    def parse(text: str) -> str:
-        if not text.startswith("rke2 version v"):
-            raise ParseError("it does not start with `rke2 version`")
-        return text.split()[2]
-
-    result = yield build_command(roll.cluster, roll.node, f"sudo -n {RKE2} --version")
-    installed, expected = parse_stdout(require_success(result), parse), _list_versions(roll)
+    installed = yield roll.query(NodeRuntime).binary_version.subquery(roll.node)
+    expected = _list_versions(roll)
     if installed in expected:
         return ()
     return (
@@ -117,10 +111,8 @@ def check_installed_version(roll: RollContext) -> Query[Findings]:
 
 def check_running_version(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the kubelet has the version that the node ran before."""
-    registered, expected = (
-        (yield roll.query(Nodes).node_object.subquery(roll.node)),
-        _list_versions(roll),
-    )
+    registered = yield roll.query(Nodes).node_object.subquery(roll.node)
+    expected = _list_versions(roll)
     if registered and registered.kubelet in expected:
         return ()
     return (

@@ -10,19 +10,23 @@ import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from rke2_acceptance.inventory.installation import COMMAND, find_scenario, get_reports_directory
 from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.lab.components.rolls.registry import CONTROL_LINES
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.layout import Machine
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.lab.server import Lab, LabSettings, parse_rtt_seconds
 from rke2_acceptance.lab.ssh.client_files import SSH_CONFIG_FILE
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import NodeProgress, NodeStatus, Roll
 
 USAGE_EXIT_CODE = 4
+_CONTROL_TIMEOUT_SECONDS = 20.0
 
 
 class _ArgumentParser(argparse.ArgumentParser):
@@ -109,29 +113,51 @@ async def _serve_as_child_process(lab: Lab) -> None:
 
 
 async def _handle_control_messages(lab: Lab) -> None:
-    """Apply each phase or scenario that is requested on stdin, and report the result."""
+    """Act on each control line on stdin, and report the result."""
     # Some kinds of stdin cannot be polled, so read it in a thread that is never joined.
     loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1)
     while line := await loop.run_in_executor(thread, sys.stdin.buffer.readline):
         # The parent must be told about any error.
         try:
-            _apply_control_message(lab, json.loads(line))
+            await _apply_control_message(lab, json.loads(line))
         except Exception as error:
             _send_to_parent(ok=False, error=f"{type(error).__name__}: {error}")
         else:
             _send_to_parent(ok=True)
 
 
-def _apply_control_message(lab: Lab, message: dict[str, str]) -> None:
-    """Act on `{"scenario": FILE}` or `{"apply": PHASE}`."""
+async def _apply_control_message(lab: Lab, message: dict[str, Any]) -> None:
+    """Inject a scenario, apply a phase, prepare a step of a roll, or act as the operator."""
     if "scenario" in message:
         lab.apply_scenario(load_scenario(find_scenario(message["scenario"])))
-        return
-    # Health checks need a complete cluster. That phase is not saved, so a rehearsal in the same
-    # reports directory continues where it was.
-    phase = str(message["apply"])
-    checks = phase == "checks"
-    lab.apply_phase(Phase.G if checks else Phase.from_name(phase), persist=not checks)
+    elif "apply" in message:
+        # Health checks need a complete cluster. That phase is not saved, so a rehearsal in the same
+        # reports directory continues where it was.
+        phase = str(message["apply"])
+        checks = phase == "checks"
+        lab.apply_phase(Phase.G if checks else Phase.from_name(phase), persist=not checks)
+    elif "step" in message:
+        roll, step = _parse_roll(message["roll"]), message["step"]
+        await lab.start_roll_step(step, roll, message["node"], authorized=message["authorized"])
+    elif key := next((key for key in message if key in CONTROL_LINES), None):
+        task = lab.world.timeline.start_task(_run_control_line(lab, key, message))
+        if not (await asyncio.wait({task}, timeout=_CONTROL_TIMEOUT_SECONDS))[0]:
+            raise TimeoutError(f"`{key}` is still running after {_CONTROL_TIMEOUT_SECONDS:.0f} s")
+        task.result()
+    else:
+        raise ValueError(f"expected one of the keys scenario, apply, {', '.join(CONTROL_LINES)}")
+
+
+async def _run_control_line(lab: Lab, key: str, message: dict[str, Any]) -> None:
+    """Run the handlers of a control line."""
+    for handle in CONTROL_LINES[key]:
+        await handle(lab.world, message)
+
+
+def _parse_roll(summary: dict[str, Any]) -> Roll:
+    """Return the roll that `LabProcess.start_roll_step` has described. It has no events."""
+    nodes = {name: NodeProgress(NodeStatus(status)) for name, status in summary["nodes"].items()}
+    return Roll(**summary | {"kind": RollKind(summary["kind"]), "nodes": nodes})
 
 
 def _format_ssh_command(lab: Lab, machine: Machine, ssh_config: Path) -> str:

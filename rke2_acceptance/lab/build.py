@@ -28,6 +28,7 @@ from rke2_acceptance.lab.model.layout import Layout, Machine
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import Pki
 from rke2_acceptance.lab.model.seed import Seed
+from rke2_acceptance.lab.model.versions import Rke2Installation
 from rke2_acceptance.lab.model.world import AGENT_UNIT, KEEPALIVED_UNIT, SERVER_UNIT, World
 
 _UBUNTU_UNITS = (
@@ -45,6 +46,11 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
     A `server_count` below the number of servers simulates a phase C that stopped halfway.
     """
     hosts = {machine.name: build_host(seed, machine) for machine in layout.all_machines}
+    for machine in layout.nodes:
+        version = layout.rke2_version
+        hosts[machine.name].rke2 = Rke2Installation(
+            binary=version, process=version, etcd=layout.etcd_version, api_server=version
+        )
     if server_count is None:
         is_complete = phase.has_reached(Phase.C)
         server_count = len(layout.control_planes) if is_complete else int(phase is Phase.B)

@@ -20,9 +20,11 @@ from rke2_acceptance.inventory.installation import PACKAGE_DIR, find_scenario
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.rolls.state import Roll
+
 # Starting takes well under a second; a machine under full load may need longer.
 _START_TIMEOUT_SECONDS = 30.0
-_CONTROL_TIMEOUT_SECONDS = 10.0
+_CONTROL_TIMEOUT_SECONDS = 30.0
 _STOP_TIMEOUT_SECONDS = 5.0
 _PATH_OPTIONS = ("--reports", "--scenario", "--lab-inventory")
 
@@ -70,7 +72,14 @@ class LabProcess:
         """Tell the lab to inject a scenario's faults, and wait until it has."""
         self._send({"scenario": str(path.absolute())}, f"the scenario {path}")
 
-    def _send(self, message: dict[str, str], description: str) -> None:
+    def start_roll_step(self, step: str, roll: Roll, node: str | None, *, authorized: bool) -> None:
+        """Tell the lab's operator to prepare a step of a roll, and wait until that is done."""
+        summary = {"id": roll.id, "kind": roll.kind, "target": roll.target, "drains": roll.drains}
+        nodes = {name: progress.status for name, progress in roll.nodes.items()}
+        request = {"step": step, "node": node, "authorized": authorized}
+        self._send(request | {"roll": summary | {"nodes": nodes}}, f"the step {step}")
+
+    def _send(self, message: dict[str, Any], description: str) -> None:
         """Send a control message, and raise `LabProcessError` unless the lab confirms it."""
         assert self.process.stdin is not None
         try:

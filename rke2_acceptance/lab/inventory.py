@@ -21,7 +21,6 @@ from rke2_acceptance.lab.components.preconditions import checkouts, proxmox, wor
 from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERSIONS
 from rke2_acceptance.lab.model.layout import (
     CEPH_CSI_VERSION,
-    ETCD_VERSION,
     Layout,
     Machine,
 )
@@ -80,6 +79,7 @@ _LIMIT_SECONDS = (
     (15.0, ("connectivity_test",)),
     (20.0, ("undo_failover", "undo_outage", "undo_drain")),
     (60.0, ("trial_lives",)),
+    (120.0, ("roll_idle",)),
 )
 _INTERVAL_SECONDS = (
     (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll", "roll_poll")),
@@ -90,6 +90,7 @@ _SCENARIO_LIMIT_SECONDS = (
     (0.6, ("vip_settle",)),
     (2.0, ("roll_recovery",)),
     (3.0, ("roll_node",)),
+    (6.0, ("roll_idle",)),
 )
 
 
@@ -168,7 +169,7 @@ def _build_versions(layout: Layout, source: Cluster | None) -> dict[str, str]:
     """Return the versions that the lab runs, of the components for which the file states one."""
     versions = {
         "rke2": layout.rke2_version,
-        "etcd": ETCD_VERSION,
+        "etcd": layout.etcd_version,
         "cilium": layout.cilium_version,
         "ceph-csi-rbd": CEPH_CSI_VERSION,
         "kubernetes": layout.rke2_version.partition("+")[0],
@@ -226,6 +227,8 @@ def _build_part_tables(world: World) -> dict[str, Any]:
         }
         tables["images"] = _IMAGES
         tables["group_vars"] = checkouts.GROUP_VAR_NAMES
+    if workstation_snapshots := world.rolls.workstation_snapshots:
+        tables.setdefault("controller", {})["snapshots"] = workstation_snapshots.name
     if layout.has(Part.PROXMOX):
         names["proxmox_snapshot"] = proxmox.SNAPSHOT_NAME
         tables["proxmox"] = {

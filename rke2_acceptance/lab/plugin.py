@@ -5,6 +5,7 @@ import os
 import pytest
 
 from rke2_acceptance.lab.child_process import LabProcess
+from rke2_acceptance.rolls.state import Roll
 
 _LAB_PROCESS_KEY: pytest.StashKey[LabProcess] = pytest.StashKey()
 _USAGE_EXIT_CODE = 4
@@ -60,6 +61,16 @@ def pytest_rke2_phase_starting(config: pytest.Config, phase: str) -> None:
     """Apply the phase in the lab, as the operator would have done by now."""
     if child := config.stash.get(_LAB_PROCESS_KEY, None):
         child.apply_phase(phase)
+
+
+@pytest.hookimpl(specname="rke2_roll_step_starting", optionalhook=True)
+def pytest_rke2_roll_step_starting(
+    config: pytest.Config, step: str, roll: Roll, node: str | None
+) -> None:
+    """Take the snapshot or change the node in the lab, as the operator would have done by now."""
+    if child := config.stash.get(_LAB_PROCESS_KEY, None):
+        is_authorized = bool(getattr(config.option, "authorize", None))
+        child.start_roll_step(step, roll, node, authorized=is_authorized)
 
 
 @pytest.hookimpl(trylast=True)

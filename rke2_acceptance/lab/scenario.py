@@ -21,6 +21,9 @@ __all__ = ["Scenario", "ScenarioError", "load_scenario"]
 
 VERDICTS = ("PASS", "FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "DEFERRED", "ATTESTED")
 GIT_STATES = ("behind", "unfilled", "unreviewed", "unfetched")
+_GATE_PATTERN = re.compile(
+    r"(P\d|[A-Z0-9]+[.-][\w.-]+|(before|next|node|after|watch)\.[\w.-]+)(\[[\w.-]+\])?"
+)
 _RESOURCE_TYPES_BY_KIND = {resource.kind: resource for resource in RESOURCE_TYPES}
 
 
@@ -84,7 +87,7 @@ def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:
     for key, verdict in located.as_mapping().items():
         check = find_check(key)
         gate = check.id if check else key
-        if not check and not re.fullmatch(r"(P\d|[A-Z0-9]+[.-][\w.-]+)(\[[\w.-]+\])?", gate):
+        if not check and not _GATE_PATTERN.fullmatch(gate):
             raise verdict.build_error(
                 f"`{gate}` is not a gate such as C.1 or C.3[rke-cp01], or a health check"
             )

@@ -18,6 +18,9 @@ from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.tls_server import ApiTlsServer
 from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.components.preconditions import workstation
+from rke2_acceptance.lab.components.rolls import persistence, steps
+from rke2_acceptance.lab.components.rolls.history import History
+from rke2_acceptance.lab.components.rolls.registry import StepRequest
 from rke2_acceptance.lab.model.from_cluster import build_layout
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
@@ -25,6 +28,7 @@ from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import SSH_PORT, World
 from rke2_acceptance.lab.scenario import Scenario
 from rke2_acceptance.lab.ssh.servers import SshServers
+from rke2_acceptance.rolls.state import Roll
 
 # How many directories of finished labs are kept as evidence.
 _MAX_RETAINED_RUNS = 20
@@ -57,6 +61,9 @@ class Lab:
         self.state_directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.state_directory.chmod(0o700)
         self.seed = Seed.load_or_create(self.state_directory)
+        self._rolls_directory = self.state_directory / "rolls"
+        # An operator updates the inventory after an upgrade, and so does the lab.
+        self.layout = persistence.update_layout_version(self.layout, History(self._rolls_directory))
         self.run_directory = self._create_run_directory()
         self._fixed_phase = next(
             (scenario.phase for scenario in settings.scenarios if scenario.phase), settings.phase
@@ -122,11 +129,29 @@ class Lab:
             # units.
             self.world.phase = applied
         elif applied is not self.world.phase:
-            world = self._build_world(applied)
-            world.bastion.files.copy_missing_from(
-                self.world.bastion.files, self.layout.admin_host.home
-            )
-            self._activate_world(world)
+            self._rebuild_keeping_files(applied)
+
+    async def start_roll_step(
+        self, step: str, roll: Roll, node: str | None = None, *, authorized: bool = False
+    ) -> None:
+        """Do what an operator would have done by the time that this step of the roll starts."""
+
+        def restore_faults() -> None:
+            if self.settings.scenarios:
+                self._rebuild_keeping_files(self.world.phase)
+
+        self.apply_phase(Phase.G, persist=False)
+        await steps.prepare_step(self, roll, StepRequest(step, node, authorized), restore_faults)
+
+    def _rebuild_keeping_files(self, phase: Phase) -> None:
+        """Replace the simulated cluster, but keep what the suite wrote on the admin host."""
+        world, old_files = self._build_world(phase), self.world.bastion.files
+        if shared := self.world.bastion.shared_directory:
+            # The new world loads these files itself, and another lab may have changed them.
+            old_files.remove(shared.path)
+        for directory in (self.layout.admin_host.home, "/var/lib/rke2-acceptance"):
+            world.bastion.files.copy_missing_from(old_files, directory)
+        self._activate_world(world)
 
     def apply_scenario(self, scenario: Scenario) -> None:
         """Inject a scenario's faults into the running cluster, and update the SSH files."""
@@ -148,10 +173,14 @@ class Lab:
             world.timeline.watch(self._ssh_servers.update_open_connections)
 
     def _build_world(self, phase: Phase) -> World:
-        """Build the simulated cluster at the given runbook phase and apply the scenarios."""
+        """Build the simulated cluster at the given runbook phase, with its history and faults."""
         world = build.build_world(self.seed, self.layout, phase)
+        if len(self.layout.nodes) == 1 and not self.layout.bastion:
+            world.rolls.workstation_snapshots = self.run_directory / "snapshots"
+        persistence.replay_history(world, History(self._rolls_directory))
         for scenario in self.settings.scenarios:
             scenario.apply(world)
+        persistence.start_recording(world, self._rolls_directory)
         if not self.settings.scenarios:
             # Changes made under a scenario do not persist beyond its run.
             self._restore_manual_secrets(world)

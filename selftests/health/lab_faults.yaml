@@ -146,6 +146,19 @@ not_breaking:
     faults:
       [command-hangs, command-slow, command-killed, exit-status, flood, stderr-flood, stderr-noise,
        invalid-utf8, link-cut, link-cut-after, exec-loses-status, list-changes-midway]
+  - reason: >-
+      This takes effect only during an upgrade or maintenance, whose gates report it. The scenarios
+      in lab/scenarios/rolls cover that.
+    faults:
+      [restart-skipped, wrong-version-installed, restart-takes, old-apiserver-stays, learner-stays,
+       ready-is-stale, left-cordoned, flaps-after-restart, roll-snapshot, bastion-reboots,
+       servers-change-together, agent-goes-first, chart-fails, charts-break-dns, workload-stays-down]
+  - reason: >-
+      The cluster works, but it is at another version, or it is not safe to change one of its nodes
+      now. The gates of a roll report that.
+    faults:
+      [rke2-version, etcd-version, node-upgraded, removed-api-in-use, drain-forbidden,
+       longhorn-degraded]
   - reason: This is a setting of the lab or the inventory, or a building block of scenarios.
     faults: [limit, pace, accepted, file-on-host]
   - reason: This is a precondition of the bring-up, on the bastion or on Proxmox.

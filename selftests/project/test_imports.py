@@ -40,7 +40,7 @@ BELOW = {
     "session": ["roll_checks", "discovery", "monitoring", "compat"],
     "api": ["session"],
     "cli": ["session"],
-    "lab": ["inventory", "compat"],
+    "lab": ["rolls", "compat"],
     "machines": ["inventory"],
     "fixtures": ["session"],
     "tests": ["roll_checks"],

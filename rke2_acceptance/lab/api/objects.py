@@ -23,6 +23,8 @@ class ResourceType:
     short_names: tuple[str, ...] = ()
     namespaced: bool = True
     installed_in_phase: Phase = Phase.ZERO
+    # Whether its CRD belongs to an add-on that exists only once a scenario has created an object.
+    is_optional: bool = False
 
     @property
     def plural(self) -> str:
@@ -35,8 +37,10 @@ class ResourceType:
         """Return the API group, which is empty for the core group."""
         return self.group_version.rpartition("/")[0]
 
-    def is_served(self, layout: Layout, phase: Phase) -> bool:
+    def is_served(self, layout: Layout, phase: Phase, store: "ObjectStore") -> bool:
         """Return whether the API has this type. A CRD exists only together with its owner."""
+        if self.is_optional:
+            return store.has_had(self.kind)
         has_owner = {"cilium.io": layout.cni is Cni.CILIUM, "argoproj.io": layout.has(Part.ARGOCD)}
         return phase.has_reached(self.installed_in_phase) and has_owner.get(self.group, True)
 
@@ -91,6 +95,8 @@ RESOURCE_TYPES = (
     ResourceType("EndpointSlice", "discovery.k8s.io/v1"),
     ResourceType("PodDisruptionBudget", "policy/v1", ("pdb",)),
     ResourceType("NetworkPolicy", "networking.k8s.io/v1", ("netpol",)),
+    ResourceType("Plan", "upgrade.cattle.io/v1", is_optional=True),
+    ResourceType("Volume", "longhorn.io/v1beta2", is_optional=True),
 )
 RESOURCE_TYPES_BY_KIND = {resource.kind: resource for resource in RESOURCE_TYPES}
 
@@ -152,6 +158,10 @@ class ObjectStore:
         for key, item in sorted(self._objects.get(kind, {}).items()):
             if namespace is None or key[0] == namespace:
                 yield item
+
+    def has_had(self, kind: str) -> bool:
+        """Return whether an object of this kind has ever been stored."""
+        return kind in self._objects
 
     def list_all(self) -> list[KubeObject]:
         """Return a copy of every object."""

@@ -107,10 +107,10 @@ def handle_api_request(
             name, etcd_available=world.is_etcd_available(host), verbose="verbose" in url.query
         )
     if name == "version":
-        version = world.layout.rke2_version
+        version = host.rke2.api_server
         numbers = dict(zip(("major", "minor"), version.removeprefix("v").split("."), strict=False))
         return build_json_response(200, numbers | {"gitVersion": version} | _BUILD_INFO)
-    metrics_response = metrics.serve_metrics(world, name)
+    metrics_response = metrics.serve_metrics(world, host, name)
     try:
         if not (metrics_response or world.is_etcd_available(host)):
             return build_failure_response(504, "Timeout", TIMEOUT_MESSAGE)
@@ -142,11 +142,11 @@ def _handle_resource_request(
 ) -> ApiResponse:
     """Return the response to an API request for a Kubernetes resource, such as a pod."""
     target = paths.parse_request_target(path)
-    if target is None or not target.resource.is_served(world.layout, world.phase):
+    if target is None or not target.resource.is_served(world.layout, world.phase, world.objects):
         groups = [
             f"/apis/{resource.group}/"
             for resource in RESOURCE_TYPES
-            if resource.is_served(world.layout, world.phase)
+            if resource.is_served(world.layout, world.phase, world.objects)
         ]
         if f"{path}/".startswith(("/api/", *groups)):
             return replace(

@@ -13,8 +13,8 @@ from rke2_acceptance.lab.components.pods.objects import PodTemplate
 from rke2_acceptance.lab.contents.charts import SYSTEM_NAMESPACE
 from rke2_acceptance.lab.model.layout import CEPH_CSI_VERSION, Layout
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.versions import RANCHER_REGISTRY
 
-RANCHER_REGISTRY: Final = "index.docker.io/rancher/"
 _NAME_LABEL: Final = "app.kubernetes.io/name"
 _CNI_IMAGES: Final = {
     Cni.CANAL: f"{RANCHER_REGISTRY}hardened-calico:v3.32.1-build20260710",

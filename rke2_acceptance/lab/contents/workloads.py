@@ -9,7 +9,6 @@ from rke2_acceptance.lab.cluster import cni
 from rke2_acceptance.lab.components.pods.objects import PodTemplate
 from rke2_acceptance.lab.contents import charts
 from rke2_acceptance.lab.contents.chart_workloads import (
-    RANCHER_REGISTRY,
     Placement,
     Workload,
     build_template,
@@ -17,13 +16,10 @@ from rke2_acceptance.lab.contents.chart_workloads import (
 )
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.versions import RANCHER_REGISTRY, get_static_pod_image
 from rke2_acceptance.lab.model.world import World
 
 _API_SERVER_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
-_STATIC_POD_IMAGES = {
-    "etcd": "hardened-etcd:v3.6.14-k3s1-build20260716",
-    "cloud-controller-manager": "rke2-cloud-provider:v1.36.0-rc1",
-}
 
 
 class Workloads:
@@ -41,24 +37,23 @@ class Workloads:
             names = ["etcd"] if host.machine.runs_etcd else []
             names += _API_SERVER_PODS if host.machine.runs_api_server else ()
             for name in (*names, "cloud-controller-manager"):
-                yield self._build_static_pod(name, host)
+                yield self.build_static_pod(name, host, host.rke2.process)
         if self._layout.has(Part.KUBE_PROXY):
             for host in self._servers + self._agents:
-                yield self._build_static_pod("kube-proxy", host)
+                yield self.build_static_pod("kube-proxy", host, host.rke2.process)
         for release in charts.list_bundled_charts(self._layout):
-            yield self._build_helm_install_pod(release.name)
+            yield self.build_helm_install_pod(release.name)
         for workload in iterate_chart_workloads(self._layout, self._phase):
             yield from self._build_replicas(workload)
 
-    def _build_static_pod(self, name: str, host: Host) -> PodTemplate:
+    def build_static_pod(self, name: str, host: Host, version: str) -> PodTemplate:
         """Describe the mirror pod of a component that the host's kubelet runs."""
-        tag = f"{self._layout.rke2_version.replace('+', '-')}-build20260716"
-        image = RANCHER_REGISTRY + _STATIC_POD_IMAGES.get(name, f"hardened-kubernetes:{tag}")
+        image = get_static_pod_image(name, version, host.rke2.etcd)
         labels = {"component": name, "tier": "control-plane"}
         pod = build_template(name, labels, image, host_network=True)
         return self._schedule_on_host(pod, host, f"{name}-{host.name}", ("Node", host.name))
 
-    def _build_helm_install_pod(self, chart: str) -> PodTemplate:
+    def build_helm_install_pod(self, chart: str) -> PodTemplate:
         """Describe the completed pod of the Job that installed the Helm chart."""
         job = f"helm-install-{chart}"
         image = f"{RANCHER_REGISTRY}klipper-helm:v0.9.10-build20260701"

@@ -23,7 +23,7 @@ _FAULT_PATTERNS = {
     Part.CILIUM_CLI: "connectivity-*",
     Part.HUBBLE: "hubble-* flows-* port-forward-refused",
     Part.CEPH: "ceph-* csi-* rbd-* volumes-* volume-stays nat-everywhere strangers-filtered tofu-*",
-    Part.ETCD: "etcd-* snapshot-* cluster-reset peer-rejoins",
+    Part.ETCD: "etcd-* snapshot-* cluster-reset peer-rejoins learner-stays roll-snapshot",
     Part.ARGOCD: "gitops-*",
     Part.PROXMOX: "vm-* proxmox-*",
     Part.RUNBOOK_SITE: "ops-checkout ops-hosts-json-missing ops-tool-version tofu-*",

@@ -64,7 +64,7 @@ async def kubectl(call: Invocation) -> int:
     if verb not in _FLAGS_BY_VERB:
         raise UsageError(f'error: unknown command "{verb}" for "kubectl"')
     if "--client" in options:
-        call.print_lines(_CLIENT_VERSION_TEMPLATE.format(call.world.layout.rke2_version))
+        call.print_lines(_format_client_version(call))
         return 0
     try:
         session = await open_kubectl_session(call, options)
@@ -76,13 +76,18 @@ async def kubectl(call: Invocation) -> int:
     return 1
 
 
+def _format_client_version(call: Invocation) -> str:
+    """Return the version of this kubectl, which on a node is that of RKE2's runtime."""
+    return _CLIENT_VERSION_TEMPLATE.format(call.host.rke2.runtime or call.world.layout.rke2_version)
+
+
 async def _dispatch_verb(session: KubectlSession, verb: str, arguments: list[str]) -> int:
     """Run the requested kubectl subcommand and return its exit code."""
     call, container = session.call, session.options.get("-c") or ""
     match verb, *arguments:
         case ["version"]:
-            version = call.world.layout.rke2_version
-            call.print_lines(_CLIENT_VERSION_TEMPLATE.format(version), f"Server Version: {version}")
+            call.print_lines(_format_client_version(call))
+            call.print_lines(f"Server Version: {session.host.rke2.api_server}")
         case ["get"] if path := session.options.get("--raw"):
             _kubectl_get_raw(session, path)
         case _ if not call.world.is_etcd_available(session.host):

@@ -118,7 +118,7 @@ def require_resource_type(call: Invocation, kind: str) -> ResourceType:
     """Return the resource type with this name, or raise `KubectlError` if it is not served."""
     if (resource := find_resource_type(kind)) is None:
         call.record_unsupported(f"resource {kind}")
-    elif resource.is_served(call.world.layout, call.world.phase):
+    elif resource.is_served(call.world.layout, call.world.phase, call.world.objects):
         return resource
     name = kind.partition(".")[0]
     raise KubectlError(f'error: the server doesn\'t have a resource type "{name}"')

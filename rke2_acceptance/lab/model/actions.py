@@ -1,6 +1,6 @@
 """Actions of operators and faults on a host, with their real consequences."""
 
-from rke2_acceptance.lab.components.nodes import servers
+from rke2_acceptance.lab.components.nodes import layers, servers
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import AGENT_UNIT, KEEPALIVED_UNIT, SERVER_UNIT, World
 
@@ -15,13 +15,17 @@ def stop_unit(world: World, host: Host, name: str) -> None:
     if name == KEEPALIVED_UNIT:
         host.has_stale_vip = had_vip and host.name in world.faults.stale_vip_nodes
     elif name == AGENT_UNIT:
+        servers.cancel_start(host)
         host.processes -= servers.UNIT_PROCESSES
     world.timeline.notify_watchers()
 
 
 def start_unit(world: World, host: Host, name: str) -> None:
     """Start a unit and the processes that belong to it."""
-    host.units[name] = host.units[name].as_running(world.now(host), 4711)
+    if name == layers.get_rke2_unit(host):
+        layers.start_at_once(world, host, name, world.now(host))
+    else:
+        host.units[name] = host.units[name].as_running(world.now(host), 4711)
     if name == KEEPALIVED_UNIT:
         host.has_stale_vip = False
     elif name == SERVER_UNIT:

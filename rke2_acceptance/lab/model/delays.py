@@ -19,6 +19,12 @@ class Delays:
     etcd_election: float = 0.1
     # Time until rke2-server listens on port 9345 and the kubelet and containerd are running.
     supervisor_start: float = 0.1
+    # Time that a restarted RKE2 needs to pull and extract its runtime, with port 9345 closed.
+    runtime_extraction: float = 0.25
+    # Time for which etcd and the API server are down while a restart replaces their pods.
+    static_pod_replacement: float = 0.25
+    # Time that the lab's operator lets pass before each node during `watch`.
+    operator_pause: float = 0.4
     # Time until the etcd static pod is running.
     etcd_start: float = 0.1
     # Time until kube-apiserver is running.

@@ -71,6 +71,8 @@ class FileError(Exception):
 
 NO_SUCH_FILE = "No such file or directory"
 PERMISSION_DENIED = "Permission denied"
+# A deleted binary that is still running stays under this name, which no directory lists.
+DELETED_SUFFIX = " (deleted)"
 FILE_EXISTS = "File exists"
 IS_A_DIRECTORY = "Is a directory"
 NOT_A_DIRECTORY = "Not a directory"
@@ -114,12 +116,11 @@ class FileSystem:
         """Create an executable that runs the emulated `program`."""
         self.put(path, FileEntry(FileType.FILE, 0o755, program=program, size=size))
 
-    def link(self, path: str, entry: FileEntry, user: str) -> None:
-        """Give a file another name, which must be new. Later writes change only one of them."""
+    def require_new_name(self, path: str, user: str) -> None:
+        """Raise `FileError` unless the path is unused and `user` may create it."""
         if path in self._entries:
             raise FileError(path, FILE_EXISTS)
         self.require_writable_parent(path, user)
-        self.put(path, entry)
 
     def update_entry(self, path: str, **fields: object) -> None:
         """Replace fields of the entry at `path`."""
@@ -133,9 +134,9 @@ class FileSystem:
             del self._entries[entry_path]
 
     def copy_missing_from(self, other: FileSystem, path: str) -> None:
-        """Copy the entries below `path` that `other` has and this file system lacks."""
+        """Copy the entries at and below `path` that `other` has and this file system lacks."""
         for entry_path, entry in other._entries.items():
-            if entry_path.startswith(path + "/"):
+            if f"{entry_path}/".startswith(f"{path}/"):
                 self._entries.setdefault(entry_path, entry)
 
     def move(self, source: str, target: str) -> None:
@@ -222,7 +223,8 @@ class FileSystem:
             path.rstrip("/"),
             (entry_path.rpartition("/") for entry_path in self._entries),
         )
-        return sorted(name for parent, _, name in parts if name and parent == directory)
+        names = (name for parent, _, name in parts if name and parent == directory)
+        return sorted(name for name in names if not name.endswith(DELETED_SUFFIX))
 
     def walk(self, path: str) -> Iterator[str]:
         """Yield the path and everything below it, each directory before its contents."""

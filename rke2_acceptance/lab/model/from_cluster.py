@@ -17,6 +17,7 @@ from rke2_acceptance.lab.model.layout import (
     Machine,
     MachineRole,
 )
+from rke2_acceptance.lab.model.versions import get_bundled_etcd_version
 
 # Machines that the inventory gives only by name get an address from the benchmarking range.
 _SPARE_NETWORK = IPv4Network("198.18.0.0/16")
@@ -75,6 +76,8 @@ class _LayoutBuilder:
         cluster, network = self._cluster, self._cluster.network
         label, taint = cluster.worker_label, cluster.control_plane_taint
         is_site = cluster.has(Part.RUNBOOK_SITE)
+        version = cluster.versions.get("rke2", Layout.rke2_version)
+        etcd_version = get_bundled_etcd_version(version)
         layout = Layout(
             nodes=tuple(map(self._build_node, cluster.nodes)),
             bastion=self._build_bastion(),
@@ -93,7 +96,8 @@ class _LayoutBuilder:
             service_cidr_v6=str(network.services_v6) if network.services_v6 else None,
             domain=network.domain,
             tls_san=tuple(map(str, network.tls_san)),
-            rke2_version=cluster.versions.get("rke2", Layout.rke2_version),
+            rke2_version=version,
+            etcd_version=cluster.versions.get("etcd", etcd_version).removeprefix("v"),
             worker_label=(label.key, label.value) if label else None,
             server_taint=(taint.key, taint.value, taint.effect) if taint else None,
             keepalived=cluster.keepalived,

@@ -7,12 +7,14 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.jobs import BackgroundJobs
+from rke2_acceptance.lab.model.versions import Rke2Installation
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.lab.model.filesystem import FileSystem
     from rke2_acceptance.lab.model.layout import Machine
+    from rke2_acceptance.lab.model.shared_directory import SharedDirectory
 
 
 class LinkState(Enum):
@@ -141,6 +143,11 @@ class Host:
     # the lab started.
     kubelet_stopped_at: datetime | None = None
     kubelet_started_at: datetime | None = None
+    # The time of the kubelet's last heartbeat, if a fault has stopped its heartbeats.
+    last_heartbeat_at: datetime | None = None
+    rke2: Rke2Installation = field(default_factory=Rke2Installation)
+    # The directory for the state of a roll, if this host can keep one.
+    shared_directory: SharedDirectory | None = None
     # The namespace and name of the pod, if this host represents a container.
     pod: tuple[str, str] | None = None
 
@@ -168,6 +175,11 @@ class Host:
     def snapshots_dir(self) -> str:
         """Return the directory that has a server's etcd snapshots."""
         return f"{self.db_dir}/snapshots"
+
+    def synchronize_files(self) -> None:
+        """Exchange the files of the shared directory with the other labs."""
+        if self.shared_directory is not None:
+            self.shared_directory.synchronize()
 
     def is_unit_active(self, unit: str) -> bool:
         """Return whether the unit exists and is active."""

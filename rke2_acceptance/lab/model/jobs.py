@@ -27,5 +27,5 @@ class BackgroundJobs:
     # Transient timers that wait.
     timers: dict[str, asyncio.TimerHandle | None] = field(default_factory=dict)
     locks: dict[str, asyncio.Lock] = field(default_factory=dict)
-    # The start of rke2-server, and its restarts after it ended by itself.
+    # The start of RKE2, and its restarts after it ended by itself.
     server_start_task: asyncio.Task[int] | None = None

@@ -2,7 +2,9 @@
 
 from datetime import datetime, timedelta
 
+from rke2_acceptance.lab.components.pods.objects import derive_manifest_hash
 from rke2_acceptance.lab.model.host import Host, JournalEntry
+from rke2_acceptance.lab.model.versions import get_static_pod_image
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation
 
@@ -85,7 +87,8 @@ def fail_with_fatal_log(call: Invocation, text: str) -> int:
 
 def write_etcd_log(world: World, host: Host, line: str, *, new_container: bool = False) -> None:
     """Append a line to the etcd pod's log. `new_container` starts a new log file."""
-    manifest = world.seed.derive_hex("static", f"etcd-{host.name}", digits=32)
+    image = get_static_pod_image("etcd", host.rke2.process, host.rke2.etcd)
+    manifest = derive_manifest_hash(world.seed, f"etcd-{host.name}", image)
     directory = f"/var/log/pods/kube-system_etcd-{host.name}_{manifest}/etcd"
     timestamp = f"{world.now(host):%Y-%m-%dT%H:%M:%S.%f}000Z"
     if new_container or not host.etcd_logs:

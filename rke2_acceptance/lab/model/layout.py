@@ -142,6 +142,7 @@ class Layout:
         domain: The DNS domain of the cluster.
         tls_san: The value of RKE2's `tls-san` setting.
         rke2_version: The version of RKE2.
+        etcd_version: The version of etcd.
         worker_label: The key and value of the label that every worker has, if any.
         server_taint: The key, value and effect of the taint that every server has, if any.
         keepalived: The settings of keepalived, or None if they are not the runbook's kind.
@@ -173,6 +174,7 @@ class Layout:
     domain: str = "cluster.local"
     tls_san: tuple[str, ...] = ("10.72.0.20", "10.72.0.21", "10.72.0.22", "10.72.0.23")
     rke2_version: str = "v1.36.3+rke2r1"
+    etcd_version: str = ETCD_VERSION
     worker_label: tuple[str, str] | None = ("wetopi.io/role", "platform")
     server_taint: tuple[str, str, str] | None = (
         "node-role.kubernetes.io/control-plane",

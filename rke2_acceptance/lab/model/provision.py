@@ -8,6 +8,7 @@ from functools import partial
 from rke2_acceptance.inventory.access import Endpoint
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.components.ceph.kernel import render_proc_netstat
+from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.preconditions import bastion as operations
 from rke2_acceptance.lab.model import configs
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
@@ -20,6 +21,8 @@ from rke2_acceptance.lab.tools import UBUNTU_PROGRAM_PATHS
 KEEPALIVED_CONF_PATH = "/etc/keepalived/keepalived.conf"
 RKE2_CONFIG_PATH = "/etc/rancher/rke2/config.yaml"
 
+_INSTALLER_PROGRAM = "/usr/lib/lab/install-rke2-release"
+_INSTALLER_SCRIPT = f"#!/bin/sh\nexec {_INSTALLER_PROGRAM}\n".encode()
 _ETC_PASSWD = """\
 root:x:0:0:root:/root:/bin/bash
 daemon:x:1:1:daemon:/usr/sbin:/usr/sbin/nologin
@@ -195,9 +198,11 @@ def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     files.add_directory("/etc/rancher/rke2", 0o750)
     config = configs.render_rke2_config(world.layout, machine, _get_server_token(world))
     files.add_file(RKE2_CONFIG_PATH, config.encode(), 0o600)
-    files.add_binary(f"{host.data_dir}/bin/kubectl", "kubectl", size=58_720_256)
-    for name in ("crictl", "ctr", "containerd", "kubelet"):
-        files.add_binary(f"{host.data_dir}/bin/{name}", name)
+    layers.extract_runtime(world, host)
+    layers.write_manifests(world, host)
+    layers.link_process(host)
+    files.add_binary(_INSTALLER_PROGRAM, "install-rke2-release")
+    files.add_file(f"{machine.home}/install.sh", _INSTALLER_SCRIPT, 0o755, machine.user)
     files.add_file(f"{host.data_dir}/agent/server-ca.crt", lambda: pki.server_ca.certificate, 0o600)
     files.add_file(f"{host.data_dir}/agent/client-ca.crt", lambda: pki.client_ca.certificate, 0o600)
     files.add_binary(f"{prefix}/bin/rke2", "rke2", size=104_857_600)

@@ -3,7 +3,9 @@
 import asyncio
 import math
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import Any, TypeVar
+
+_Result = TypeVar("_Result")
 
 
 class Timeline:
@@ -65,7 +67,7 @@ class Timeline:
                 handle.cancel()
                 fire()
 
-    def start_task(self, coroutine: Coroutine[Any, Any, int]) -> asyncio.Task[int]:
+    def start_task(self, coroutine: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
         """Start a background task that keeps running when its client disconnects."""
         task = asyncio.get_running_loop().create_task(coroutine)
         self._tasks.add(task)

@@ -23,6 +23,7 @@ from rke2_acceptance.lab.components.nodes import node_heartbeat
 from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
 from rke2_acceptance.lab.components.preconditions.bastion_state import BastionState
 from rke2_acceptance.lab.components.preconditions.proxmox import ProxmoxState
+from rke2_acceptance.lab.components.rolls.state import RollState
 from rke2_acceptance.lab.components.vip.election import VipElection
 from rke2_acceptance.lab.model.delays import Delays
 from rke2_acceptance.lab.model.from_cluster import normalize_ip_address
@@ -159,6 +160,8 @@ class World:
     gitops: ArgoCdState = field(default_factory=ArgoCdState)  # The simulated state of Argo CD.
     # The VMs as their Proxmox nodes report them.
     proxmox: ProxmoxState = field(default_factory=ProxmoxState)
+    # The progress and the faults of an upgrade or of maintenance.
+    rolls: RollState = field(default_factory=RollState)
 
     def start(self) -> None:
         """Start the simulation and its controllers, after which changes take time to happen."""

@@ -158,11 +158,14 @@ async def _run_line_catching_errors(shell: Shell, line: str, streams: Streams) -
     """Run a command line, turning any exception into an error message and exit code."""
     # A bug in the lab must not leave the client waiting.
     try:
-        return await shell.run_line(line, streams)
+        shell.host.synchronize_files()
+        status = await shell.run_line(line, streams)
+        shell.host.synchronize_files()
     except Exception as error:
         shell.session.unsupported.append(f"defect: {type(error).__name__}: {error}")
         streams.err += f"the lab failed: {type(error).__name__}: {error}\n".encode()
         return _INTERNAL_ERROR_EXIT_CODE
+    return status
 
 
 async def _stream_canned_reply(reply: CannedReply) -> AsyncIterator[OutputChunk]:

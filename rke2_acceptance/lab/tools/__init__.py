@@ -42,6 +42,7 @@ _RUNBOOK_PROGRAMS = {
     "components.pods.in_container": ("in-pod",),
     "components.preconditions.ansible": ("ansible-playbook",),
     "components.preconditions.qm": ("qm",),
+    "components.rolls.installer": ("install-rke2-release",),
     "components.vip.keepalived": ("keepalived",),
 }
 _MODULE_BY_PROGRAM = {
@@ -56,6 +57,7 @@ MODELLED_PROGRAMS = _MODULE_BY_PROGRAM.keys() - {
     "ansible-playbook",
     "etcdctl",
     "in-pod",
+    "install-rke2-release",
     "rbd",
     "rke2-killall.sh",
     "tofu",

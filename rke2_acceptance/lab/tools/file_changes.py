@@ -104,7 +104,7 @@ async def mv(call: Invocation) -> int:
 
 
 async def ln(call: Invocation) -> int:
-    """Emulate `ln [-T] FILE NEW`. It never waits, so of two concurrent calls only one succeeds."""
+    """Emulate `ln [-T] FILE NEW`. Later writes to one of the names do not change the other."""
     options = call.parse_options("-T")
     if len(options.positional) != 2:
         raise UsageError("ln: missing file operand\nTry 'ln --help' for more information.")
@@ -114,7 +114,12 @@ async def ln(call: Invocation) -> int:
     except FileError as error:
         return call.fail(f"ln: failed to access '{source}': {error.reason}")
     with call.report_file_errors(f"failed to create hard link '{target}'"):
-        call.files.link(posixpath.normpath(call.make_absolute(target)), entry, call.user)
+        path, shared = posixpath.normpath(call.make_absolute(target)), call.host.shared_directory
+        call.files.require_new_name(path, call.user)
+        if shared and posixpath.dirname(path) == shared.path:
+            shared.create_exclusively(posixpath.basename(path), entry.read())
+        else:
+            call.files.put(path, entry)
     return call.rc
 
 

@@ -92,7 +92,7 @@ async def printf(call: Invocation) -> None:
 async def grep(call: Invocation) -> int:
     """Emulate `grep [OPTIONS] PATTERN FILES…`, which exits with status 1 without a match."""
     options = call.parse_options(
-        "-E -F -i -v -q -c -o -w -x -n -s -h -r -a --color=never", "-e -m", rc=2
+        "-E -F -i -v -q -c -o -w -x -n -s -h -H -r -a --color=never", "-e -m", rc=2
     )
     expressions = _pop_expressions(call, options)
     pattern = "|".join(
@@ -114,10 +114,9 @@ async def grep(call: Invocation) -> int:
         ] or ["/dev/null"]
     reader = Invocation(call.shell, call.argv, replace(call.streams, err=bytearray()))
     reader = reader if "-s" in options else call
+    shows_paths = paths[1:] or paths != options.positional or "-H" in options
     for path, data in await read_inputs(reader, paths, 2):
-        prefix = (
-            f"{path}:" if (paths[1:] or paths != options.positional) and "-h" not in options else ""
-        )
+        prefix = f"{path}:" if shows_paths and "-h" not in options else ""
         lines = enumerate(_decode_lines(data), 1)
         hits = [
             (number, line)

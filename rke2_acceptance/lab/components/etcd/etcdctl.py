@@ -201,9 +201,11 @@ def _print_endpoint_status(
             )
             continue
         ids = {"cluster_id": cluster.id, "member_id": member.id}
+        version = call.world.hosts[member.node].rke2.etcd
+        storage_version = f"{version.rpartition('.')[0]}.0"
         status = _omit_empty(
             header=ids | {"revision": cluster.revision, "raft_term": cluster.term},
-            version="3.6.14",
+            version=version,
             dbSize=size or 4718624,
             leader=leader and leader.id,
             raftIndex=index,
@@ -212,14 +214,15 @@ def _print_endpoint_status(
             errors=([] if leader else ["etcdserver: no leader"])
             + ([f"memberID:{member.id} alarm:{cluster.alarm} "] if cluster.alarm else []),
             dbSizeInUse=size or 2310144,
-            storageVersion="3.6.0",
+            storageVersion=storage_version,
             dbSizeQuota=_QUOTA_BYTES,
             isLearner=member.learner,
         )
         rows.append({"Endpoint": endpoint, "Status": status | {"downgradeInfo": {}}})
         if output_format == "simple":
             call.print_lines(
-                f"{endpoint}, {member.id:x}, 3.6.14, 3.6.0, 4.7 MB, 2.3 MB, 52%, 2.1 GB, "
+                f"{endpoint}, {member.id:x}, {version}, {storage_version}, "
+                "4.7 MB, 2.3 MB, 52%, 2.1 GB, "
                 f"{format_compact_json(member is leader)}, {format_compact_json(member.learner)}, "
                 f"{cluster.term}, {index}, {index}, , , false"
             )

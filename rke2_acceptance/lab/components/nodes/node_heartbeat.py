@@ -31,6 +31,8 @@ def register_heartbeat_views(world: World, store: ObjectStore) -> None:
 def get_last_heartbeat_time(world: World, host: Host, interval: timedelta) -> datetime:
     """Return when the kubelet last sent a heartbeat with this interval, by its own clock."""
     now = world.now(host)
+    if host.last_heartbeat_at is not None:
+        return host.last_heartbeat_at
     if not host.is_kubelet_reporting:
         return host.kubelet_stopped_at or now - _DEFAULT_HEARTBEAT_AGE
     # Each kubelet has its own offset within the interval.

@@ -6,7 +6,7 @@ from rke2_acceptance.lab.components.restore.etcd_snapshot import run_etcd_snapsh
 from rke2_acceptance.lab.components.restore.reset import ClusterReset
 from rke2_acceptance.lab.components.secrets.encryption import run_secrets_encrypt
 from rke2_acceptance.lab.model import actions, journal
-from rke2_acceptance.lab.model.filesystem import FileError
+from rke2_acceptance.lab.model.filesystem import DELETED_SUFFIX, FileError
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 _RESTORE_PATH_OPTION = "--cluster-reset-restore-path"
@@ -17,7 +17,9 @@ async def rke2(call: Invocation) -> int:
     data_dir = _pop_data_dir(call)
     command, *arguments = call.arguments or ("",)
     if command in ("--version", "-v"):
-        version = call.world.layout.rke2_version
+        path = call.make_absolute(call.shell.find_executable(call.argv[0]) or call.argv[0])
+        is_deleted = call.files.resolve(path, "root")[0].endswith(DELETED_SUFFIX)
+        version = call.host.rke2.process if is_deleted else call.host.rke2.binary
         call.print_lines(f"rke2 version {version} (c4f306e6)", "go version go1.26.8")
         return 0
     if call.arguments == ("certificate", "check", "--output", "json"):

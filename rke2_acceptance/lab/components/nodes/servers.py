@@ -1,4 +1,4 @@
-"""A simulation of how rke2-server starts, joins, fails and restarts, based on a real run."""
+"""A simulation of how RKE2 starts, joins, fails and restarts, based on a real run."""
 
 import asyncio
 import math
@@ -6,11 +6,12 @@ from dataclasses import replace
 from functools import partial
 
 from rke2_acceptance.lab.components.etcd import databases, membership
+from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.nodes.drop_ins import run_start_preconditions
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome, RepeatedLogLine
-from rke2_acceptance.lab.model.world import SERVER_UNIT, World
+from rke2_acceptance.lab.model.world import AGENT_UNIT, SERVER_UNIT, World
 
 # The unit runs these processes itself. With `KillMode=process`, the containers outlive it,
 # including etcd and the API server.
@@ -34,8 +35,7 @@ def start_rke2_server(world: World, host: Host) -> asyncio.Task[int]:
     """Start rke2-server and return a task that yields status 0 once the unit is active."""
     if host.jobs.server_start_task is not None and not host.jobs.server_start_task.done():
         return host.jobs.server_start_task
-    unit = host.units[SERVER_UNIT].as_running(world.now(host), 4711)
-    host.units[SERVER_UNIT] = replace(unit, active="activating", sub="start", restarts=0)
+    _start_process(world, host, SERVER_UNIT)
     _log_systemd_message(world, host, "Starting {}...")
     task = host.jobs.server_start_task = world.timeline.start_task(
         _restart_until_started(world, host)
@@ -44,11 +44,49 @@ def start_rke2_server(world: World, host: Host) -> asyncio.Task[int]:
     return task
 
 
-def stop_rke2_server(world: World, host: Host) -> None:
-    """Stop rke2-server. The supervisor and the kubelet exit, but containers keep running."""
+def start_rke2_agent(world: World, host: Host) -> asyncio.Task[int]:
+    """Start rke2-agent with a new kube-proxy, and return a task that ends once it is active."""
+
+    async def start() -> int:
+        await _replace_runtime(world, host)
+        host.processes |= AGENT_PROCESSES
+        await world.timeline.sleep(world.delays.server_ready)
+        layers.run_new_pods(world, host, world.now(host))
+        host.units[AGENT_UNIT] = replace(host.units[AGENT_UNIT], active="active", sub="running")
+        layers.finish_start(world, host, world.now(host))
+        return 0
+
+    if host.jobs.server_start_task is None or host.jobs.server_start_task.done():
+        _start_process(world, host, AGENT_UNIT)
+        host.jobs.server_start_task = world.timeline.start_task(start())
+    return host.jobs.server_start_task
+
+
+def _start_process(world: World, host: Host, name: str) -> None:
+    """Run the unit's main process. The unit is `activating` until RKE2 reports that it is ready."""
+    layers.start_process(world, host, name, world.now(host))
+    host.units[name] = replace(host.units[name], active="activating", sub="start", restarts=0)
+
+
+async def _replace_runtime(world: World, host: Host) -> None:
+    """Delete two manifests and extract the runtime, while the old containers keep running."""
+    layers.remove_manifests(host)
+    seconds = world.rolls.restart_seconds
+    delay = world.delays.runtime_extraction + seconds.get(host.name, seconds.get("", 0.0))
+    await world.timeline.sleep(delay)
+    layers.extract_runtime(world, host)
+
+
+def cancel_start(host: Host) -> None:
+    """Cancel the start of RKE2, if one is in progress."""
     if host.jobs.server_start_task is not None:
         host.jobs.server_start_task.cancel()
         host.jobs.server_start_task = None
+
+
+def stop_rke2_server(world: World, host: Host) -> None:
+    """Stop rke2-server. The supervisor and the kubelet exit, but containers keep running."""
+    cancel_start(host)
     if host.units[SERVER_UNIT].active != "inactive":
         _log_systemd_message(world, host, "Stopping {}...")
         _log_systemd_message(world, host, "Stopped {}.")
@@ -82,7 +120,9 @@ async def _start_once(world: World, host: Host) -> bool:
         world.timeline,
         partial(journal.write_rke2_journal_entry, world, host),
     )
-    log("info", f"Starting rke2 {world.layout.rke2_version} (c4f306e6)")
+    log("info", f"Starting rke2 {host.rke2.process} (c4f306e6)")
+    if needs_new_pods := layers.needs_new_pods(host):
+        await _replace_runtime(world, host)
     await timeline.sleep(delays.supervisor_start)
     has_etcd = host.machine.has_etcd
     if has_etcd and databases.read_database(host) is None:
@@ -90,6 +130,10 @@ async def _start_once(world: World, host: Host) -> bool:
         host.processes -= STATIC_POD_PROCESSES
     host.processes |= UNIT_PROCESSES
     log("error", "Sending HTTP/2.0 503 response to 127.0.0.1:47170: starting")
+    if needs_new_pods:
+        layers.write_manifests(world, host, only=["etcd"])
+        host.processes -= STATIC_POD_PROCESSES
+        await timeline.sleep(delays.static_pod_replacement)
     await timeline.sleep(delays.etcd_start)
     if host.name in world.faults.start_failure_nodes:
         log("fatal", "starting kubernetes: preparing server: failed to start")
@@ -100,7 +144,12 @@ async def _start_once(world: World, host: Host) -> bool:
     log("info", "ETCD server is now running")
     while not world.is_etcd_available(host) or membership.is_learner(world, host):
         await timeline.sleep(delays.join_retry)
+    layers.write_manifests(world, host, only=["kube-apiserver"])
     await timeline.sleep(delays.api_start)
+    if needs_new_pods:
+        layers.run_new_pods(world, host, world.now(host))
+    elif "kube-apiserver" not in host.processes:
+        host.rke2.api_started_at = world.now(host)
     host.processes |= get_static_pod_processes(host)
     log("info", "Kube API server is now running")
     if world.faults.rejoin_outcomes.get(host.name) is RejoinOutcome.NEVER_READY:
@@ -109,6 +158,7 @@ async def _start_once(world: World, host: Host) -> bool:
     log("info", "rke2 is up and running")
     _log_systemd_message(world, host, "Started {}.")
     host.units[SERVER_UNIT] = replace(host.units[SERVER_UNIT], active="active", sub="running")
+    layers.finish_start(world, host, world.now(host))
     timeline.call_later(
         delays.reset_flag_removal, lambda: host.files.remove(databases.get_reset_flag_path(host))
     )

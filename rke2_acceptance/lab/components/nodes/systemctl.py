@@ -63,7 +63,8 @@ def _build_missing_unit(name: str) -> SystemdUnit:
 def _format_properties(call: Invocation, unit: SystemdUnit, options: ParsedOptions) -> str:
     """Return the output of `systemctl show`, in systemd's order, not the requested one."""
     name = unit.name
-    invocation = call.world.seed.derive_hex("invocation", call.host.name, name, digits=32)
+    start = str(unit.started)
+    invocation = call.world.seed.derive_hex("invocation", call.host.name, name, start, digits=32)
     values = {
         "Type": "oneshot" if unit.is_transient else "notify",
         "Restart": "always" if name in _RKE2_UNITS else "no",

@@ -4,10 +4,10 @@ import asyncio
 import fnmatch
 from dataclasses import replace
 
-from rke2_acceptance.lab.components.nodes import servers
+from rke2_acceptance.lab.components.nodes import layers, servers
 from rke2_acceptance.lab.model import actions, transient_units
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
-from rke2_acceptance.lab.model.world import SERVER_UNIT
+from rke2_acceptance.lab.model.world import AGENT_UNIT, SERVER_UNIT
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions
 
 _VERBS_FOR_LOADED_UNITS = {"stop", "kill", "restart", "reload", "reset-failed"}
@@ -58,6 +58,7 @@ async def _apply_verb(call: Invocation, verb: str, name: str, options: ParsedOpt
         case "start" | "restart" if unit.masked:
             return call.fail(f"Failed to {verb} {name}: Unit {name} is masked.")
         case "restart":
+            call.host.rke2.replaces_pods |= name == layers.get_rke2_unit(call.host)
             return await _stop_unit(call, name) or await _start_unit(call, name, options)
         case "start":
             return await _start_unit(call, name, options)
@@ -104,10 +105,12 @@ async def _start_unit(call: Invocation, name: str, options: ParsedOptions) -> in
     world, host = call.world, call.host
     if host.units[name].active == "active":
         return 0
-    if name != SERVER_UNIT or not world.timeline.is_running:
+    takes_time = name == SERVER_UNIT or (name == AGENT_UNIT and layers.needs_new_pods(host))
+    if not takes_time or not world.timeline.is_running:
         actions.start_unit(world, host, name)
         return 0
-    task = servers.start_rke2_server(world, host)
+    start = servers.start_rke2_server if name == SERVER_UNIT else servers.start_rke2_agent
+    task = start(world, host)
     rc = 0 if "--no-block" in options else await wait_for_job(task)
     return call.fail(f"Job for {name} canceled.") if rc is None else rc
 

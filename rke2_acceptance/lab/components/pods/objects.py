@@ -43,6 +43,11 @@ class PodTemplate:
     is_restricted: bool = False
 
 
+def derive_manifest_hash(seed: Seed, pod_name: str, image: str) -> str:
+    """Return the hash of a static pod's manifest, which is its UID in the container runtime."""
+    return seed.derive_hex("static", pod_name, image, digits=32)
+
+
 def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObject:
     """Return a Pod object built from the template."""
     uid, labels = seed.derive_uuid("pod", template.namespace, template.name), dict(template.labels)
@@ -54,7 +59,7 @@ def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObjec
         uid = seed.derive_uuid(kind.lower(), owner)
         metadata["ownerReferences"] = build_owner_references(kind, owner, uid, controller=True)
     if kind == "Node":
-        manifest_hash = seed.derive_hex("static", template.name, digits=32)
+        manifest_hash = derive_manifest_hash(seed, template.name, template.image)
         config = {
             "hash": manifest_hash,
             "mirror": manifest_hash,

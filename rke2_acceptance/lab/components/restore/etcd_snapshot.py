@@ -47,7 +47,7 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
         )
         return journal.fail_with_fatal_log(call, f"failed to get CA certs: {reason}")
     if verb == "save":
-        return _save_snapshot(call, options.get("--name") or "on-demand")
+        return save_snapshot(call, options.get("--name") or "on-demand", call.world.now(call.host))
     for name in names:
         if name in call.files.list_directory(call.host.snapshots_dir):
             call.files.remove(f"{call.host.snapshots_dir}/{name}")
@@ -59,7 +59,7 @@ async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
     return 0
 
 
-def _save_snapshot(call: Invocation, name_prefix: str) -> int:
+def save_snapshot(call: Invocation, name_prefix: str, now: datetime) -> int:
     """Save a snapshot, or fail as the injected fault requires, and return the exit status."""
     world, host, outcome = call.world, call.host, call.world.faults.save_outcome
     if error := _get_save_error(call):
@@ -77,7 +77,7 @@ def _save_snapshot(call: Invocation, name_prefix: str) -> int:
         return 0
     name_prefix = "etcd-snapshot" if outcome is SnapshotSaveOutcome.OTHER_NAME else name_prefix
     suffix = ".zip" if outcome is SnapshotSaveOutcome.COMPRESSED else ""
-    name = f"{name_prefix}-{host.name}-{int(world.now(host).timestamp())}{suffix}"
+    name = f"{name_prefix}-{host.name}-{int(now.timestamp())}{suffix}"
     path = f"{call.host.snapshots_dir}/{name}"
     content = (
         b"" if outcome is SnapshotSaveOutcome.EMPTY else snapshots.build_snapshot(world, cluster)

@@ -43,6 +43,11 @@ class VipElection:
         self._complete_election(world)
         self._started = True
 
+    @property
+    def is_settled(self) -> bool:
+        """Return whether no check script is about to change its result and no failover is due."""
+        return self._failover_timer is None and not self._check_timers
+
     def get_masters(self, world: World) -> tuple[str, ...]:
         """Return the names of the servers that currently announce the VIP."""
         return self._masters if self._started else self._compute_masters(world)

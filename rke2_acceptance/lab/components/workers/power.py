@@ -38,14 +38,18 @@ def reboot_host(call: Invocation) -> int:
         )
         call.print_error("Call to Reboot failed: Interactive authentication required.")
         return 1
-    if world.faults.reboot_outcomes.get(host.name) is RebootOutcome.IGNORED:
-        return 0
+    if world.faults.reboot_outcomes.get(host.name) is not RebootOutcome.IGNORED:
+        schedule_reboot(world, host)
+    return 0
+
+
+def schedule_reboot(world: World, host: Host) -> None:
+    """Make the host go down in a moment, and boot again later."""
     if world.timeline.is_running:
         world.timeline.call_later(world.delays.shutdown, lambda: _power_off(world, host))
     else:
         _power_off(world, host)
         _boot(world, host)
-    return 0
 
 
 def _power_off(world: World, host: Host) -> None:
@@ -70,7 +74,9 @@ def _power_off(world: World, host: Host) -> None:
 
 def _boot(world: World, host: Host) -> None:
     """Bring the host up with a new boot ID and start its enabled units."""
-    host.boot_id = world.seed.derive_uuid("boot", host.name, world.next_serial())
+    host.boot_id = world.seed.derive_uuid("boot", host.name, host.boot_id)
+    if world.rolls.history.has_begun:
+        world.rolls.history.record("rebooted", host.name, boot_id=host.boot_id)
     host.link = LinkState.UP
     for name, unit in list(host.units.items()):
         if (

@@ -1,0 +1,1 @@
+"""Upgrades and maintenance in the lab: its operator, its history and their faults."""

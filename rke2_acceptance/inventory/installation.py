@@ -10,6 +10,7 @@ PACKAGE_DIR = Path(__file__).resolve().parents[1]
 IS_INSTALLED = (PACKAGE_DIR / "suite").is_dir()
 SUITE_DIR = PACKAGE_DIR / "suite" if IS_INSTALLED else PACKAGE_DIR.parent
 """The directory that contains `tests/`, `fixtures/`, `conftest.py` and `pyproject.toml`."""
+ROLL_TESTS = SUITE_DIR / "tests" / "roll"
 EXAMPLES_DIR = SUITE_DIR / "inventories" / "examples"
 
 

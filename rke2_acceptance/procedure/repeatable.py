@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import inspect
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import chain, groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.gate import Gate
@@ -20,6 +20,16 @@ if TYPE_CHECKING:
 
 CheckT = TypeVar("CheckT")
 TestT = TypeVar("TestT", bound="Callable[..., None]")
+Condition: TypeAlias = "tuple[Callable[[Any, Cluster], bool], str]"
+"""Returns whether an instance on a cluster needs a gate, and the reason to give if it does not."""
+
+
+class Instance(Protocol):
+    """One use of a repeatable procedure on a cluster."""
+
+    @property
+    def kind(self) -> str:
+        """Return the kind of the procedure, which selects among its gates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +40,7 @@ class DeclaredGate(Generic[CheckT]):
     test: Callable[..., None]
     kinds: frozenset[str]
     applies: Callable[[Node], bool] | None
+    only_if: Condition | None
     acceptable: bool
     checks: tuple[CheckT, ...]
     first: bool
@@ -45,10 +56,12 @@ class DeclaredGate(Generic[CheckT]):
         """Return whether this kind of the procedure has the gate."""
         return not self.kinds or kind in self.kinds
 
-    def explain_left_out(self, cluster: Cluster, node: Node | None) -> str | None:
-        """Return why the gate does not apply to the cluster or the node, or None if it does."""
+    def explain_left_out(self, instance: Instance, cluster: Cluster, node: Node | None) -> str | None:
+        """Return why the gate does not apply here, or None if it does."""
         if reason := explain_missing_parts(self.gate.requires, filter(cluster.has, Part)):
             return reason
+        if self.only_if and not self.only_if[0](instance, cluster):
+            return self.only_if[1]
         if node and self.applies and not self.applies(node):
             return f"it does not apply to {node.name}"
         return None
@@ -82,6 +95,7 @@ class RepeatableStep(Generic[CheckT]):
         kinds: Iterable[str] = (),
         requires: Iterable[Part] = (),
         applies: Callable[[Node], bool] | None = None,
+        only_if: Condition | None = None,
         depends_on: Iterable[str] = (),
         acceptable: bool = False,
         checks: Iterable[CheckT] = (),
@@ -98,7 +112,9 @@ class RepeatableStep(Generic[CheckT]):
             kinds: The kinds of the procedure that have this gate. By default, all of them do.
             requires: The parts without which the gate is left out.
             applies: Returns whether the gate applies to a node of a rolling step.
-            depends_on: The ids of the step's gates that must pass first, unless they are left out.
+            only_if: Leaves the gate out of the instances that do not need it.
+            depends_on: The ids of the step's gates that must pass first. One that is left out is
+                replaced by its own dependencies.
             acceptable: Whether an operator may accept its failure.
             checks: The checks that the test runs, for the step's batch and for its plan.
             first: Whether the gate runs before the step's other gates.
@@ -118,7 +134,7 @@ class RepeatableStep(Generic[CheckT]):
                 requires=frozenset(requires),
             )
             declared = DeclaredGate(
-                gate, test, frozenset(kinds), applies, acceptable, tuple(checks), first, last
+                gate, test, frozenset(kinds), applies, only_if, acceptable, tuple(checks), first, last
             )
             # A file that is imported a second time declares the same gates again.
             if self._gates.get(gate.id, declared).location != declared.location:
@@ -149,20 +165,24 @@ class RepeatableStep(Generic[CheckT]):
             add(declared)
         return [entry for entry in ordered.values() if kind is None or entry.is_part_of(kind)]
 
-    def expand(self, kind: str, cluster: Cluster, node: Node | None = None) -> StepTasks[CheckT]:
+    def expand(
+        self, instance: Instance, cluster: Cluster, node: Node | None = None
+    ) -> StepTasks[CheckT]:
         """Return the step's tasks in running order, which for a rolling step are one node's."""
-        expanded, keys = StepTasks[CheckT](), dict[str, str]()
-        for declared in self.list_gates(kind):
+        expanded = StepTasks[CheckT]()
+        keys: dict[str, tuple[str, ...]] = {}  # What it means to wait for each gate.
+        for declared in self.list_gates():
             gate = declared.gate
-            if reason := declared.explain_left_out(cluster, node):
+            awaited = (keys[other] for other in (keys if declared.last else gate.depends_on))
+            keys[gate.id] = waits_for = tuple(dict.fromkeys(chain.from_iterable(awaited)))
+            if not declared.is_part_of(instance.kind):
+                continue
+            if reason := declared.explain_left_out(instance, cluster, node):
                 expanded.left_out[gate.id] = reason
                 continue
-            waits_for = (
-                key for id_, key in keys.items() if declared.last or id_ in gate.depends_on
-            )
-            task = Task(gate, node.name if node else None, tuple(waits_for))
+            task = Task(gate, node.name if node else None, waits_for)
             expanded.tasks.append((task, declared))
-            keys[gate.id] = task.key
+            keys[gate.id] = (task.key,)
         return expanded
 
 

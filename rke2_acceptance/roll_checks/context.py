@@ -7,13 +7,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Findings, combine_findings, require_no_findings
+from rke2_acceptance.queries.findings import Finding, Findings, combine_findings, require_no_findings
 from rke2_acceptance.queries.query import Query, Uncached, or_unknown, run_query
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
     from rke2_acceptance.queries.findings import Wait
@@ -41,6 +41,8 @@ class RollContext:
         baseline: The baseline, which only the gates of the first `before` fill, each under its own
             key. The `node` step has none, so that its cost does not grow with the cluster.
         options: The values of the command's further options, by their names in Python.
+        acceptable: Whether the roll's acceptances apply to this gate.
+        note: Shows a sentence to the operator, such as what to do next.
     """
 
     cluster: Cluster
@@ -53,6 +55,8 @@ class RollContext:
     saved: dict[str, Any] = field(default_factory=dict)
     baseline: dict[str, Any] = field(default_factory=dict)
     options: Mapping[str, Any] = field(default_factory=dict)
+    acceptable: bool = False
+    note: Callable[[str], None] = lambda _: None
 
     @property
     def limits(self) -> Limits:
@@ -75,7 +79,7 @@ class RollContext:
         return observer(self.cluster, self.client)
 
     def evaluate(self, *checks: RollCheck, refresh: bool = False) -> Findings:
-        """Run the checks concurrently, and return their findings.
+        """Run the checks concurrently, and return their findings that are not accepted.
 
         Raises:
             InconclusiveError: There are no findings, but a check was inconclusive.
@@ -89,10 +93,36 @@ class RollContext:
             return results
 
         results = run_query(self.client, run_all())
+        findings = (finding for result in results if isinstance(result, tuple) for finding in result)
         return combine_findings(
-            (finding for result in results if isinstance(result, tuple) for finding in result),
+            self.drop_accepted(findings),
             (result.reason for result in results if isinstance(result, Unknown)),
         )
+
+    def drop_accepted(self, findings: Iterable[str]) -> Findings:
+        """Return the findings that were not accepted, and turn the others into warnings."""
+        remaining = []
+        for finding in findings:
+            if reason := self._find_acceptance(Finding(finding).where):
+                parts = Finding(finding)
+                brief = Finding(parts.observed, where=parts.where, expected=parts.expected)
+                warnings = [*self.facts.get("remarks", ()), f"accepted ({reason}): {brief}"]
+                self.facts["remarks"] = list(dict.fromkeys(warnings))
+            else:
+                remaining.append(finding)
+        return tuple(remaining)
+
+    def _find_acceptance(self, where: str) -> str | None:
+        """Return the reason with which a finding about these objects was accepted, if it was."""
+        step, _, name = self.gate_id.partition(".")
+        # What was accepted before the first node holds when it is measured again for each node.
+        gate_ids = [self.gate_id, f"before.{name}"] if step == "next" else [self.gate_id]
+        accepted = self.state.accepted if self.acceptable else {}
+        for gate_id in gate_ids:
+            reasons = [accepted.get(f"{gate_id}={subject}") for subject in where.split(", ")]
+            if reason := accepted.get(gate_id) or (all(reasons) and reasons[0]):
+                return reason
+        return None
 
     def require(self, *checks: RollCheck) -> None:
         """Run the checks once, and raise unless they all pass."""

@@ -28,6 +28,7 @@ _FIXTURE_MODULES: Final = (
     "hosts",
     "kube",
     "health",
+    "rolls",
 )
 _MARKERS: Final = (
     "nodes(*names): the roles or hosts on which a test that takes `host` runs",

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import build_graph
+from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session import hookspecs, interrupt_hooks, other_plugins, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import collection, execution
@@ -18,9 +19,12 @@ from rke2_acceptance.session.marks import get_gate, get_gate_key, get_gate_or_ch
 from rke2_acceptance.session.order import adopting, attesting, leaving_out, selection
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, compute_exit_status
 from rke2_acceptance.session.output import html_report, terminal
+from rke2_acceptance.session.rolls import plugin as roll_plugin
 from rke2_acceptance.session.state import (
     CLUSTER,
     COMMAND_FAILED,
+    ROLL_MODULES,
+    ROLL_REQUEST,
     RUN,
     SELECTED_ITEMS,
     SIGNAL_HANDLER,
@@ -48,6 +52,7 @@ def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
         adopting,
         html_report,
         terminal,
+        roll_plugin,
     )
     for plugin in (*plugins, health_selection):
         pluginmanager.register(plugin)
@@ -69,11 +74,16 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> bool | None:
-    """Run `--ping`, `--clear-latch` or `--release-lock` instead of collecting tests."""
+    """Run a command that has no gates, such as `--ping`, instead of collecting tests."""
     if not invocation.list_command_options(session.config):
         return None
     if CLUSTER not in session.config.stash:
         raise pytest.UsageError(invocation.NO_INVENTORY_MESSAGE)
+    if ROLL_REQUEST in session.config.stash:
+        from rke2_acceptance.session.rolls.command import print_status
+
+        session.config.stash[COMMAND_FAILED] = not print_status(session.config)
+        return True
     if session.config.option.ping:
         from rke2_acceptance.session.commands import ping
 
@@ -122,6 +132,11 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 def pytest_runtestloop(session: pytest.Session) -> bool | None:
     """Open the log before the first gate, or print the plan if `--plan` is given."""
     config = session.config
+    if ROLL_MODULES in config.stash:
+        from rke2_acceptance.session.rolls.command import run_command
+
+        run_command(session)
+        return None
     gates = config.stash.get(SELECTED_ITEMS, [])
     if config.option.collectonly or not gates:
         target.disable_html_report(config)
@@ -230,6 +245,9 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
         if run.current is not None:
             run.finish_gate(run.current)
         verdicts = [run.verdicts.get(key) for _, _, key in run.selected]
+        if ROLL_REQUEST in session.config.stash:
+            # Passing its gates is not enough for a step, whose decision must be recorded too.
+            verdicts = [Verdict.FAIL if session.config.stash[COMMAND_FAILED] else Verdict.PASS]
         status = compute_exit_status(
             exitstatus, verdicts, interrupted=signal_handler.received_signal is not None
         )

@@ -34,8 +34,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.interrupts import SignalHandler
 
 
-def start_run(config: pytest.Config, gates: list[pytest.Item], signals: SignalHandler) -> Run:
-    """Start the run that the command line describes, or raise `UsageError` before any contact."""
+def start_run(
+    config: pytest.Config, gates: list[pytest.Item], signals: SignalHandler, **fields: Any
+) -> Run:
+    """Start the run that the command line describes, or raise `UsageError`.
+
+    The `fields` are added to its `run-start` line.
+    """
     option, cluster = config.option, config.stash[CLUSTER]
     selected = [
         (gate, get_node(item), get_gate_key(item))
@@ -51,7 +56,7 @@ def start_run(config: pytest.Config, gates: list[pytest.Item], signals: SignalHa
         attesting.require_drills_attestable(
             texts, scope if option.authorize else (), run.ledger.read()
         )
-        _record_start(run, Path(option.htmlpath).name if option.htmlpath else None)
+        _record_start(run, Path(option.htmlpath).name if option.htmlpath else None, fields)
     except (LedgerError, pytest.UsageError) as error:
         target.disable_html_report(config)
         raise pytest.UsageError(str(error)) from None
@@ -77,7 +82,7 @@ def start_run(config: pytest.Config, gates: list[pytest.Item], signals: SignalHa
     return run
 
 
-def _record_start(run: Run, report: str | None) -> None:
+def _record_start(run: Run, report: str | None, fields: dict[str, Any]) -> None:
     """Mark the run as alive, and write its `run-start` line to the log."""
     run.command = shlex.join([COMMAND.gates, *sys.argv[1:]])
     run.notes += run.ledger.notes
@@ -101,6 +106,7 @@ def _record_start(run: Run, report: str | None) -> None:
         nodes=run.nodes_by_role,
         parts=sorted(part.value for part in run.graph.parts),
         report=report,
+        **fields,
         **{name: value for name, value in unusual.items() if value},
     )
     if not all(gate.is_custom for gate, _, _ in run.selected):

@@ -11,13 +11,15 @@ from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.roll_checks.context import RollContext
     from rke2_acceptance.session.interrupts import SignalHandler
+    from rke2_acceptance.session.rolls.request import RollRequest
     from rke2_acceptance.session.run import Run
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 CLUSTER: pytest.StashKey[Cluster] = pytest.StashKey()
 CLIENT: pytest.StashKey[RemoteClient] = pytest.StashKey()
-"""The client that discovered the cluster. The run reuses its connections."""
+"""The client that discovered the cluster or read the roll. The run reuses its connections."""
 INVENTORY_SOURCE: pytest.StashKey[str] = pytest.StashKey()
 SELECTED_ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 SIGNAL_HANDLER: pytest.StashKey[SignalHandler] = pytest.StashKey()
@@ -25,6 +27,11 @@ RUN: pytest.StashKey[Run] = pytest.StashKey()
 COMMAND_FAILED: pytest.StashKey[bool] = pytest.StashKey()
 REPORT_ERRORS: pytest.StashKey[list[str]] = pytest.StashKey()
 SUITE_ACTIVE: pytest.StashKey[bool] = pytest.StashKey()
+ROLL_REQUEST: pytest.StashKey[RollRequest] = pytest.StashKey()
+ROLL_MODULES: pytest.StashKey[dict[str, pytest.Module]] = pytest.StashKey()
+"""The collected files that declare the gates of a roll, by their names without the suffix."""
+ROLL_CONTEXT: pytest.StashKey[RollContext] = pytest.StashKey()
+"""The context of a gate of a roll, in the stash of its item."""
 
 
 def require_current_run(config: pytest.Config) -> Run:

@@ -10,6 +10,7 @@ from typing import Final
 import pytest
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR, find_project_root
+from rke2_acceptance.session.rolls.options import parse_marker
 
 DEFAULT_INVENTORY: Final = Path("inventories/default.yaml")
 NO_INVENTORY_MESSAGE: Final = (
@@ -154,4 +155,11 @@ def uses_cluster(item: pytest.Item) -> bool:
 
 def list_command_options(config: pytest.Config) -> list[str]:
     """Return the given options that contact hosts but run no gate, such as `ping`."""
-    return [name for name in _COMMAND_OPTIONS if config.getoption(name)]
+    names = [name for name in _COMMAND_OPTIONS if config.getoption(name)]
+    return names + ["status"] * (_selects_roll_status(config) and not config.option.plan)
+
+
+def _selects_roll_status(config: pytest.Config) -> bool:
+    """Return whether `-m` asks where an upgrade or maintenance stands."""
+    selected = parse_marker(config.option.markexpr)
+    return selected is not None and selected[1] == "status"

@@ -10,7 +10,7 @@ from pytest_dependency import DependencyItemStatus, DependencyManager
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.step import Step
 from rke2_acceptance.session.batch import get_gate_test
-from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.marks import ADMIT, get_gate
 from rke2_acceptance.session.order import adopting, blocked
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from rke2_acceptance.session.output import terminal
@@ -73,6 +73,9 @@ def _repeat_gate(
 
 def admit_gate(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     """Allow the gate to run, or raise `NotRunError`. A phase's first gate sends its batch."""
+    if ADMIT in item.stash:
+        item.stash[ADMIT]()
+        return
     config, gate = item.config, attempt.gate
     phase = item.stash.get(REPEAT_PHASE, gate.phase)
     if run.phase is not phase:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.gates import GATES, build_graph
-from rke2_acceptance.inventory.installation import COMMAND, SUITE_DIR
+from rke2_acceptance.inventory.installation import COMMAND, ROLL_TESTS, SUITE_DIR
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
@@ -93,7 +93,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if collection_path == SUITE_DIR / "tests" / "health":
         # The runbook has no such phase: health checks run only when selected.
         return "health" not in option.markexpr or None
-    if collection_path == SUITE_DIR / "tests" / "roll":
+    if collection_path == ROLL_TESTS:
+        # A step of a roll names this directory itself, and then pytest does not ask.
         return True
     in_suite = collection_path.suffix == ".py" and collection_path.is_relative_to(
         SUITE_DIR / "tests"

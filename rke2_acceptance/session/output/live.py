@@ -38,7 +38,8 @@ class LiveLine:
         printed_line_count: How many permanent lines have been printed.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, results_to_stderr: bool = False) -> None:
+        self._results_fd = Terminal.stderr_fd if results_to_stderr else Terminal.stdout_fd
         self.use_color = False
         self.footer: Callable[[], str] | None = None
         self._fd = Terminal.stderr_fd
@@ -101,7 +102,7 @@ class LiveLine:
         )
         for pattern, code in _VERDICT_COLORS.items() if self.use_color else ():
             text = re.sub(rf"(?m)^( {{0,2}})({pattern})(?= )", f"\\1\x1b[{code}m\\2\x1b[0m", text)
-        _write(Terminal.stdout_fd, text)
+        _write(self._results_fd, text)
 
     def show_wait(self, description: str, elapsed: float, timeout: float) -> None:
         """Show the condition that is being waited for, the elapsed time and the timeout."""

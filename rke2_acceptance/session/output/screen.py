@@ -62,7 +62,7 @@ class Screen:
         self._config, self._run, self._write = config, run, run.live.print_results
         self._verbose: int = config.getoption("verbose", 0)
         self._expected_counts = Counter(gate.id for gate, _, _ in run.selected)
-        self._gate_id_width = min(16, max(map(len, self._expected_counts)))
+        self._gate_id_width = min(16, max(map(len, self._expected_counts), default=0))
         self._pending_records: dict[str, list[GateRecord]] = {}
         self._runnable_gates = {
             key: gate
@@ -77,13 +77,9 @@ class Screen:
         reporter = config.pluginmanager.getplugin("terminalreporter")
         run.live.use_color = bool(reporter and reporter.hasmarkup)
 
-    def print_header(self, header_lines: Sequence[str]) -> None:
-        """Print the cluster, the selected gates, and who runs or authorizes them."""
-        run, source, runnable = (
-            self._run,
-            self._config.stash[INVENTORY_SOURCE],
-            self._runnable_gates,
-        )
+    def _describe_selection(self) -> tuple[str, str]:
+        """Return what is selected, and who runs or authorizes it."""
+        run, runnable = self._run, self._runnable_gates
         selection, noun = describe_selection(runnable or self._expected_counts)
         drills = [gate for gate in runnable.values() if gate.needs_authorization]
         count = len(
@@ -101,6 +97,12 @@ class Screen:
             responsible = f"authorized by {run.drills.authorized_by} until {until:%H:%M}Z"
             if len(runnable) == 1:
                 selection = f"drill {drills[0].id}, {drills[0].short_title or drills[0].title}"
+        return selection, responsible
+
+    def print_header(self, header_lines: Sequence[str]) -> None:
+        """Print the cluster, the selected gates, and who runs or authorizes them."""
+        run, source = self._run, self._config.stash[INVENTORY_SOURCE]
+        selection, responsible = self._describe_selection()
         cluster = f"{run.cluster.name} ({'rehearsal' if run.cluster.rehearsal else 'REAL'})"
         if self._verbose >= 0:
             self._write(layout.wrap_text("", redact(f"{cluster} | {selection} | {responsible}")))

@@ -15,6 +15,7 @@ from rke2_acceptance.session.state import (
     CLUSTER,
     COMMAND_FAILED,
     INVENTORY_SOURCE,
+    ROLL_REQUEST,
     SELECTED_ITEMS,
     SUITE_ACTIVE,
 )
@@ -55,7 +56,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     )
     if (
         CLUSTER in config.stash
-        and (option.htmlpath or invocation.list_command_options(config))
+        and (option.htmlpath or invocation.list_command_options(config) or ROLL_REQUEST in config.stash)
         and not wants_pytest_output
         and _BUFFERED_OUTPUT not in config.stash
         and config.pluginmanager.hasplugin("terminalreporter")
@@ -98,8 +99,8 @@ def show_command_output_only(session: pytest.Session) -> Generator[None]:
         pytest_sessionstart(session)
 
 
-def start_screen(session: pytest.Session, run: Run) -> None:
-    """Start the suite's screen and print its header.
+def start_screen(session: pytest.Session, run: Run, screen: Screen | None = None) -> None:
+    """Start the given screen, or else the one that fits the selection, and print its header.
 
     pytest's output is shown as well if collection failed or there are unrelated tests.
     """
@@ -113,7 +114,7 @@ def start_screen(session: pytest.Session, run: Run) -> None:
     screen_class = (
         HealthScreen if are_all_health_checks(key for _, _, key in run.selected) else Screen
     )
-    screen = config.stash[SCREEN] = screen_class(config, run)
+    screen = config.stash[SCREEN] = screen or screen_class(config, run)
     config.pluginmanager.register(screen, "rke2-screen")
     screen.print_header(pytest_report_header(config))
 

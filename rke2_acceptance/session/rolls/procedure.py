@@ -6,14 +6,13 @@ import runpy
 from functools import cache
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rke2_acceptance.inventory.installation import SUITE_DIR
+from rke2_acceptance.inventory.installation import ROLL_TESTS
 from rke2_acceptance.procedure.repeatable import RepeatableProcedure, RepeatableStep
 from rke2_acceptance.procedure.step import Step
 
 if TYPE_CHECKING:
     from rke2_acceptance.roll_checks.context import RollCheck
 
-ROLL_TESTS: Final = SUITE_DIR / "tests" / "roll"
 RollStep: TypeAlias = RepeatableStep["RollCheck"]
 
 

@@ -1,0 +1,201 @@
+"""Runs one command of a roll: it reads the roll, starts the run and calls the step."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.inventory.installation import ROLL_TESTS
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.report.rolls import status
+from rke2_acceptance.report.target_options import parse_target_options
+from rke2_acceptance.roll_checks.maintenance.encryption_key import find_rotated_server
+from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster
+from rke2_acceptance.rolls import rules
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.store import RollStore
+from rke2_acceptance.session import startup, target
+from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.connect import create_client
+from rke2_acceptance.session.interrupts import SignalHandler
+from rke2_acceptance.session.output import terminal
+from rke2_acceptance.session.output.live import LiveLine
+from rke2_acceptance.session.output.sanitize import sanitize_output_line
+from rke2_acceptance.session.rolls import opening, steps
+from rke2_acceptance.session.rolls.accepting import parse_acceptances
+from rke2_acceptance.session.rolls.procedure import ROLL
+from rke2_acceptance.session.rolls.runner import RollRunner
+from rke2_acceptance.session.rolls.screen import RollScreen
+from rke2_acceptance.session.rolls.shared_state import SharedState
+from rke2_acceptance.session.state import (
+    CLIENT,
+    CLUSTER,
+    COMMAND_FAILED,
+    ROLL_MODULES,
+    ROLL_REQUEST,
+    RUN,
+    SIGNAL_HANDLER,
+)
+
+if TYPE_CHECKING:
+    from rke2_acceptance.rolls.state import Roll
+
+
+def run_command(session: pytest.Session) -> None:
+    """Run the command that the session selects, or print its plan."""
+    config, request = session.config, session.config.stash[ROLL_REQUEST]
+    config.stash[COMMAND_FAILED] = True
+    live = LiveLine(results_to_stderr=request.action == "next" and not request.node)
+    try:
+        accepted = _validate(session)
+        if config.option.plan:
+            from rke2_acceptance.session.rolls.plan import format_plan
+
+            live.print_results(format_plan(config))
+            config.stash[COMMAND_FAILED] = False
+            return
+        target.open_ledger(config)
+        config.stash[SIGNAL_HANDLER] = SignalHandler(live.print_notice)
+        config.stash[SIGNAL_HANDLER].install()
+        state, roll, error = _connect(config, live), None, None
+        try:
+            roll = opening.select_roll(request, config.stash[CLUSTER], state.read())
+        except InconclusiveError as unreadable:
+            error = unreadable
+    except (pytest.UsageError, KeyboardInterrupt):
+        target.disable_html_report(config)
+        raise
+    finally:
+        live.clear()
+    runner = _start_run(session, live, state, roll, accepted)
+    if error:
+        runner.report_error(f"{request.action}.state", steps.STATE_TITLE, error)
+    elif roll and _run_action(runner, roll):
+        runner.require_running()
+        # `watch` may have seen a gate fail that passed later.
+        config.stash[COMMAND_FAILED], session.testsfailed = False, 0
+
+
+def print_status(config: pytest.Config) -> bool:
+    """Print where the roll stands, and return whether that could be read. Nothing is logged."""
+    request, live = config.stash[ROLL_REQUEST], LiveLine()
+    try:
+        roll = _connect(config, live).read()
+    except InconclusiveError as error:
+        live.print_notice(f"UNKNOWN  the state of the roll cannot be read: {error}")
+        return False
+    if roll and roll.is_open:
+        opening.require_own_command(request, roll)
+    if config.option.rke2_json:
+        live.print_results(status.format_roll_json(roll).splitlines())
+    else:
+        options = parse_target_options(request.format_command("status"))
+        live.print_results(map(redact, status.format_roll_lines(roll, datetime.now(UTC), options)))
+    return True
+
+
+def _validate(session: pytest.Session) -> dict[str, str]:
+    """Refuse whatever is wrong without asking the cluster, and return the acceptances."""
+    config, request = session.config, session.config.stash[ROLL_REQUEST]
+    if CLUSTER not in config.stash:
+        raise pytest.UsageError(invocation.NO_INVENTORY_MESSAGE)
+    files = {path.stem for path in ROLL_TESTS.glob("test_*.py")}
+    if missing := sorted(files - config.stash[ROLL_MODULES].keys()):
+        raise pytest.UsageError(
+            f"a step runs only as a whole, but pytest did not collect {ROLL_TESTS}/{missing[0]}.py"
+        )
+    request.require_known_nodes(config.stash[CLUSTER])
+    # Without nodes, `before` may be resuming a roll that has them.
+    if request.nodes or config.option.plan:
+        opening.require_possible(request, config.stash[CLUSTER])
+    return parse_acceptances(request.acceptances)
+
+
+def _connect(config: pytest.Config, live: LiveLine) -> SharedState:
+    """Return the roll's state on the cluster, with the client that the whole run will use."""
+    cluster, request = config.stash[CLUSTER], config.stash[ROLL_REQUEST]
+    config.hook.rke2_phase_starting(config=config, phase="checks")
+    client = config.stash[CLIENT] = create_client(cluster, live)
+    config.add_cleanup(client.close)
+    replaced = request.node if request.kind is RollKind.REPLACE else None
+    # The node that is being changed may carry the state, or the way to it.
+    patience = cluster.limits.roll_recovery if request.action in {"node", "watch"} else 0.0
+    return SharedState(RollStore(cluster, client, replaced), live, patience)
+
+
+def _start_run(
+    session: pytest.Session,
+    live: LiveLine,
+    state: SharedState,
+    roll: Roll | None,
+    accepted: dict[str, str],
+) -> RollRunner:
+    """Log the start of the run, and print its header. Without a roll, its state is unreadable."""
+    config, request = session.config, session.config.stash[ROLL_REQUEST]
+    ledger, client = target.open_ledger(config), config.stash[CLIENT]
+    ledger.label_lines(procedure=roll.kind if roll else request.command, instance=roll and roll.id)
+    words = [request.command, request.action, *(request.nodes if request.action != "before" else ())]
+    subject = " ".join(words) + (f" | roll {roll.id}" if roll else "")
+    signals = config.stash[SIGNAL_HANDLER]
+    with signals.defer_signals("opening the log, stopping after it"):
+        graph = ROLL.to_json(roll.kind) if roll else []
+        run = startup.start_run(config, [], signals, roll_step=request.action, graph=graph)
+        config.stash[RUN], run.live, run.client = run, live, client
+        screen = RollScreen(config, run, sanitize_output_line(subject))
+        terminal.start_screen(session, run, screen)
+    if roll and request.action != "abandon":
+        run.cluster = adapt_cluster(run.cluster, roll.kind, list(roll.nodes))
+        client.extend(run.cluster)
+    runner = RollRunner(session, run, state, screen, accepted)
+    if roll and roll.events:
+        runner.log_events(roll)
+    return runner
+
+
+def _run_action(runner: RollRunner, roll: Roll) -> bool:
+    """Run the step or the other action, and return whether the caller may go on."""
+    config, request = runner.config, runner.request
+    match request.action:
+        case "before":
+            return bool(steps.run_before(runner, roll))
+        case "next":
+            return _run_next(runner, roll)
+        case "node":
+            return bool(steps.run_node(runner, request.nodes[0]))
+        case "after":
+            return bool(steps.run_after(runner))
+        case "abandon":
+            from rke2_acceptance.session.rolls.abandon import run_abandon
+
+            return run_abandon(runner)
+    from rke2_acceptance.session.rolls.watch import run_watch
+
+    config.hook.rke2_roll_step_starting(config=config, step="watch", roll=roll, node=None)
+    return bool(run_watch(runner))
+
+
+def _run_next(runner: RollRunner, roll: Roll) -> bool:
+    """Reserve the named node, or else the next one, whose name is then the only output."""
+    request, run, resume = runner.request, runner.run, bool(runner.request.options["resume"])
+    if request.node:
+        return bool(steps.run_next(runner, request.node, resume=resume))
+    if (name := rules.find_next_node(roll)) is None:
+        return runner.run_check(
+            "next.state", "Every node has passed", "", lambda: steps.require_no_flags(runner, roll)
+        )
+    try:
+        name = find_rotated_server(run.cluster, run.client, roll) or name
+    except InconclusiveError as error:
+        runner.report_error("next.state", steps.STATE_TITLE, error)
+        return False
+
+    def print_name() -> None:
+        # Until the log is closed, the run can still fail.
+        if runner.session.exitstatus == 0:
+            LiveLine().print_results([name])
+
+    runner.config.add_cleanup(print_name)
+    return bool(steps.run_next(runner, name, resume=resume))

@@ -1,0 +1,123 @@
+"""Finds the roll that a command is about, or refuses the command because it fits none."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.inventory.text import format_first_names, sanitize
+from rke2_acceptance.report.rolls.status import format_roll_title
+from rke2_acceptance.roll_checks.maintenance.scope import explain_refusal
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.rules import order_nodes
+from rke2_acceptance.rolls.state import NodeProgress, Roll
+from rke2_acceptance.rolls.store import create_roll_id
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.session.rolls.request import RollRequest
+
+_MAX_NAMES, _MAX_NAME_LENGTH = 8, 80
+
+
+def draft_roll(request: RollRequest, cluster: Cluster, kind: RollKind) -> Roll:
+    """Return the roll that `before` would open, which has no events yet."""
+    every_node = cluster.control_planes if kind is RollKind.ENCRYPTION_KEY else cluster.nodes
+    names = order_nodes(list(map(cluster.node, request.nodes)) or every_node)
+    nodes = {name: NodeProgress() for name in names}
+    return Roll(create_roll_id(datetime.now(UTC)), kind, request.target, nodes, request.drains)
+
+
+def require_possible(request: RollRequest, cluster: Cluster) -> None:
+    """Raise `UsageError` if the maintenance that `before` is to open cannot be done there."""
+    if request.action != "before" or request.kind in {None, RollKind.UPGRADE}:
+        return
+    assert request.kind is not None
+    if refusal := explain_refusal(cluster, request.kind, request.nodes):
+        raise pytest.UsageError(refusal)
+
+
+def require_own_command(request: RollRequest, roll: Roll) -> None:
+    """Raise `UsageError` if the open roll belongs to the other subcommand."""
+    if roll.kind.command != request.command:
+        status = request.format_command("status", roll.kind.command)
+        raise pytest.UsageError(f"{_describe(roll)}. To see how it continues: {status}")
+
+
+def select_roll(request: RollRequest, cluster: Cluster, latest: Roll | None) -> Roll:
+    """Return the open roll, or a new one for the first `before`, or raise `UsageError`."""
+    if latest is None or not latest.is_open:
+        if request.action == "before":
+            assert request.kind is not None
+            require_possible(request, cluster)
+            return draft_roll(request, cluster, request.kind)
+        before = "before --to=VERSION" if request.command == "upgrade" else "before KIND"
+        last = f" The last one, {_sanitize(latest.id)}, was {latest.events[-1].type}." if latest else ""
+        raise pytest.UsageError(
+            f"no roll is open on {cluster.name}.{last}\n"
+            f"To open one: {request.format_command(before)}"
+        )
+    require_own_command(request, latest)
+    if request.action != "abandon":
+        _require_same_inventory(request, cluster, latest)
+    if request.action == "before":
+        _require_same_roll(request, latest)
+    elif request.node and request.node not in latest.nodes:
+        raise pytest.UsageError(
+            f"{request.node} is not part of roll {_sanitize(latest.id)}, "
+            f"which covers {_format_names(latest.nodes)}"
+        )
+    return latest
+
+
+def _require_same_inventory(request: RollRequest, cluster: Cluster, roll: Roll) -> None:
+    """Raise `UsageError` unless the inventory has the nodes that it had when the roll opened."""
+    names = {node.name for node in cluster.nodes}
+    opened_with = {*map(str, roll.events[0].data.get("inventory", names)), *roll.nodes}
+    differences = [
+        f"{label} {_format_names(sorted(different))}"
+        for label, different in (("lacks", opened_with - names), ("adds", names - opened_with))
+        if different
+    ]
+    if differences:
+        raise pytest.UsageError(
+            f"roll {_sanitize(roll.id)} was opened with other nodes: this inventory "
+            f"{' and '.join(differences)}.\nUse the same inventory, or close the roll and open a "
+            f"new one: {request.format_command('abandon --reason=TEXT')}"
+        )
+
+
+def _require_same_roll(request: RollRequest, roll: Roll) -> None:
+    """Raise `UsageError` unless `before` describes the open roll, which it then resumes."""
+    if (request.kind, request.target) != (roll.kind, roll.target):
+        problem = "One roll is open at a time"
+    elif request.nodes and set(request.nodes) != roll.nodes.keys():
+        problem = f"It covers other nodes: {_format_names(roll.nodes)}"
+    elif request.drains and not roll.drains:
+        problem = "It was opened without --drain"
+    else:
+        return
+    raise pytest.UsageError(
+        f"{_describe(roll)}. {problem}.\n"
+        f"To see how it continues: {request.format_command('status')}\n"
+        f"To close it: {request.format_command('abandon --reason=TEXT')}"
+    )
+
+
+def _describe(roll: Roll) -> str:
+    """Return a sentence that names the open roll."""
+    return f"roll {_sanitize(roll.id)} is open: {_sanitize(format_roll_title(roll))}"
+
+
+def _format_names(names: Iterable[str]) -> str:
+    """Return the first few names of nodes."""
+    return format_first_names(list(map(_sanitize, names)), _MAX_NAMES)
+
+
+def _sanitize(text: str) -> str:
+    """Return a text from the cluster, made safe to print."""
+    return sanitize(text, _MAX_NAME_LENGTH)

@@ -1,0 +1,72 @@
+"""The options and markers of a roll. Every pytest run loads this, so it imports almost nothing."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    import pytest
+
+COMMANDS: Final = ("upgrade", "maintenance")
+ACTIONS: Final = {
+    "before": "check that the roll may start, and open or resume it",
+    "next": "check that a node may go now, and reserve it",
+    "node": "wait until a changed node has recovered",
+    "after": "check that everything is back, and complete the roll",
+    "status": "show where the roll stands",
+    "abandon": "close the roll without completing it",
+    "watch": "follow the whole roll, whoever performs it",
+}
+GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
+    "--resume": {
+        "action": "store_true",
+        "default": None,
+        "help": "next: continue with a node that is already reserved or has failed",
+    },
+    "--snapshot-copy": {
+        "metavar": "PATH",
+        "help": "before: where the off-node copy of the snapshot is",
+    },
+}
+"""The options whose values a gate finds in `roll.options`, such as `snapshot_copy`.
+
+The help of each option of a roll starts with the actions that take it.
+"""
+ROLL_OPTIONS: Final[dict[str, dict[str, Any]]] = {
+    "--to": {"metavar": "VERSION", "help": "before: the RKE2 version, such as v1.36.4+rke2r1"},
+    "--kind": {"metavar": "KIND", "help": "before: the kind of maintenance"},
+    "--node": {"action": "append", "metavar": "NAME", "help": "before, next, node: the node"},
+    "--drain": {
+        "action": "store_true",
+        "default": None,
+        "help": "before: each node will be drained, so check budgets and spare capacity",
+    },
+    "--accept": {
+        "action": "append",
+        "metavar": "'NAME: reason'",
+        "help": "before, next, node, after, watch: accept a known failure for this roll",
+    },
+    "--reason": {"metavar": "TEXT", "help": "abandon: why the roll is closed"},
+    "--json": {"action": "store_true", "default": None, "help": "status: print JSON"},
+    **GATE_OPTIONS,
+}
+MARKER_PATTERN: Final = re.compile(rf"\b({'|'.join(COMMANDS)})_({'|'.join(ACTIONS)})\b")
+
+
+def list_actions_of_option(name: str) -> list[str]:
+    """Return the actions that take an option of a roll."""
+    actions: str = ROLL_OPTIONS[name]["help"].partition(":")[0]
+    return actions.split(", ")
+
+
+def list_given_options(config: pytest.Config) -> dict[str, Any]:
+    """Return the value of each option of a roll that was given, by its short name."""
+    values = {name: config.getoption(f"--rke2-{name[2:]}") for name in ROLL_OPTIONS}
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def parse_marker(markexpr: str) -> tuple[str, str] | None:
+    """Return the command and the action that `-m` selects, or None if it selects no roll."""
+    match = MARKER_PATTERN.fullmatch(markexpr.strip())
+    return (match[1], match[2]) if match else None

@@ -1,0 +1,304 @@
+"""Runs the gates of a step as pytest items, any number of times within one session."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+import pytest
+
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.procedure.gate import Gate
+from rke2_acceptance.procedure.procedure import Task
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.polling import poll_until
+from rke2_acceptance.queries.query import Query, run_query
+from rke2_acceptance.roll_checks.context import RollContext
+from rke2_acceptance.rolls.events import EventType, RollEvent
+from rke2_acceptance.session import marks
+from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
+from rke2_acceptance.session.rolls.procedure import RollPhase
+from rke2_acceptance.session.state import (
+    ROLL_CONTEXT,
+    ROLL_MODULES,
+    ROLL_REQUEST,
+    SIGNAL_HANDLER,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+
+    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.procedure.repeatable import DeclaredGate
+    from rke2_acceptance.queries.requests import Client, Request, Result
+    from rke2_acceptance.roll_checks.context import RollCheck
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.session.rolls.screen import RollScreen
+    from rke2_acceptance.session.rolls.shared_state import SharedState
+    from rke2_acceptance.session.run import Run
+    from rke2_acceptance.transport.remote_client import RemoteClient
+
+T = TypeVar("T")
+
+
+class StepCancelledError(RunInterruptedError):
+    """`RollRunner.on_wait` raises this to end the running step without a decision."""
+
+
+@dataclass
+class RollRunner:
+    """The run of one command of a roll.
+
+    Attributes:
+        accepted: The failures that this command accepts, besides those that the roll has.
+        on_wait: Is called before each pause of a waiting gate.
+        is_cancelled: Whether `on_wait` has ended the latest step.
+    """
+
+    session: pytest.Session
+    run: Run
+    state: SharedState
+    screen: RollScreen
+    accepted: Mapping[str, str]
+    on_wait: Callable[[], None] = lambda: None
+    is_cancelled: bool = False
+    _is_batch_current: bool = field(default=False, init=False)
+    _has_failure: bool = field(default=False, init=False)
+
+    def __post_init__(self) -> None:
+        self.config = self.session.config
+        self.request = self.config.stash[ROLL_REQUEST]
+        self.state.on_read = self.log_events
+
+    @property
+    def roll(self) -> Roll:
+        """Return the roll as this run last saw it."""
+        assert self.state.roll is not None
+        return self.state.roll
+
+    def log_events(self, roll: Roll) -> None:
+        """Log those events of the roll that this log lacks."""
+        try:
+            self.run.ledger.append_roll_events(roll.events)
+        except LedgerError as error:
+            self.run.log_error = str(error)
+
+    def require_running(self) -> None:
+        """End the session if it was interrupted or if its log cannot be written."""
+        if signal_name := self.config.stash[SIGNAL_HANDLER].received_signal:
+            raise self.session.Interrupted(f"interrupted by {signal_name}")
+        if reason := self.run.log_error or self.session.shouldstop:
+            raise self.session.Interrupted(reason)
+
+    def create_event(
+        self, event_type: EventType, roll_id: str, node: str | None = None, **data: Any
+    ) -> RollEvent:
+        """Return an event that this run is about to store, unless the run has to end first."""
+        self.run.log_step(f"record `{event_type}` on the cluster", node=node, state="intended")
+        self.require_running()
+        run, now = self.run, datetime.now(UTC)
+        details = REDACTOR.redact_fields(data)
+        return RollEvent(event_type, roll_id, now, run.operator, run.ledger.run, node, details)
+
+    def record(self, event_type: EventType, node: str | None = None, **data: Any) -> None:
+        """Add an event to the open roll. `SharedState.append` describes the errors."""
+        self.state.append(self.create_event(event_type, self.roll.id, node, **data))
+
+    def create_context(self, roll: Roll, node: str | None, *, resume: bool = False) -> RollContext:
+        """Return the context from which those of a step's gates are derived."""
+        run = self.run
+        return RollContext(
+            run.cluster,
+            run.client,
+            replace(roll, accepted={**roll.accepted, **self.accepted}),
+            "",
+            self._wait,
+            run.cluster.node(node) if node else None,
+            options={**self.request.options, "resume": resume},
+            note=run.add_note,
+        )
+
+    def run_check(
+        self, gate_id: str, title: str, stop: str, check: Callable[[], None], node: str | None = None
+    ) -> bool:
+        """Run a function as a gate of its own, and return whether it passed."""
+        step, _, name = gate_id.partition(".")
+        phase = next((phase for phase in RollPhase if phase.value == step), RollPhase.NODE)
+        task = Task(Gate(gate_id, phase, title, "", stop, verdict_reusable=False), node, ())
+
+        def test() -> None:
+            check()
+
+        self._select([task])
+        item = self._create_item(task, test, f"test_{name}", f"test_{step}")
+        return self._run_item(item).verdict is Verdict.PASS
+
+    def report_error(
+        self, gate_id: str, title: str, error: Exception, node: str | None = None
+    ) -> None:
+        """Report an error that occurred between gates as the verdict of a gate of its own."""
+
+        def fail() -> None:
+            raise error
+
+        self.run_check(gate_id, title, "", fail, node)
+
+    def forget(self, gate_id: str, node: str | None = None) -> None:
+        """Remove a gate's verdict from the result of the run, because it no longer stands."""
+        self._deselect({f"{gate_id}[{node}]" if node else gate_id})
+
+    def run_gates(
+        self, tasks: Sequence[tuple[Task, DeclaredGate[RollCheck]]], context: RollContext
+    ) -> list[GateRecord]:
+        """Run the tasks of a step in order, and return the records of those that did not pass."""
+        self.is_cancelled = self._has_failure = False
+        self.run.timeouts.reset()
+        self._select([task for task, _ in tasks])
+        failures: list[GateRecord] = []
+        for index, (task, declared) in enumerate(tasks):
+            if not self._is_batch_current and not self._list_unmet(task):
+                self.send_batch([later for _, later in tasks[index:]], context)
+            item = self._create_item(task, declared.test, declared.test.__name__, declared.location[0])
+            item.stash[ROLL_CONTEXT] = replace(
+                context, gate_id=task.gate.id, acceptable=declared.acceptable
+            )
+            if (record := self._run_item(item)).verdict is not Verdict.PASS:
+                failures.append(record)
+                self._has_failure = True
+            if self.is_cancelled:
+                self._deselect({other.key for other, _ in tasks})
+                break
+        self._is_batch_current = False
+        return failures
+
+    def send_batch(
+        self,
+        gates: Iterable[DeclaredGate[RollCheck]],
+        context: RollContext,
+        queries: Iterable[Query[object]] = (),
+    ) -> None:
+        """Replace the cached results by running the gates' checks and the queries in lockstep."""
+        client = self.run.client
+        client.clear_cache()
+        scratch = replace(
+            context, facts={}, saved={}, baseline=dict(context.baseline), note=lambda _: None
+        )
+        subqueries = [
+            _fill_cache(check, replace(scratch, gate_id=declared.gate.id))
+            for declared in gates
+            for check in declared.checks
+        ]
+
+        def batch() -> Query[None]:
+            yield [*subqueries, *queries]
+
+        run_query(cast("Client", _BundlingClient(client)), batch())
+        client.pop_evidence()
+        self._is_batch_current = True
+
+    def _select(self, tasks: Sequence[Task]) -> None:
+        """Add the tasks to the run. Only the log keeps the verdicts of their earlier runs."""
+        self._deselect({task.key for task in tasks})
+        run = self.run
+        run.selected += [
+            (task.gate, run.cluster.node(task.node) if task.node else None, task.key)
+            for task in tasks
+        ]
+
+    def _deselect(self, keys: Container[str]) -> None:
+        """Remove the tasks with these keys and their verdicts from the run."""
+        run = self.run
+        run.selected[:] = [entry for entry in run.selected if entry[2] not in keys]
+        run.records[:] = [record for record in run.records if record.key not in keys]
+        run.verdicts = {key: verdict for key, verdict in run.verdicts.items() if key not in keys}
+
+    def _list_unmet(self, task: Task) -> list[str]:
+        """Return the keys of the tasks that must pass before this one and have not."""
+        return [key for key in task.waits_for if self.run.verdicts.get(key) is not Verdict.PASS]
+
+    def _create_item(
+        self, task: Task, test: Callable[..., None], name: str, module: str
+    ) -> pytest.Function:
+        """Return a new item that runs the test as this task."""
+        modules = self.config.stash[ROLL_MODULES]
+        item = pytest.Function.from_parent(
+            modules.get(module) or next(iter(modules.values()), self.session),
+            name=f"{name}[{task.node}]" if task.node else name,
+            originalname=name,
+            callobj=test,
+        )
+        item.stash[marks.GATE] = task.gate
+        if task.node:
+            item.stash[marks.NODE] = self.run.cluster.node(task.node)
+
+        def admit() -> None:
+            if unmet := self._list_unmet(task):
+                reason = Finding(f"waits for {', '.join(unmet)}", code=FindingCode.PREREQUISITE)
+                raise NotRunError(Verdict.BLOCKED, reason)
+
+        item.stash[marks.ADMIT] = admit
+        return item
+
+    def _run_item(self, item: pytest.Item) -> GateRecord:
+        """Run the item through pytest's hooks, and return its record."""
+        self.require_running()
+        self.session.testscollected += 1
+        item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
+        self.require_running()
+        key = marks.get_gate_key(item)
+        return next(record for record in reversed(self.run.records) if record.key == key)
+
+    def _wait(
+        self,
+        observe: Callable[[], T],
+        until: Callable[[T], bool],
+        *,
+        within: float,
+        every: float,
+        description: str,
+        shared: str = "",
+    ) -> T:
+        """Poll with progress. Once a gate has failed, the others only report what they find."""
+
+        def pause(description: str, elapsed: float, timeout: float) -> None:
+            # Later gates must not judge results from before the wait, such as a node's old Ready.
+            self._is_batch_current = False
+            self.screen.flush_rows()
+            self.run.live.show_wait(description, elapsed, timeout)
+            self.on_wait()
+
+        within = 0.0 if self._has_failure else self.run.timeouts.remaining(shared, within)
+        try:
+            return poll_until(
+                observe, until, within=within, every=every, description=description, on_wait=pause
+            )
+        except StepCancelledError:
+            self.is_cancelled = True
+            raise
+        finally:
+            self.run.live.clear()
+
+
+def _fill_cache(check: RollCheck, context: RollContext) -> Query[None]:
+    """Run a check only for its requests. Its gate reports any error when it runs the check."""
+    with suppress(Exception):
+        yield from check(context)
+
+
+@dataclass(frozen=True, slots=True)
+class _BundlingClient:
+    """Sends the short commands of each round as one command for each host."""
+
+    client: RemoteClient
+
+    def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
+        """Return the results of the requests, which are cached afterwards."""
+        self.client.prefetch(requests)
+        return self.client.send(requests)
+
+    refresh = send

@@ -1,0 +1,122 @@
+"""Reads and changes the roll on the cluster, while other runs may be changing it too."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from rke2_acceptance.inventory.verdicts import CheckFailedError
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.polling import poll_until
+from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.rolls.state import NodeStatus
+from rke2_acceptance.rolls.store import RollConflictError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from rke2_acceptance.rolls.events import RollEvent
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.rolls.store import RollStore
+    from rke2_acceptance.session.output.live import LiveLine
+
+T = TypeVar("T")
+
+
+class SharedState:
+    """The roll as this run last saw it.
+
+    Attributes:
+        roll: The latest roll, open or not, or None if there is none.
+        patience: How many seconds to wait for the host that keeps the roll, which may be rebooting.
+        on_read: Is called with the roll whenever it has been read or written.
+    """
+
+    def __init__(self, store: RollStore, live: LiveLine, patience: float) -> None:
+        self.store, self._live, self.patience = store, live, patience
+        self.roll: Roll | None = None
+        self.on_read: Callable[[Roll], None] = lambda _: None
+
+    def read(self) -> Roll | None:
+        """Return the latest roll as it is now, or raise `InconclusiveError`."""
+        return self._remember(self._retry(self.store.read, self.patience))
+
+    def open(self, event: RollEvent, baseline: Mapping[str, Any]) -> None:
+        """Open a roll, or raise `CheckFailedError` if another run has just opened one."""
+        try:
+            self._remember(self.store.open_roll(event, baseline))
+        except RollConflictError as conflict:
+            self.read()
+            raise CheckFailedError(str(conflict)) from None
+
+    def append(self, event: RollEvent) -> None:
+        """Add an event that was decided on `roll`, unless another run's event contradicts it.
+
+        Raises:
+            CheckFailedError: The roll has changed so that the decision no longer stands.
+            InconclusiveError: It is not known whether the event was stored.
+        """
+        decided_on = self.roll
+        assert decided_on is not None
+        # A response may be lost after the event was stored, which a second attempt finds out.
+        patience = max(self.patience, self.store.cluster.limits.command)
+        while True:
+            try:
+                self._remember(self._retry(lambda: self.store.append(event), patience))
+            except RollConflictError as conflict:
+                roll = self.read()
+                if _is_completed(roll, event.roll_id) and event.type is EventType.NODE_PASSED:
+                    return
+                if roll is None or not _still_stands(event, decided_on, roll):
+                    hint = "run the command again, which decides on the present state"
+                    raise CheckFailedError(Finding(str(conflict), hint=hint)) from None
+            else:
+                return
+
+    def _remember(self, roll: Roll | None) -> Roll | None:
+        """Keep the roll as the latest known state, and return it."""
+        self.roll = roll
+        if roll is not None:
+            self.on_read(roll)
+        return roll
+
+    def _retry(self, action: Callable[[], T], within: float) -> T:
+        """Return the action's result, and repeat it for a while if it is inconclusive."""
+        if not within:
+            return action()
+        try:
+            return poll_until(
+                action,
+                lambda _: True,
+                within=within,
+                every=self.store.cluster.limits.roll_poll,
+                description=f"the state of the roll can be reached on {self.store.host}",
+                on_wait=self._live.show_wait,
+            )
+        finally:
+            self._live.clear()
+
+
+def _is_completed(roll: Roll | None, roll_id: str) -> bool:
+    """Return whether this is the roll with that id, and it has been completed."""
+    return roll is not None and roll.id == roll_id and roll.events[-1].type is EventType.COMPLETED
+
+
+def _still_stands(event: RollEvent, decided_on: Roll, current: Roll) -> bool:
+    """Return whether the events that other runs have added since leave the decision valid."""
+    if current.id != decided_on.id or not current.is_open:
+        return False
+    added = current.events[len(decided_on.events) :]
+    if event.type in {EventType.RESERVED, EventType.COMPLETED, EventType.BEFORE_PASSED}:
+        # Only a repeated pass says nothing new about the cluster.
+        passed = decided_on.list_nodes(NodeStatus.PASSED)
+        return all(
+            other.type is EventType.BEFORE_PASSED
+            or (other.type is EventType.NODE_PASSED and other.node in passed)
+            for other in added
+        )
+    if event.type is EventType.NODE_PASSED and event.node is not None:
+        # Someone who has taken the node over is about to change it again.
+        return decided_on.nodes[event.node].status is NodeStatus.PENDING or not any(
+            other.type is EventType.RESERVED and other.node == event.node for other in added
+        )
+    return True

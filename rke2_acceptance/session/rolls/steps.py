@@ -1,0 +1,227 @@
+"""The steps of a roll: each checks the roll's state, runs its gates and records the decision."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.drills.locks import describe_lock_owner
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.queries.findings import require_no_findings
+from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
+from rke2_acceptance.rolls import rules
+from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.session.rolls import identity, procedure
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.session.rolls.procedure import RollStep
+    from rke2_acceptance.session.rolls.runner import RollRunner
+
+STATE_TITLE: Final = "The state of the roll allows this step"
+_RECORD_TITLE: Final = "The decision is recorded on the cluster"
+
+
+class Outcome(Enum):
+    """How a step ended."""
+
+    PASSED = auto()
+    FAILED = auto()
+    REFUSED = auto()  # The state of the roll does not allow the step, or its decision.
+    CANCELLED = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class StepResult:
+    """The outcome of a step and the reason for it. It is true only if the step passed."""
+
+    outcome: Outcome
+    reason: str = ""
+
+    def __bool__(self) -> bool:
+        return self.outcome is Outcome.PASSED
+
+
+def run_before(runner: RollRunner, roll: Roll) -> StepResult:
+    """Check that the roll may start, and open it if it has no events yet, or else resume it."""
+
+    def record_pass(context: RollContext) -> None:
+        data = {"accepted": dict(runner.accepted), "facts": context.saved}
+        if roll.events:
+            runner.record(EventType.BEFORE_PASSED, **data)
+            return
+        event = runner.create_event(
+            EventType.OPENED,
+            roll.id,
+            kind=roll.kind.value,
+            target=roll.target,
+            order=list(roll.nodes),
+            inventory=sorted(node.name for node in runner.run.cluster.nodes),
+            drains=roll.drains,
+            identity=runner.run.identity,
+            **data,
+        )
+        runner.state.open(event, context.baseline)
+
+    def record_failure(reason: str) -> None:
+        if roll.events:
+            runner.record(EventType.BEFORE_FAILED, reason=reason)
+
+    return _Step(runner, procedure.before, roll).run(None, record_pass, record_failure)
+
+
+def run_next(runner: RollRunner, name: str, *, resume: bool = False) -> StepResult:
+    """Check that the node may go now, and reserve it unless another run has been faster."""
+    refusal = rules.explain_next_refusal(
+        runner.roll,
+        name,
+        runner.run.cluster,
+        datetime.now(UTC),
+        runner.request.format_command,
+        resume=resume,
+    )
+    step = _Step(runner, procedure.next_node, runner.roll, name, resume=resume)
+    return step.run(refusal, lambda context: step.record(EventType.RESERVED, context))
+
+
+def run_node(runner: RollRunner, name: str) -> StepResult:
+    """Wait until the node has been changed and has recovered, and record whether it has."""
+
+    def record_failure(reason: str) -> None:
+        # The node may have been reserved while its gates were waiting.
+        current = runner.state.read()
+        if current and current.id == step.roll.id and rules.should_record_failure(current, name):
+            runner.record(EventType.NODE_FAILED, name, reason=reason)
+
+    step = _Step(runner, procedure.node, runner.roll, name)
+    return step.run(
+        None, lambda context: step.record(EventType.NODE_PASSED, context), record_failure
+    )
+
+
+def run_after(runner: RollRunner) -> StepResult:
+    """Check that everything is back, and complete the roll."""
+    refusal = rules.explain_after_refusal(runner.roll, runner.request.format_command)
+    step = _Step(runner, procedure.after, runner.roll)
+    return step.run(refusal, lambda context: step.record(EventType.COMPLETED, context))
+
+
+def require_no_flags(runner: RollRunner, roll: Roll) -> None:
+    """Fail if the latch is set, a STOP file exists, or a drill holds the lock."""
+    locks = runner.run.drills.locks
+    flags = locks.list_flags()
+    if "latch" in flags:
+        raise CheckFailedError(locks.describe_latch())
+    if "STOP" in flags:
+        raise CheckFailedError(locks.describe_stop_file())
+    # `watch` holds the lock for its roll, to keep drills away.
+    if "lock" in flags and (owner := locks.read_lock_owner()).get("roll") != roll.id:
+        raise CheckFailedError(describe_lock_owner(owner))
+
+
+@dataclass
+class _Step:
+    """One run of a step, for one node if the step is a rolling one."""
+
+    runner: RollRunner
+    step: RollStep
+    roll: Roll
+    node: str | None = None
+    resume: bool = False
+
+    def __post_init__(self) -> None:
+        cluster = self.runner.run.cluster
+        self.context = self.runner.create_context(self.roll, self.node, resume=self.resume)
+        self.expanded = self.step.expand(self.roll, cluster, self.context.current_node)
+        # Checking a node changes nothing, and whoever stopped the roll wants to know its state.
+        self.obeys_flags = self.step is not procedure.node
+
+    def run(
+        self,
+        refusal: str | None,
+        record_pass: Callable[[RollContext], None],
+        record_failure: Callable[[str], None] = lambda _: None,
+    ) -> StepResult:
+        """Run the gates unless the step is refused, and record what they decide."""
+        runner = self.runner
+        runner.screen.begin_step(self.step, self.node)
+        if not self._check("state", STATE_TITLE, lambda: self._prepare(refusal)):
+            return StepResult(Outcome.REFUSED, _summarize(runner.run.records[-1:]))
+        self._report_left_out()
+        failures = runner.run_gates(self.expanded.tasks, self.context)
+        if runner.is_cancelled:
+            return StepResult(Outcome.CANCELLED)
+        if failures:
+            self._try_recording(lambda: record_failure(_summarize(failures)))
+            return StepResult(Outcome.FAILED, _summarize(failures))
+
+        def confirm_and_record() -> None:
+            # Gates can take minutes, and the API may have been down when they began.
+            if runner.run.identity is None:
+                identity.require_same_cluster(runner, self.roll, self.node, must_be_known=True)
+            if self.obeys_flags:
+                require_no_flags(runner, self.roll)
+            record_pass(self.context)
+
+        if not self._try_recording(confirm_and_record):
+            return StepResult(Outcome.REFUSED, _summarize(runner.run.records[-1:]))
+        return StepResult(Outcome.PASSED)
+
+    def record(self, event_type: EventType, context: RollContext) -> None:
+        """Record that the step passed, with what its gates saved and what was accepted."""
+        data: dict[str, Any] = {"facts": context.saved}
+        if self.runner.accepted:
+            data["accepted"] = dict(self.runner.accepted)
+        self.runner.record(event_type, self.node, **data)
+
+    def _prepare(self, refusal: str | None) -> None:
+        """Fail if the step may not run. Otherwise send its batch and identify the cluster."""
+        runner, roll = self.runner, self.roll
+        if self.obeys_flags:
+            require_no_flags(runner, roll)
+        require_no_findings((refusal,) if refusal else ())
+        if runner.request.action != "watch":
+            runner.config.hook.rke2_roll_step_starting(
+                config=runner.config, step=self.step.name, roll=roll, node=self.node
+            )
+        if roll.events and self.step is not procedure.node:
+            self.context.baseline.update(runner.state.store.read_baseline(roll))
+        runner.send_batch(
+            [declared for _, declared in self.expanded.tasks],
+            self.context,
+            [or_unknown(identity.build_first_query(runner, roll, self.node))],
+        )
+        identity.require_same_cluster(runner, roll, self.node, must_be_known=False)
+
+    def _report_left_out(self) -> None:
+        """Show and log the gates that do not apply."""
+        if left_out := self.expanded.left_out:
+            self.runner.screen.print_left_out(left_out)
+            self.runner.run.log_step("leave out gates", node=self.node, left_out_gates=left_out)
+
+    def _try_recording(self, record: Callable[[], None]) -> bool:
+        """Record a decision and return True, or else report the problem as a gate that fails."""
+        try:
+            record()
+        except (CheckFailedError, InconclusiveError) as error:
+            self.runner.report_error(f"{self.step.name}.record", _RECORD_TITLE, error, self.node)
+            return False
+        self.runner.forget(f"{self.step.name}.record", self.node)
+        return True
+
+    def _check(self, name: str, title: str, check: Callable[[], None]) -> bool:
+        """Run a function as a gate of this step, and return whether it passed."""
+        return self.runner.run_check(f"{self.step.name}.{name}", title, "", check, self.node)
+
+
+def _summarize(failures: Sequence[GateRecord]) -> str:
+    """Return the first gate that failed, or else the first that did not pass, with its finding."""
+    worst = min(failures, key=lambda record: record.verdict is not Verdict.FAIL)
+    return f"{worst.gate} {worst.verdict}: {format_finding_headline(get_record_findings(worst)[0])}"

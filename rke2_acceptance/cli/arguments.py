@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, OPTIONS, TESTINFRA_OPTIONS
+from rke2_acceptance.session.rolls.options import ROLL_OPTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_SUITE_OPTIONS: Final = OPTIONS | TESTINFRA_OPTIONS | HEALTH_OPTIONS
+_SUITE_OPTIONS: Final = OPTIONS | TESTINFRA_OPTIONS | HEALTH_OPTIONS | ROLL_OPTIONS
 _FLAGS: Final = {"-v", "-vv", "-q", "-x", "-s", "--verbose", "--quiet", "--allow-skips"} | {
     name for name, settings in _SUITE_OPTIONS.items() if "metavar" not in settings
 }

@@ -33,6 +33,8 @@ class Subcommand(NamedTuple):
 
 SUBCOMMANDS: Final = {
     "health": Subcommand("cli.health:main", "check a running cluster without changing it"),
+    "upgrade": Subcommand("cli.rolls:upgrade", "gate an upgrade of RKE2 node by node"),
+    "maintenance": Subcommand("cli.rolls:maintenance", "gate restarts, rotations and rebuilds"),
     "init": Subcommand("cli.init:main", "discover a running cluster and write its inventory"),
     "run": Subcommand("cli.runbook:run", "run gates of the bring-up runbook, or custom checks"),
     "plan": Subcommand("cli.runbook:plan", "print the commands that `run` would send; send none"),
@@ -71,7 +73,7 @@ def format_overview() -> str:
             "Check an RKE2 cluster, say whether the next step is safe, and record why.",
             "",
             "commands:",
-            *(f"  {name:<9}{command.summary}" for name, command in SUBCOMMANDS.items()),
+            *(f"  {name:<13}{command.summary}" for name, command in SUBCOMMANDS.items()),
             "",
             "options:",
             f"  -h, --help  show this help; `{COMMAND_NAME} COMMAND --help` shows a command's",

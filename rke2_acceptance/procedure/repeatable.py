@@ -56,7 +56,9 @@ class DeclaredGate(Generic[CheckT]):
         """Return whether this kind of the procedure has the gate."""
         return not self.kinds or kind in self.kinds
 
-    def explain_left_out(self, instance: Instance, cluster: Cluster, node: Node | None) -> str | None:
+    def explain_left_out(
+        self, instance: Instance, cluster: Cluster, node: Node | None
+    ) -> str | None:
         """Return why the gate does not apply here, or None if it does."""
         if reason := explain_missing_parts(self.gate.requires, filter(cluster.has, Part)):
             return reason
@@ -134,7 +136,15 @@ class RepeatableStep(Generic[CheckT]):
                 requires=frozenset(requires),
             )
             declared = DeclaredGate(
-                gate, test, frozenset(kinds), applies, only_if, acceptable, tuple(checks), first, last
+                gate,
+                test,
+                frozenset(kinds),
+                applies,
+                only_if,
+                acceptable,
+                tuple(checks),
+                first,
+                last,
             )
             # A file that is imported a second time declares the same gates again.
             if self._gates.get(gate.id, declared).location != declared.location:

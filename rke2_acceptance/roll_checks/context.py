@@ -7,7 +7,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings, require_no_findings
+from rke2_acceptance.queries.findings import (
+    Finding,
+    Findings,
+    combine_findings,
+    require_no_findings,
+)
 from rke2_acceptance.queries.query import Query, Uncached, or_unknown, run_query
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
@@ -93,7 +98,9 @@ class RollContext:
             return results
 
         results = run_query(self.client, run_all())
-        findings = (finding for result in results if isinstance(result, tuple) for finding in result)
+        findings = (
+            finding for result in results if isinstance(result, tuple) for finding in result
+        )
         return combine_findings(
             self.drop_accepted(findings),
             (result.reason for result in results if isinstance(result, Unknown)),

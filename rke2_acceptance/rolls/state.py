@@ -86,9 +86,9 @@ class Roll:
     def apply(self, event: RollEvent) -> None:
         """Update the state with the roll's next event."""
         self.events.append(event)
+        self.accepted |= event.data.get("accepted", {})
         if event.type in {EventType.OPENED, EventType.BEFORE_PASSED}:
             self.before_passed_at = event.at
-            self.accepted |= event.data.get("accepted", {})
             self.facts |= event.data.get("facts", {})
         elif event.type in {EventType.BEFORE_FAILED, EventType.VIOLATION}:
             self.before_passed_at = None

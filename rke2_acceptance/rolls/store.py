@@ -164,6 +164,23 @@ class RollStore:
         baseline: dict[str, Any] = json.loads(content)
         return baseline
 
+    def list_planned_writes(self, *, opens: bool) -> dict[str, HostCommand]:
+        """Return the commands that would store an event or open a roll, by what they change."""
+        move = f'mv "$new" {self.directory}/<digest>.baseline'
+        event = self._format_write("<random>", "<size>", self._format_link("<number>"))
+        scripts = {
+            "store the baseline": self._format_write("<random>", "<size>", move) if opens else "",
+            "store the event": event,
+            "remove the last roll's files": f"cd {self.directory} && rm -f <files>"
+            if opens
+            else "",
+        }
+        return {
+            title: self._build_command(self.host, script)
+            for title, script in scripts.items()
+            if script
+        }
+
     def _list_candidate_hosts(self) -> list[str]:
         """Return the hosts that can keep a roll, starting with the admin host."""
         servers = () if self.cluster.bastion else self.cluster.control_planes
@@ -201,11 +218,7 @@ class RollStore:
         """Store the event after the ones that were read, and verify that by reading it back."""
         number = max(previous.events, default=0) + 1
         content = json.dumps({"number": number, "event": event.to_json()}).encode() + b"\n"
-        path = f"{self.directory}/{number:08}.json"
-        link = (
-            f'{{ ln "$new" {path} || test -e {path}; }} && rm -f "$new" && '
-            f"sync {self.directory} && cat {self.directory}/*.json"
-        )
+        link = self._format_link(f"{number:08}")
         stored = self._parse_events(
             previous.host, self._send(self._build_write(previous.host, content, link))
         )
@@ -216,6 +229,14 @@ class RollStore:
             raise RollConflictError(_describe_conflict(roll))
         self._current = self._by_host[stored.host] = stored
         return roll
+
+    def _format_link(self, number: str) -> str:
+        """Return the script that publishes `$new` as an event and prints all events."""
+        path = f"{self.directory}/{number}.json"
+        return (
+            f'{{ ln "$new" {path} || test -e {path}; }} && rm -f "$new" && '
+            f"sync {self.directory} && cat {self.directory}/*.json"
+        )
 
     def _yield_to_other_roll(self, host: str, opened: RollEvent) -> None:
         """Abandon the new roll if another one was opened on another server at the same time."""
@@ -249,12 +270,16 @@ class RollStore:
 
         The size is checked because a lost connection looks like the end of the input.
         """
-        script = (
-            f"umask 077; new={self.directory}/{secrets.token_hex(8)}.new; "
-            f'mkdir -p {self.directory} && cat > "$new" && '
-            f'test "$(wc -c < "$new")" -eq {len(content)} && sync "$new" && {publish}'
-        )
+        script = self._format_write(secrets.token_hex(8), str(len(content)), publish)
         return replace(self._build_command(host, script), stdin=content)
+
+    def _format_write(self, name: str, size: str, publish: str) -> str:
+        """Return the script of `_build_write`."""
+        return (
+            f"umask 077; new={self.directory}/{name}.new; "
+            f'mkdir -p {self.directory} && cat > "$new" && '
+            f'test "$(wc -c < "$new")" -eq {size} && sync "$new" && {publish}'
+        )
 
     def _build_command(self, host: str, script: str) -> HostCommand:
         """Return a request that runs the script in a POSIX shell, as root on a node."""

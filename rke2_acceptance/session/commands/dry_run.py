@@ -87,6 +87,16 @@ def build_plan_sections(cluster: Cluster, items: Sequence[pytest.Item]) -> Itera
     return _PlanBuilder(cluster).build_sections(items)
 
 
+def plan_log_anchor(cluster: Cluster, client: PlanningClient) -> bool:
+    """Plan storing the log's last hash on the admin host, and return whether this cluster does."""
+    if cluster.rehearsal or cluster.discovered:
+        return False
+    command = anchors.build_append_command(make_placeholder("anchor"), cluster.name)
+    client.announce_change("store the log's last hash", command)
+    client.send([HostCommand(cluster.admin_host, command, cluster.limits.command)])
+    return True
+
+
 class _PlanBuilder:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._graph = cluster, build_graph(cluster)
@@ -103,7 +113,8 @@ class _PlanBuilder:
         gates = [(gate, item) for item in items if (gate := get_gate(item))]
         batches: dict[str, list[Request]] = {}
         phase: Step | None = None
-        yield from self._plan_log_anchor()
+        if plan_log_anchor(self._cluster, self._client):
+            yield self._flush_section("at the start, after an authorization, and at the end")
         for gate, item in gates:
             if gate.phase is not phase:
                 phase = gate.phase
@@ -118,16 +129,6 @@ class _PlanBuilder:
             yield self._flush_section("at the end: the lock is released")
         if gates:
             yield self._plan_leftover_cleanup()
-
-    def _plan_log_anchor(self) -> Iterator[PlanSection]:
-        """Yield the section that stores the log's last hash on the bastion of a real cluster."""
-        if self._cluster.rehearsal or self._cluster.discovered:
-            return
-        bastion, limit = self._cluster.admin_host, self._cluster.limits.command
-        command = anchors.build_append_command(make_placeholder("anchor"), self._cluster.name)
-        self._client.announce_change("store the log's last hash", command)
-        self._client.send([HostCommand(bastion, command, limit)])
-        yield self._flush_section("at the start, after an authorization, and at the end")
 
     def _flush_section(self, title: str) -> PlanSection:
         """Return a section with this title for the entries that were recorded since the last."""

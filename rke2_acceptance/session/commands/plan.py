@@ -31,13 +31,12 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.drills.plan import PlanEntry
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.queries.requests import Request
 
 _BATCH_HEADING: Final = "in one batch, when the phase starts"
 _INDENT: Final = "  "
 _NESTED_INDENT: Final = "      "
-_LEGEND: Final = (
+LEGEND: Final = (
     "- reads, ! changes; the requests under one mark are sent together.",
     "<…> is known only at run time. Results are reused until the next change.",
 )
@@ -52,10 +51,10 @@ def print_plan(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator[str]:
     """Yield the lines of the plan, gate by gate."""
-    cluster, request_count = config.stash[CLUSTER], 0
+    cluster = config.stash[CLUSTER]
     graph = build_graph(cluster)
     yield ""
-    yield from _LEGEND
+    yield from LEGEND
     yield from format_left_out_lines(graph, config.stash.get(LEFT_OUT_GATES, ()))
     left_out_checks: Mapping[str, str] = config.stash.get(LEFT_OUT_CHECKS, {})
     for text in format_left_out(list_left_out(left_out_checks, ())):
@@ -69,11 +68,10 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     if health:
         requests = collect_requests(cluster, [get_gate_key(item) for item in health])
         batch.append(PlanSection(None, "health", requests, is_complete=False))
-    for section in (*build_plan_sections(cluster, items), *batch):
+    sections = [*build_plan_sections(cluster, items), *batch]
+    for section in sections:
         yield ""
-        yield from _format_section(cluster, graph, section)
-        planned = (entry for entry in section.entries if isinstance(entry, PlannedRequests))
-        request_count += len(section.batch) + sum(len(entry.requests) for entry in planned)
+        yield from format_section(cluster, section)
     if checks := [
         get_gate_key(item) for item in items if CUSTOM_CHECK in item.stash and item not in health
     ]:
@@ -81,14 +79,24 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
         yield "custom checks: a plan does not run them, so their requests are not listed"
         yield from (f"  {key}" for key in checks)
     yield ""
-    yield f"{request_count} requests; nothing was contacted, nothing was logged."
+    yield format_total(sections)
 
 
-def _format_section(cluster: Cluster, graph: TaskGraph, section: PlanSection) -> Iterator[str]:
+def format_total(sections: Sequence[PlanSection]) -> str:
+    """Return the last line of a plan, which counts its requests."""
+    entries = (entry for section in sections for entry in section.entries)
+    count = sum(len(section.batch) for section in sections) + sum(
+        len(entry.requests) for entry in entries if isinstance(entry, PlannedRequests)
+    )
+    return f"{count} requests; nothing was contacted, nothing was logged."
+
+
+def format_section(cluster: Cluster, section: PlanSection) -> Iterator[str]:
     """Yield the lines of `--plan` output for one gate or other section."""
     gate = section.gate
     yield f"{section.key}  {gate.title}" if gate else section.key
     if gate and gate.needs_authorization:
+        graph = build_graph(cluster)
         source = f" (runbook: {gate.section})" if gate.section else ""
         yield f"  only with --authorize=NAME{source}"
         prerequisites = graph.get_transitive_prerequisites(gate.id)

@@ -90,7 +90,9 @@ class HtmlReportPlugin:
     def replace_page(self, path: Path, run: Run) -> None:
         """Overwrite the page that pytest-html has just written with the suite's page."""
         summary = run_summary.get_run_summary(self._config)
-        only_health = ROLL_REQUEST not in self._config.stash and are_all_health_checks(key for _, _, key in run.selected)
+        only_health = ROLL_REQUEST not in self._config.stash and are_all_health_checks(
+            key for _, _, key in run.selected
+        )
         left_out = self._config.stash.get(LEFT_OUT_CHECKS, None)
         render_health = partial(render_health_page, left_out_checks=left_out)
         page = (render_health if only_health else templating.render_run_page)(

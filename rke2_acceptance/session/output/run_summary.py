@@ -67,7 +67,11 @@ def get_run_summary(config: pytest.Config) -> RunSummary:
             for record in run.records
         ]
         cards = run_summary.build_run_cards(
-            records, log, selected_count=len(run.selected), abort_reason=abort_reason, run_id=run.ledger.run
+            records,
+            log,
+            selected_count=len(run.selected),
+            abort_reason=abort_reason,
+            run_id=run.ledger.run,
         )
         config.stash[_RUN_SUMMARY] = RunSummary(log, records, cards)
     return config.stash[_RUN_SUMMARY]

@@ -56,7 +56,11 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     )
     if (
         CLUSTER in config.stash
-        and (option.htmlpath or invocation.list_command_options(config) or ROLL_REQUEST in config.stash)
+        and (
+            option.htmlpath
+            or invocation.list_command_options(config)
+            or ROLL_REQUEST in config.stash
+        )
         and not wants_pytest_output
         and _BUFFERED_OUTPUT not in config.stash
         and config.pluginmanager.hasplugin("terminalreporter")

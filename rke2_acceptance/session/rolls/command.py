@@ -137,7 +137,11 @@ def _start_run(
     config, request = session.config, session.config.stash[ROLL_REQUEST]
     ledger, client = target.open_ledger(config), config.stash[CLIENT]
     ledger.label_lines(procedure=roll.kind if roll else request.command, instance=roll and roll.id)
-    words = [request.command, request.action, *(request.nodes if request.action != "before" else ())]
+    words = [
+        request.command,
+        request.action,
+        *(request.nodes if request.action != "before" else ()),
+    ]
     subject = " ".join(words) + (f" | roll {roll.id}" if roll else "")
     signals = config.stash[SIGNAL_HANDLER]
     with signals.defer_signals("opening the log, stopping after it"):

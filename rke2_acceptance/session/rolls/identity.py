@@ -14,6 +14,7 @@ from rke2_acceptance.rolls.rules import list_nodes_in_transition
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.rolls.state import Roll
     from rke2_acceptance.session.rolls.runner import RollRunner
 
@@ -26,14 +27,17 @@ def list_witnesses(cluster: Cluster, roll: Roll, node: str | None) -> list[Node]
     changing = {node, *list_nodes_in_transition(roll)}
     replaced = roll.nodes if roll.kind is RollKind.REPLACE else ()
     servers = [server for server in cluster.control_planes if server.name not in replaced]
-    return sorted(servers, key=lambda server: (server.name in changing, not server.runs_api_server))
+    return sorted(
+        servers or cluster.control_planes,
+        key=lambda server: (server.name in changing, not server.runs_api_server),
+    )
 
 
-def build_first_query(runner: RollRunner, roll: Roll, node: str | None) -> Query[str | None]:
+def build_first_query(
+    cluster: Cluster, client: Client, roll: Roll, node: str | None
+) -> Query[str | None]:
     """Return the query for the identity that belongs into the step's batch."""
-    run = runner.run
-    witness = list_witnesses(run.cluster, roll, node)[0]
-    return Identity(run.cluster, run.client).cluster_id.subquery(witness)
+    return Identity(cluster, client).cluster_id.subquery(list_witnesses(cluster, roll, node)[0])
 
 
 def require_same_cluster(

@@ -34,16 +34,18 @@ def draft_roll(request: RollRequest, cluster: Cluster, kind: RollKind) -> Roll:
 
 def require_possible(request: RollRequest, cluster: Cluster) -> None:
     """Raise `UsageError` if the maintenance that `before` is to open cannot be done there."""
-    if request.action != "before" or request.kind in {None, RollKind.UPGRADE}:
+    if request.action != "before" or request.kind is None or request.kind is RollKind.UPGRADE:
         return
-    assert request.kind is not None
-    if refusal := explain_refusal(cluster, request.kind, request.nodes):
+    names = list(draft_roll(request, cluster, request.kind).nodes)
+    if refusal := explain_refusal(cluster, request.kind, names):
         raise pytest.UsageError(refusal)
 
 
 def require_own_command(request: RollRequest, roll: Roll) -> None:
-    """Raise `UsageError` if the open roll belongs to the other subcommand."""
-    if roll.kind.command != request.command:
+    """Raise `UsageError` if the open roll belongs to the other subcommand, or to another kind."""
+    if roll.kind.command != request.command or (
+        request.kind not in {None, roll.kind} and request.action != "before"
+    ):
         status = request.format_command("status", roll.kind.command)
         raise pytest.UsageError(f"{_describe(roll)}. To see how it continues: {status}")
 
@@ -56,7 +58,11 @@ def select_roll(request: RollRequest, cluster: Cluster, latest: Roll | None) -> 
             require_possible(request, cluster)
             return draft_roll(request, cluster, request.kind)
         before = "before --to=VERSION" if request.command == "upgrade" else "before KIND"
-        last = f" The last one, {_sanitize(latest.id)}, was {latest.events[-1].type}." if latest else ""
+        last = (
+            f" The last one, {_sanitize(latest.id)}, was {latest.events[-1].type}."
+            if latest
+            else ""
+        )
         raise pytest.UsageError(
             f"no roll is open on {cluster.name}.{last}\n"
             f"To open one: {request.format_command(before)}"

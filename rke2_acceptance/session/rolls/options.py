@@ -35,7 +35,10 @@ The help of each option of a roll starts with the actions that take it.
 """
 ROLL_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "--to": {"metavar": "VERSION", "help": "before: the RKE2 version, such as v1.36.4+rke2r1"},
-    "--kind": {"metavar": "KIND", "help": "before: the kind of maintenance"},
+    "--kind": {
+        "metavar": "KIND",
+        "help": "before, next, node, after, status, abandon, watch: the kind of maintenance",
+    },
     "--node": {"action": "append", "metavar": "NAME", "help": "before, next, node: the node"},
     "--drain": {
         "action": "store_true",

@@ -153,9 +153,11 @@ def _check_options(given: Mapping[str, Any], command: str, action: str) -> Itera
     if action == "before" and command == "upgrade":
         if "--to" not in given:
             yield "name the target version, such as --to=v1.36.4+rke2r1"
-        if nodes or "--kind" in given:
-            yield "an upgrade covers every node, and takes neither nodes nor a kind"
-    elif action == "before":
+        if nodes:
+            yield f"an upgrade covers every node, so leave out {_quote(nodes[0])}"
+    if command == "upgrade" and "--kind" in given:
+        yield f"--kind belongs to `{COMMAND_NAME} maintenance`"
+    if command == "maintenance" and (action == "before" or "--kind" in given):
         if "--to" in given:
             yield f"maintenance keeps the version; use `{COMMAND_NAME} upgrade` to change it"
         if (kind := given.get("--kind", "")) not in MAINTENANCE_KINDS:
@@ -174,7 +176,9 @@ def _parse_target(text: str) -> str:
     except ValueError as error:
         lacks_revision = re.fullmatch(r"v?\d+\.\d+\.\d+", text.strip())
         why = ", with its rke2rN, because releases differ in that too" if lacks_revision else ""
-        raise pytest.UsageError(f"--to={sanitize(text, _MAX_QUOTED_LENGTH)}: {error}{why}") from None
+        raise pytest.UsageError(
+            f"--to={sanitize(text, _MAX_QUOTED_LENGTH)}: {error}{why}"
+        ) from None
 
 
 def _quote(word: str) -> str:

@@ -124,7 +124,12 @@ class RollRunner:
         )
 
     def run_check(
-        self, gate_id: str, title: str, stop: str, check: Callable[[], None], node: str | None = None
+        self,
+        gate_id: str,
+        title: str,
+        stop: str,
+        check: Callable[[], None],
+        node: str | None = None,
     ) -> bool:
         """Run a function as a gate of its own, and return whether it passed."""
         step, _, name = gate_id.partition(".")
@@ -163,7 +168,9 @@ class RollRunner:
         for index, (task, declared) in enumerate(tasks):
             if not self._is_batch_current and not self._list_unmet(task):
                 self.send_batch([later for _, later in tasks[index:]], context)
-            item = self._create_item(task, declared.test, declared.test.__name__, declared.location[0])
+            item = self._create_item(
+                task, declared.test, declared.test.__name__, declared.location[0]
+            )
             item.stash[ROLL_CONTEXT] = replace(
                 context, gate_id=task.gate.id, acceptable=declared.acceptable
             )

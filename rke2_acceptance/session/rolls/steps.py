@@ -183,7 +183,7 @@ class _Step:
 
     def _prepare(self, refusal: str | None) -> None:
         """Fail if the step may not run. Otherwise send its batch and identify the cluster."""
-        runner, roll = self.runner, self.roll
+        runner, run, roll = self.runner, self.runner.run, self.roll
         if self.obeys_flags:
             require_no_flags(runner, roll)
         require_no_findings((refusal,) if refusal else ())
@@ -196,7 +196,7 @@ class _Step:
         runner.send_batch(
             [declared for _, declared in self.expanded.tasks],
             self.context,
-            [or_unknown(identity.build_first_query(runner, roll, self.node))],
+            [or_unknown(identity.build_first_query(run.cluster, run.client, roll, self.node))],
         )
         identity.require_same_cluster(runner, roll, self.node, must_be_known=False)
 

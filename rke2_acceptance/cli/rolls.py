@@ -1,0 +1,100 @@
+"""The subcommands `upgrade` and `maintenance`, which translate into a marker and its options.
+
+PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
+from rke2_acceptance.cli.usage import UsageError, quote, wants_help
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import find_similar
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.arguments.options import add_prefixes
+from rke2_acceptance.session.commands import launcher
+from rke2_acceptance.session.rolls.options import ACTIONS, ROLL_OPTIONS, list_actions_of_option
+
+_KINDS: Final = [kind.value for kind in RollKind if kind is not RollKind.UPGRADE]
+_INTRODUCTIONS: Final = {
+    "upgrade": "Gate an upgrade node by node. You or your automation perform it.",
+    "maintenance": (
+        "Gate maintenance node by node. You or your automation perform it.\n"
+        f"KIND is one of {', '.join(_KINDS)}."
+    ),
+}
+_ARGUMENTS: Final = {"next": "[NAME]", "node": "NAME", "abandon": "--reason=TEXT"}
+_BEFORE_ARGUMENTS: Final = {"upgrade": "--to=VERSION", "maintenance": "KIND [NODE…]"}
+_EXIT_STATUS: Final = """\
+Without a name, `next` prints only the name of the node that it reserved, or nothing if all passed.
+Exit status: 0 go on; 1 do not go on; 2 interrupted; 3 the log cannot be written; 4 refused."""
+
+
+def upgrade(arguments: list[str]) -> int:
+    """Run a step of an upgrade, and return the exit status."""
+    return _run("upgrade", arguments)
+
+
+def maintenance(arguments: list[str]) -> int:
+    """Run a step of maintenance, and return the exit status."""
+    return _run("maintenance", arguments)
+
+
+def _run(command: str, arguments: list[str]) -> int:
+    """Print the help or run the step, and return the exit status."""
+    if wants_help(arguments):
+        return _print_help(command, next((word for word in arguments if word in ACTIONS), None))
+    return launcher.main(to_pytest_arguments(command, arguments))
+
+
+def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
+    """Return the arguments for pytest: the step as `-m`, and the other words as options.
+
+    Raises:
+        UsageError: The step is missing or unknown.
+    """
+    words, options = split_positional(arguments)
+    if command == "maintenance" and words[1:] and words[1] in ACTIONS and words[0] not in ACTIONS:
+        options.append(f"--kind={words.pop(0)}")
+    action, *names = words or [""]
+    if action not in ACTIONS:
+        similar = f"before {action}" if action in _KINDS else find_similar(action, ACTIONS)
+        raise UsageError(
+            (f"{quote(action)} is not a step. " if action else f"{command} needs a step. ")
+            + (f"Did you mean `{COMMAND_NAME} {command} {similar}`?\n" if similar else "")
+            + f"The steps are {', '.join(ACTIONS)}; see `{COMMAND_NAME} {command} --help`."
+        )
+    if any(option.startswith("-m") for option in options):
+        raise UsageError(f"`{command} {action}` selects its gates itself, so leave out -m")
+    has_kind = any(option.partition("=")[0] == "--kind" for option in options)
+    if (command, action) == ("maintenance", "before") and names and not has_kind:
+        options.append(f"--kind={names.pop(0)}")
+    if names and action not in list_actions_of_option("--node"):
+        raise UsageError(f"`{command} {action}` takes only options, not {quote(names[0])}")
+    nodes = [f"--node={name}" for name in names]
+    return ["-m", f"{command}_{action}", *add_prefixes([*nodes, *options])]
+
+
+def _print_help(command: str, action: str | None) -> int:
+    """Print the help of one step or of all steps, and return the exit status 0."""
+    arguments = _ARGUMENTS | {"before": _BEFORE_ARGUMENTS[command]}
+    steps = {name: f"{name} {arguments.get(name, '')}".strip() for name in ACTIONS}
+    shown = [action] if action else list(ACTIONS)
+    hidden = {"--kind", "--node", *(["--to"] if command == "maintenance" else [])}
+    names = [
+        name
+        for name in ROLL_OPTIONS
+        if name not in hidden and set(shown) & set(list_actions_of_option(name))
+    ]
+    options = select_options(*names, "--inventory", "--lab", "--reports", "--operator", "--plan")
+    if "watch" in shown:
+        options["--authorize"] = {
+            "metavar": "NAME",
+            "help": "watch: the person who lets the suite release nodes to a Plan",
+        }
+        options["--window"] = {"metavar": "4h", "help": "watch: how long the authorization lasts"}
+    rows = (f"  {steps[name]:<24}{ACTIONS[name]}" for name in shown)
+    description = "\n".join([_INTRODUCTIONS[command], "", *rows, "", _EXIT_STATUS])
+    usage = f"{command} {steps[action] if action else 'STEP'} [OPTIONS]"
+    return print_help(usage, description, options)

@@ -1,0 +1,167 @@
+"""`--plan` for a command of a roll: its requests and changes, without contacting any host."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any, cast
+
+from rke2_acceptance.drills.dry_run import RUN_PLACEHOLDER, DryRunLocks
+from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.drills.plan import PlanningClient
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.query import run_query
+from rke2_acceptance.roll_checks.context import RollContext
+from rke2_acceptance.roll_checks.maintenance.encryption_key import find_rotated_server
+from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster
+from rke2_acceptance.roll_checks.plans import remove_release_labels
+from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
+from rke2_acceptance.rolls.store import RollStore
+from rke2_acceptance.session.commands import plan
+from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_anchor
+from rke2_acceptance.session.rolls import identity, procedure
+from rke2_acceptance.session.rolls.opening import draft_roll
+from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    import pytest
+
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.procedure.repeatable import DeclaredGate
+    from rke2_acceptance.roll_checks.context import RollCheck
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.session.rolls.procedure import RollStep
+    from rke2_acceptance.session.rolls.request import RollRequest
+
+
+def format_plan(config: pytest.Config) -> Iterator[str]:
+    """Yield the lines of the plan of the selected command."""
+    cluster, request = config.stash[CLUSTER], config.stash[ROLL_REQUEST]
+    planner = _Planner(cluster, request, is_authorized=bool(config.option.authorize))
+    sections = list(planner.build_sections())
+    yield f"cluster: {cluster.name}, plan of `{request.command} {request.action}`"
+    yield from plan.LEGEND
+    for section in sections:
+        yield ""
+        yield from plan.format_section(cluster, section)
+    yield ""
+    yield plan.format_total(sections)
+
+
+class _Planner:
+    """Dry-runs the checks of a command's gates, and the reads and writes around them."""
+
+    def __init__(self, cluster: Cluster, request: RollRequest, *, is_authorized: bool) -> None:
+        self.cluster, self.request, self.is_authorized = cluster, request, is_authorized
+        self.client = PlanningClient(cluster)
+        self.store = RollStore(cluster, self.client)
+        # Only the open roll knows its kind, so without one the plan has the gates of every kind.
+        kinds = [kind for kind in RollKind if kind.command == request.command]
+        self.rolls = [
+            self._imagine_roll(kind) for kind in ([request.kind] if request.kind else kinds)
+        ]
+
+    def build_sections(self) -> Iterator[PlanSection]:
+        """Yield the sections of the command in running order."""
+        action = self.request.action
+        self.store.read()
+        yield self._flush("read the state of the roll")
+        if action == "status":
+            return
+        if action == "abandon":
+            yield self._plan_event("close the roll")
+            remove_release_labels(self.cluster, self.client)
+            Nodes(self.cluster, self.client).via_api.refresh()
+            yield self._flush("remove the roll's labels, and list cordoned nodes and versions")
+        if action == "watch":
+            from rke2_acceptance.session.rolls.watch import plan_watch
+
+            plan_watch(self.cluster, self.client, self.rolls[0], authorized=self.is_authorized)
+            yield self._flush("follow the roll")
+        names = list(self.rolls[0].nodes) if action == "watch" else list(self.rolls[0].nodes)[:1]
+        for step, node in procedure.ROLL.list_runs(list(map(self.cluster.node, names))):
+            if step.name == action or (action == "watch" and step is not procedure.before):
+                yield from self._plan_step(step, node)
+        if plan_log_anchor(self.cluster, self.client):
+            yield self._flush("at the end")
+
+    def _imagine_roll(self, kind: RollKind) -> Roll:
+        """Return a roll as this command would find it, with placeholders for what it keeps."""
+        roll = replace(draft_roll(self.request, self.cluster, kind), id=make_placeholder("roll"))
+        if self.request.action == "before":
+            return roll
+        opened = RollEvent(EventType.OPENED, roll.id, datetime.now(UTC), "", RUN_PLACEHOLDER)
+        target = make_placeholder("target") if kind is RollKind.UPGRADE else None
+        return replace(roll, target=target, drains=True, events=[opened])
+
+    def _plan_step(self, step: RollStep, node: Node | None) -> Iterator[PlanSection]:
+        """Yield the sections of one step: its preparation, its gates, and its record."""
+        client, first, name = self.client, self.rolls[0], node.name if node else None
+        client.clear_cache()
+        if step is procedure.next_node and not self.request.node and self.request.action == "next":
+            client.add_note(f"the roll decides which node is next; this is the plan for {name}")
+            for roll in self.rolls:
+                find_rotated_server(self.cluster, client, roll)
+        if step is not procedure.node:
+            DryRunLocks(self.cluster, client, {}).list_flags()
+        if step in {procedure.next_node, procedure.after}:
+            baseline = replace(first, baseline_sha256=make_placeholder("digest"))
+            run_query(client, self.store.read_baseline_query(baseline))
+        run_query(client, identity.build_first_query(self.cluster, client, first, name))
+        yield self._flush(f"{step.name}.state  check the roll's state and identify the cluster")
+        planned: set[str] = set()
+        for roll in self.rolls:
+            cluster = adapt_cluster(
+                self.cluster, roll.kind, [name] if name else list(roll.nodes)[:1]
+            )
+            expanded = step.expand(roll, cluster, node)
+            for task, declared in expanded.tasks:
+                if task.key not in planned:
+                    planned.add(task.key)
+                    is_complete = self._dry_run(declared, cluster, roll, node)
+                    entries = client.pop_entries()
+                    yield PlanSection(task.gate, task.key, entries=entries, is_complete=is_complete)
+            for gate_id in sorted(expanded.left_out.keys() - planned):
+                planned.add(gate_id)
+                yield PlanSection(None, f"left out: {gate_id}: {expanded.left_out[gate_id]}")
+        yield self._plan_event(f"record the decision of `{step.name}`")
+
+    def _dry_run(
+        self, declared: DeclaredGate[RollCheck], cluster: Cluster, roll: Roll, node: Node | None
+    ) -> bool:
+        """Record the requests of a gate's checks, and return whether all of them could start."""
+        client, is_complete = self.client, True
+        context = RollContext(
+            cluster,
+            client,
+            roll,
+            declared.gate.id,
+            cast("Any", None),
+            node,
+            options=self.request.options,
+        )
+        for check in declared.checks:
+            try:
+                run_query(client, check(context))
+            except Exception:  # It needs what only the real roll has, such as its baseline.
+                is_complete = False
+        if not client.entries and is_complete:
+            client.add_note("it needs no request besides those above")
+        if len(self.rolls) > 1 and declared.kinds:
+            kinds = [other.kind for other in self.rolls if declared.is_part_of(other.kind)]
+            client.add_note(f"only for {', '.join(kinds)}")
+        return is_complete
+
+    def _plan_event(self, title: str) -> PlanSection:
+        """Return the section that stores an event of the roll beside the lock."""
+        writes = self.store.list_planned_writes(opens=self.request.action == "before")
+        for description, request in writes.items():
+            self.client.announce_change(description, request.command)
+            self.client.refresh([request])
+        return self._flush(title)
+
+    def _flush(self, title: str) -> PlanSection:
+        """Return a section with the requests that were recorded since the last one."""
+        return PlanSection(None, title, entries=self.client.pop_entries())

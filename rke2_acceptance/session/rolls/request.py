@@ -150,10 +150,15 @@ def _check_options(given: Mapping[str, Any], command: str, action: str) -> Itera
         yield "it takes one node at a time"
     if action == "abandon" and "--reason" not in given:
         yield "say why, with --reason=TEXT"
+    yield from _check_subject(given, command, action)
+
+
+def _check_subject(given: Mapping[str, Any], command: str, action: str) -> Iterator[str]:
+    """Yield a message for each mistake in the target of an upgrade or the kind of maintenance."""
     if action == "before" and command == "upgrade":
         if "--to" not in given:
             yield "name the target version, such as --to=v1.36.4+rke2r1"
-        if nodes:
+        if nodes := given.get("--node"):
             yield f"an upgrade covers every node, so leave out {_quote(nodes[0])}"
     if command == "upgrade" and "--kind" in given:
         yield f"--kind belongs to `{COMMAND_NAME} maintenance`"

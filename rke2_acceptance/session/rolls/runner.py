@@ -139,7 +139,7 @@ class RollRunner:
         def test() -> None:
             check()
 
-        self._select([task])
+        self._begin([task])
         item = self._create_item(task, test, f"test_{name}", f"test_{step}")
         return self._run_item(item).verdict is Verdict.PASS
 
@@ -161,9 +161,7 @@ class RollRunner:
         self, tasks: Sequence[tuple[Task, DeclaredGate[RollCheck]]], context: RollContext
     ) -> list[GateRecord]:
         """Run the tasks of a step in order, and return the records of those that did not pass."""
-        self.is_cancelled = self._has_failure = False
-        self.run.timeouts.reset()
-        self._select([task for task, _ in tasks])
+        self._begin([task for task, _ in tasks])
         failures: list[GateRecord] = []
         for index, (task, declared) in enumerate(tasks):
             if not self._is_batch_current and not self._list_unmet(task):
@@ -208,8 +206,10 @@ class RollRunner:
         client.pop_evidence()
         self._is_batch_current = True
 
-    def _select(self, tasks: Sequence[Task]) -> None:
-        """Add the tasks to the run. Only the log keeps the verdicts of their earlier runs."""
+    def _begin(self, tasks: Sequence[Task]) -> None:
+        """Add the tasks to the run, with new timeouts. Only the log keeps their old verdicts."""
+        self.is_cancelled = self._has_failure = False
+        self.run.timeouts.reset()
         self._deselect({task.key for task in tasks})
         run = self.run
         run.selected += [

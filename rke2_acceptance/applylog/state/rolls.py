@@ -59,14 +59,18 @@ class LoggedRoll:
     Attributes:
         graph: The steps and their gates, as the roll's latest run logged them.
         records: The latest record of each gate, by key and without its evidence.
+        left_out: Why a gate does not apply, by its key.
         periods: What was observed of the API on each kind of connection. All other time was not
             observed.
+        authorizations: The lines that authorized the suite to release nodes.
     """
 
     id: str
     graph: list[JSON] = field(default_factory=list)
     records: dict[str, GateRecord] = field(default_factory=dict)
+    left_out: dict[str, str] = field(default_factory=dict)
     periods: dict[str, list[ApiPeriod]] = field(default_factory=dict)
+    authorizations: list[LogLine] = field(default_factory=list)
     _events: dict[object, RollEvent] = field(default_factory=dict)
     _last_samples: dict[tuple[str, str], tuple[datetime, object]] = field(default_factory=dict)
 
@@ -140,6 +144,11 @@ class RollHistory:
             roll.records[record.key] = replace(record, evidence=())
         elif line.kind is LineKind.SAMPLE:
             roll.add_sample(line)
+        elif line.kind is LineKind.AUTHORIZATION:
+            roll.authorizations.append(line)
+        for gate, reason in dict_or_empty(line.fields.get("left_out_gates")).items():
+            node = _get_text(line, "node")
+            roll.left_out[f"{gate}[{node}]" if node else gate] = str(reason)
 
     def list_new_events(self, events: Iterable[RollEvent]) -> list[RollEvent]:
         """Return those of the events that the log does not contain yet."""
@@ -153,6 +162,10 @@ class RollHistory:
         """Return the roll that the run worked on, if any."""
         run = self.runs.get(run_id)
         return self.by_id.get(run.roll_id or "") if run else None
+
+    def find_open(self) -> Roll | None:
+        """Return the latest roll if it is open. Every earlier one must have ended."""
+        return next((roll for _, roll in self.list_opened()[-1:] if roll.is_open), None)
 
     def list_opened(self) -> list[tuple[LoggedRoll, Roll]]:
         """Return each roll that was opened, with its state, oldest first."""

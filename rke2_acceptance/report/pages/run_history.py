@@ -26,10 +26,13 @@ class RunHistory:
     Attributes:
         reports: The file name of each existing report, by run id.
         records: The records of each run in order, by run id.
-        records_by_key: The records of all runs in the log's order, by gate key.
+        records_by_key: The records of all runs in the log's order, by gate key. Of the gates of
+            rolls, it has only those of the roll `roll_id`.
     """
 
-    def __init__(self, runs: Sequence[LoggedRun], reports: Mapping[str, str]) -> None:
+    def __init__(
+        self, runs: Sequence[LoggedRun], reports: Mapping[str, str], roll_id: str | None = None
+    ) -> None:
         self.runs, self.reports = {run.id: run for run in runs}, reports
         self.records = {run.id: run.records for run in runs}
         self.operators = {run.id: run.start.fields.get("operator") for run in runs if run.start}
@@ -39,7 +42,8 @@ class RunHistory:
         )
         self.records_by_key: dict[str, list[GateRecord]] = {}
         for record in self._all_records:
-            self.records_by_key.setdefault(record.key, []).append(record)
+            if record.roll_id in {None, roll_id}:
+                self.records_by_key.setdefault(record.key, []).append(record)
 
     def get_run_lines(self, record: GateRecord) -> Sequence[LogLine]:
         """Return the log lines of the record's run, or nothing if the gate is read-only."""

@@ -32,6 +32,9 @@ from rke2_acceptance.report.left_out import (
 )
 from rke2_acceptance.report.pages import cluster_diagram, drills, evidence
 from rke2_acceptance.report.pages.run_history import RunHistory
+from rke2_acceptance.report.rolls.status import format_progress, format_roll_title, get_roll_advice
+from rke2_acceptance.report.rolls.timeline import RollTimeline, format_span
+from rke2_acceptance.rolls.events import EventType
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -96,6 +99,10 @@ def get_jinja_environment() -> jinja2.Environment:
         format_count,
         parse_timestamp,
         CardStatus,
+        RollTimeline,
+        format_span,
+        format_progress,
+        format_roll_title,
     ):
         environment.globals[helper.__name__.rpartition(".")[2]] = helper
     environment.globals |= {
@@ -113,7 +120,8 @@ def render_run_page(
 
     `context` holds `at`, `head` and whatever pytest adds.
     """
-    past = RunHistory(history.group_by_run(log.lines), {})
+    logged_roll = log.rolls.get_roll_of_run(run)
+    past = RunHistory(history.group_by_run(log.lines), {}, logged_roll.id if logged_roll else None)
     start = past.runs[run].start if run in past.runs else None
     left_out = parse_name_set(start.fields.get("left_out") if start else None)
     return _render_page(
@@ -124,6 +132,8 @@ def render_run_page(
         past=past,
         run=past.runs.get(run),
         left_out=describe_left_out(log.build_graph(), left_out),
+        is_roll_run=run in log.rolls.runs,
+        logged_roll=logged_roll,
         done=done_progress.compute_done_progress(log),
         **context,
     )
@@ -137,6 +147,12 @@ def render_log_page(
     checks, replaced_checks = split_checks_by_cluster(log)
     records = [*(status.record for status in statuses if status.record), *checks]
     listed_keys = {status.key for status in statuses}
+    rolls, done = log.rolls.list_opened(), done_progress.compute_done_progress(log)
+    is_last_roll_complete = bool(rolls) and rolls[-1][1].events[-1].type is EventType.COMPLETED
+    step = advice.get_next_step(statuses, log)
+    if (open_roll := log.rolls.find_open()) and not advice.get_drill_advice(log):
+        roll_advice = get_roll_advice(open_roll, advice.get_last_target_options(log))
+        step = roll_advice and ", then ".join([*roll_advice.preparation, f"`{roll_advice.step}`"])
     return _render_page(
         "log.html",
         log,
@@ -153,8 +169,12 @@ def render_log_page(
         checks=checks,
         replaced_checks=replaced_checks,
         run=next((run for run in reversed(past.runs.values()) if run.start), None),
-        done=done_progress.compute_done_progress(log),
-        step=advice.get_next_step(statuses, log),
+        done=done,
+        step=step,
+        rolls=rolls,
+        open_roll=open_roll,
+        is_complete=not open_roll
+        and (is_last_roll_complete if log.has_only_rolls else done.complete),
         unlisted_records=[
             record for key, record in log.latest_records.items() if key not in listed_keys
         ],

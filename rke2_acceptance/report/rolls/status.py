@@ -132,6 +132,7 @@ def format_roll_json(roll: Roll | None) -> str:
     held = roll.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED) if roll and is_open else []
     document = {
         "open": is_open,
+        "outcome": roll.events[-1].type.value if roll and not is_open else None,
         "id": roll and roll.id,
         "kind": roll and roll.kind.value,
         "target": roll and roll.target,

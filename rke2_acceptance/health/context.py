@@ -18,7 +18,7 @@ from rke2_acceptance.applylog.health.results import (
     Measurement,
     node_cause,
 )
-from rke2_acceptance.health import policy, removed_parts, verdict
+from rke2_acceptance.health import policy, removed_parts, rolls, verdict
 from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.inventory.health.catalog import explain_left_out, explain_missing_part
 from rke2_acceptance.inventory.text import sanitize
@@ -191,6 +191,7 @@ class HealthContext:
         findings = [policy.unify_unreachable(finding, self.cluster) for finding in findings]
         findings = [policy.remove_needless_sudo(finding, self.cluster) for finding in findings]
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
+        findings = [rolls.apply_roll(finding, self) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         verdict.record_and_require_pass(
             policy.merge_findings(findings), self.facts, self.history, self.now

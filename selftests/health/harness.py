@@ -140,7 +140,7 @@ class HealthLab:
             options: `ago` is a `timedelta` that dates the run back, to build a history (the lab's
                 own clock does not move). `limits` is a dictionary of limits. `phase` and `nodes`
                 choose the lab, and `example` is the name of an example, or a `Cluster`, to play.
-                `adapt` changes the `Cluster` that the checks see.
+                `adapt` changes the `Cluster` that the checks see, and `roll` is an open `Roll`.
                 Anything else replaces that attribute of the `Cluster`, such as
                 `platform_namespaces=("argocd",)`.
         """
@@ -157,6 +157,7 @@ class HealthLab:
         nodes=6,
         example=None,
         adapt=lambda cluster: cluster,
+        roll=None,
         **cluster,
     ):
         scenarios = tuple(map(self._load_scenario, changes))
@@ -173,13 +174,15 @@ class HealthLab:
             client = RemoteClient(loaded, BastionTransport(loaded))
             try:
                 now = datetime.now(UTC) - ago
-                results = {id_: self._check(id_, test, client, now) for id_, test in tests.items()}
+                results = {
+                    id_: self._check(id_, test, client, now, roll) for id_, test in tests.items()
+                }
                 self.requests = [result.request for result in client.pop_evidence()]
                 return results
             finally:
                 client.close()
 
-    def _check(self, check, test, client, now):
+    def _check(self, check, test, client, now, roll):
         facts = {}
         ctx = HealthContext(
             client.cluster,
@@ -190,6 +193,7 @@ class HealthLab:
             previous_facts=self._facts.get(check, {}),
             history=self.history.get(IDENTITY, check),
             drill_count=self.history.count_drills(check),
+            roll=roll,
         )
         try:
             test(ctx)

@@ -24,13 +24,13 @@ class UniformClient(SimpleNamespace):
 
     __hash__ = object.__hash__
 
-    def once(self, request):
+    def send_uncached(self, request):
         if isinstance(request, HostCommand):
             return build_result(request, self.reply)
         return HttpResponse(request, self.status, self.reply.stdout.encode(), AT, 0.1)
 
     def send(self, requests):
-        return {request: self.once(request) for request in requests}
+        return {request: self.send_uncached(request) for request in requests}
 
     refresh = send
 

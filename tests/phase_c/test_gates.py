@@ -25,6 +25,7 @@ from rke2_acceptance.components.vip.vip import (
     check_vip_stable,
     format_vip_locations,
 )
+from rke2_acceptance.health.rolls import explain_etcd_versions
 from rke2_acceptance.queries.findings import wait_for
 
 if TYPE_CHECKING:
@@ -44,15 +45,19 @@ if TYPE_CHECKING:
 
 @gate("C.1")
 def test_etcd_has_one_living_voter_on_each_control_plane(
-    etcd: Etcd, cluster: Cluster, etcd_status: EtcdStatus
+    etcd: Etcd, cluster: Cluster, etcd_status: EtcdStatus, record: Record
 ) -> None:
     """Runbook C: etcd member list → exactly 3 members, all started; quorum = 2 of 3.
 
     STOP: member count != 3.
     """
-    findings = check_etcd_voter_on_every_server(etcd.membership(), cluster)
-    findings = findings or check_etcd_version_matches(etcd_status.via_all_servers(), cluster)
-    require_no_findings(findings)
+    require_no_findings(check_etcd_voter_on_every_server(etcd.membership(), cluster))
+    views = etcd_status.via_all_servers()
+    mismatches = check_etcd_version_matches(views, cluster)
+    if mismatches and (excuse := explain_etcd_versions(views, etcd_status)):
+        record("remarks", [f"etcd does not run the pinned version everywhere; {excuse}"])
+    else:
+        require_no_findings(mismatches)
 
 
 @gate("C.2")

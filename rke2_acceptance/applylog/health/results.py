@@ -66,6 +66,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
         notify: Whether the webhook reports it.
         since: When it was first seen without interruption. The context fills this in.
         waived: Whether a waiver turned it into a warning. The context fills this in.
+        excused_by: The id of the open roll that turned it into a warning, if one did.
     """
 
     code: str
@@ -84,6 +85,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     notify: bool = True
     since: str = ""
     waived: bool = False
+    excused_by: str = ""
 
     @property
     def id(self) -> str:

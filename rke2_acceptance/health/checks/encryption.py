@@ -16,11 +16,19 @@ from rke2_acceptance.applylog.health.results import (
     node_cause,
 )
 from rke2_acceptance.components.secrets.at_rest import SecretRef, SecretsAtRest, StorageFormat
-from rke2_acceptance.components.secrets.encryption import Encryption, check_encryption_enabled
+from rke2_acceptance.components.secrets.encryption import (
+    ClusterEncryption,
+    Encryption,
+    check_encryption_enabled,
+)
+from rke2_acceptance.health import rolls
 from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE, etcd_member_cause
 from rke2_acceptance.health.queries import installation
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.results import Unknown
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import NodeStatus, Roll
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -68,6 +76,8 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
         outages = (*finding.symptom_of, API_CAUSE, etcd_member_cause(finding.subject))
         if finding.level is Level.UNKNOWN:
             yield replace(finding, symptom_of=outages)
+        elif ctx.roll and _is_key_being_rotated(ctx, ctx.roll, state):
+            yield rolls.excuse(finding, ctx.roll, "the servers differ until all have restarted")
         else:
             server = next((node for node in servers if node.name == finding.subject), servers[0])
             status = installation.format_rke2_command(ctx, server, "secrets-encrypt status")
@@ -78,6 +88,17 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
         first = ctx.cluster.etcd_nodes[0].name
         outages = (API_CAUSE, ETCD_QUORUM_CAUSE, etcd_member_cause(first), node_cause(first))
         yield from ctx.isolate(first, _check_sample(ctx), symptom_of=outages)
+
+
+def _is_key_being_rotated(ctx: HealthContext, roll: Roll, state: ClusterEncryption) -> bool:
+    """Return whether a key rotation is under way, and every server that answers still encrypts."""
+    statuses = [status for status in state.statuses.values() if not isinstance(status, Unknown)]
+    return (
+        rolls.is_excusing(roll, RollKind.ENCRYPTION_KEY, ctx.limits, ctx.now)
+        and bool(roll.list_nodes(NodeStatus.PENDING, NodeStatus.RESERVED))
+        and not roll.list_nodes(NodeStatus.FAILED)
+        and all(status.enabled and status.active for status in statuses)
+    )
 
 
 def _check_sample(ctx: HealthContext) -> Iterator[Finding]:

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
-from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Measurement, Urgency
+from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
 from rke2_acceptance.components.etcd.status import EtcdStatus, check_etcd_version_matches
-from rke2_acceptance.components.nodes.registration import check_nodes_match_inventory
+from rke2_acceptance.components.nodes.registration import (
+    check_node_matches_inventory,
+    check_nodes_match_inventory,
+)
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_complete
 from rke2_acceptance.components.pods.system_components import Components
+from rke2_acceptance.health import rolls
 from rke2_acceptance.health.queries import installation
 from rke2_acceptance.health.queries.installation import Installation
 from rke2_acceptance.inventory.parts import Part
@@ -20,6 +25,8 @@ from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import NodeStatus, Roll
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -73,7 +80,46 @@ def _has_etcd_pin(cluster: Cluster) -> bool:
 
 def check_versions(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings for kubelets, static pods, etcd, binaries and the two pinned DaemonSets."""
-    return ctx.isolate("nodes", _check_all(ctx), symptom_of=(API_CAUSE,))
+    yield from rolls.check_roll_age(ctx)
+    for finding in ctx.isolate("nodes", _check_all(ctx), symptom_of=(API_CAUSE,)):
+        is_failure = finding.level is Level.FAIL
+        if is_failure and ctx.roll and _is_explained_by_upgrade(finding, ctx, ctx.roll):
+            yield rolls.excuse(finding, ctx.roll, "it is between the old version and its target")
+        else:
+            yield finding
+
+
+def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -> bool:
+    """Return whether the finding involves only the old versions and the target of an upgrade."""
+    if not rolls.is_excusing(roll, RollKind.UPGRADE, ctx.limits, ctx.now):
+        return False
+    cluster, nodes = ctx.cluster, ctx.query(Nodes).via_api()
+    expected = {node.name: rolls.list_expected_versions(roll, node.name) for node in nodes.nodes}
+    if finding.code == "H15.mixed":
+        return all(node.kubelet in expected[node.name] for node in nodes.nodes if node.kubelet)
+    if (finding.code, finding.subject) == ("H15.inventory", "etcd"):
+        views = installation.query_localized(ctx, EtcdStatus).via_all_servers()
+        return rolls.has_two_etcd_versions_at_most(views, cluster)
+    registered = nodes.find_node(finding.subject)
+    if (
+        registered is None
+        or registered.kubelet not in expected[registered.name]
+        or registered.name in roll.list_nodes(NodeStatus.FAILED)
+    ):
+        return False
+    if finding.code == "H15.binary":
+        node = cluster.node(registered.name)
+        return installation.query_localized(ctx, Installation).version(node) == roll.target
+    # The inventory may pin either version. Nothing else about the node may differ from it.
+    old = roll.facts["versions"].get(registered.name)
+    return finding.code == "H15.inventory" and any(
+        not check_node_matches_inventory(
+            dataclasses.replace(registered, kubelet=str(version)),
+            cluster.node(registered.name),
+            cluster,
+        )
+        for version in (old, roll.target)
+    )
 
 
 def _check_all(ctx: HealthContext) -> Iterator[Finding]:

@@ -134,7 +134,7 @@ class Pager(Protocol):
     def __hash__(self) -> int:
         """Make the client usable as a cache key."""
 
-    def once(self, request: Request) -> Result:
+    def send_uncached(self, request: Request) -> Result:
         """Send a request without keeping its result, either for reuse or as evidence."""
 
 
@@ -186,7 +186,7 @@ def read_pages(client: Pager, result: Result, kind: type[StructT]) -> Iterator[S
             return
         tokens.add(token)
         path = f"{first.path}&continue={quote(token, safe='')}"
-        result = client.once(KubeGet(path, first.limit))
+        result = client.send_uncached(KubeGet(path, first.limit))
 
 
 def decode(text: str, kind: type[StructT]) -> StructT:

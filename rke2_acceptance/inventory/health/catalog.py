@@ -61,7 +61,7 @@ CHECKS: Final = (
     Check("H12", "clocks", "system", "skew unsynchronized"),
     Check("H13", "services", "system", "failed-unit crash-loop stopped disabled restarts"),
     Check("H14", "oom-kills", "pods", "container kernel"),
-    Check("H15", "versions", "versions", "mixed inventory binary static-pod rollout"),
+    Check("H15", "versions", "versions", "mixed inventory binary static-pod rollout roll-overdue"),
     Check(
         "H16", "nodes", "nodes", "missing unlisted not-ready heartbeat cordoned condition flapping"
     ),

@@ -46,11 +46,12 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         if main.level is not Level.WARN:
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command("-m", "health", *selection)]
+        excuse = f"excused by roll {main.excused_by}: " if main.excused_by else ""
         cards.append(
             Card(
                 CardStatus(main.level.value),
                 to_single_line(main.check if main.level is Level.UNKNOWN else main.code),
-                to_single_line(main.headline),
+                to_single_line(excuse + main.headline),
                 {label: list(map(to_single_line, lines)) for label, lines in rows.items() if lines},
                 records=[by_check[check] for check in checks if check in by_check],
                 is_health=True,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import shlex
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -19,10 +20,14 @@ from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.notes import split_into_findings, summarize_finding
 from rke2_acceptance.drills.step import build_display_fields
+from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding, format_findings
 from rke2_acceptance.queries.polling import poll_until
+from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.report.target_options import parse_target_options
+from rke2_acceptance.rolls.store import RollStore
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.countdown import count_down, format_announcement
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
@@ -64,6 +69,7 @@ class DrillManager:
     progress: DrillProgress | None = None
     _authorization: Authorization | None = None
     _announced: bool = False
+    _flags: frozenset[str] = frozenset()
     _locks: DrillLocks | None = field(default=None, repr=False)
     _context: DrillContext | None = field(default=None, repr=False)
 
@@ -94,7 +100,7 @@ class DrillManager:
             NotRunError: BLOCKED, because one of them is set or they cannot be read.
         """
         try:
-            self.locks.require_no_latch_or_stop()
+            self._flags = self.locks.require_no_latch_or_stop()
         except (DrillRefusedError, InconclusiveError) as reason:
             raise NotRunError(Verdict.BLOCKED, str(reason)) from None
 
@@ -102,7 +108,7 @@ class DrillManager:
         """Check that the gate is authorized, and announce the changes before the first drill.
 
         Raises:
-            NotRunError: UNAUTHORIZED, or BLOCKED if it is too late for the gate.
+            NotRunError: UNAUTHORIZED, or BLOCKED if it is too late for the gate or a roll is open.
             RunInterruptedError: The operator cancelled the countdown to the first change.
         """
         if not self.authorized_by:
@@ -113,6 +119,7 @@ class DrillManager:
                 "a drill requires authorization: --authorize=NAME", code=FindingCode.NOT_AUTHORIZED
             )
             raise NotRunError(Verdict.UNAUTHORIZED, finding)
+        self._require_no_open_roll()
         if self._authorization is None:
             self._authorization = self._record_authorization(self.authorized_by)
         if reason := self._authorization.find_refusal_reason(gate.id, self.run.identity):
@@ -120,6 +127,24 @@ class DrillManager:
         if not self._announced:
             self._announced = True
             self._announce(self._authorization)
+
+    def _require_no_open_roll(self) -> None:
+        """Raise `NotRunError` if an upgrade or maintenance may be taking a node down too."""
+        # With a bastion, the listing of the flags has shown whether any roll was ever opened.
+        if self.run.cluster.bastion and "roll" not in self._flags:
+            return
+        try:
+            roll = RollStore(self.run.cluster, self.run.client).read()
+        except InconclusiveError as reason:
+            raise NotRunError(Verdict.BLOCKED, str(reason)) from None
+        if roll and roll.is_open:
+            words = [COMMAND_NAME, roll.kind.command, "status"]
+            command = shlex.join([*words, *parse_target_options(self.run.command)])
+            finding = Finding(
+                f"no drill may run while the {roll.kind} roll {excerpt(roll.id)} is open",
+                hint=f"finish or abandon it first; to see where it stands: {command}",
+            )
+            raise NotRunError(Verdict.BLOCKED, finding)
 
     def _announce(self, authorization: Authorization) -> None:
         """Show the planned changes and a countdown, if the run is interactive and not a lab run."""

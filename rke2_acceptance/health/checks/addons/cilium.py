@@ -32,6 +32,7 @@ from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.queries.json_models import convert_json
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -232,7 +233,8 @@ def _check_identities(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding for each node that an agent cannot reach through the pod network."""
-    if ctx.cluster.has(Part.RUNBOOK_SITE):
+    # During a roll, kubectl might pick the agent on the node that is being changed.
+    if ctx.cluster.has(Part.RUNBOOK_SITE) and not ctx.roll:
         health = ctx.query(CiliumCluster).probes()
     elif agent := _find_ready_agent(ctx):
         health = ctx.query(CiliumCluster).probes_of(agent)
@@ -279,7 +281,11 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
 def _find_ready_agent(ctx: HealthContext) -> Reference | None:
     """Return a Ready agent on a Ready node, in whichever namespace Cilium is installed."""
     ready_nodes = {name for name, node in get_nodes(ctx).items() if node.ready}
-    agents = (pod for pod in get_pods(ctx) if pod.workload.endswith(f"/{AGENT_DAEMONSET}"))
+    changing = list_nodes_in_transition(ctx.roll) if ctx.roll else []
+    agents = sorted(
+        (pod for pod in get_pods(ctx) if pod.workload.endswith(f"/{AGENT_DAEMONSET}")),
+        key=lambda pod: pod.node in changing,
+    )
     return next((pod for pod in agents if pod.ready and pod.node in ready_nodes), None)
 
 

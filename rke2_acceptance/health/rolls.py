@@ -1,0 +1,221 @@
+"""Excuses, for a limited time, the findings that an open upgrade or maintenance explains.
+
+Lost quorum, a second node and a node that has failed its gates are never excused.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from rke2_acceptance.applylog.health.results import VALUES, Finding, Level, Urgency, node_cause
+from rke2_acceptance.components.etcd.status import EtcdClusterStatus
+from rke2_acceptance.health.causes import etcd_member_cause
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.query import DryRunClient, Observer, Query, or_unknown, query
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import NodeStatus, Roll
+from rke2_acceptance.rolls.store import RollStore
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.components.etcd.status import NodeStatusView
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Limits
+
+_MAX_ID_LENGTH: Final = 63
+# A restart does not explain a full disk or an expiring certificate, even on the same node.
+_CAUSED_BY_RESTART: Final = frozenset(
+    "H8.member H10.stopped H10.member H12.unsynchronized H13.stopped H13.restarts H15.static-pod "  # noqa: SIM905
+    "H15.rollout H16.not-ready H16.heartbeat H16.cordoned H16.condition H16.flapping H17.not-ready "
+    "H17.crash-loop H17.restarts H17.terminating H17.static-pod H20.attachment H20.driver "
+    "H24.stopped H25.error H25.warning H25.node H25.pod-network H25.hubble-port H30.unavailable "
+    "H34.unreachable H35.not-ready".split()
+)
+_CAUSED_BY_REPLACEMENT: Final = frozenset({"H15.inventory", "H16.missing", "H37.node-gone"})
+_REPORTED_BY_PEER: Final = frozenset({"H8.member", "H10.member"})
+_CHART_CODES: Final = frozenset(
+    {"H19.incomplete", "H17.crash-loop", "H17.not-ready", "H17.restarts"}
+)
+_SERVER_ERROR_CODES: Final = frozenset({"H34.client-errors", "H35.client-errors", "H35.errors"})
+_CHART_INSTALLER_PREFIX: Final = "kube-system/helm-install-rke2-"
+
+
+class OpenRoll(Observer):
+    """The upgrade or maintenance that is in progress."""
+
+    @query
+    def find(self) -> Query[Roll | None]:
+        """Return the open roll, or None. A state that cannot be read excuses nothing."""
+        roll = yield or_unknown(RollStore(self.cluster, self.client).read_query())
+        return roll if isinstance(roll, Roll) and roll.is_open else None
+
+
+def excuse(finding: Finding, roll: Roll, reason: str) -> Finding:
+    """Return the finding as a warning that names the roll and notifies nobody."""
+    return replace(
+        finding,
+        level=Level.WARN,
+        notify=False,
+        details=(f"excused by {_format_roll(roll)}: {reason}", *finding.details),
+        cause=f"roll {roll.id}",
+        excused_by=sanitize(roll.id, _MAX_ID_LENGTH),
+        symptom_of=(),
+        fix=(f"Let the roll continue. To see where it stands: {_format_command(roll, 'status')}",),
+    )
+
+
+def apply_roll(finding: Finding, ctx: HealthContext) -> Finding:
+    """Excuse the finding if the current node, RKE2's charts or a key rotation explain it."""
+    roll = ctx.roll
+    if roll is None or finding.urgency is Urgency.CLUSTER_DOWN or finding.waived:
+        return finding
+    name = _find_current_node(roll, ctx.limits, ctx.now)
+    if name and _list_suspects(finding, ctx.cluster) == {name}:
+        if finding.level is Level.UNKNOWN:
+            return _excuse_unchecked_node(finding, ctx, roll, name)
+        is_replaced = roll.kind is RollKind.REPLACE and finding.code in _CAUSED_BY_REPLACEMENT
+        if is_replaced or _is_caused_by_restart(finding, name):
+            return excuse(finding, roll, f"{name} is being changed")
+    is_chart = finding.code in _CHART_CODES and finding.subject.startswith(_CHART_INSTALLER_PREFIX)
+    if is_chart and _are_charts_waiting(roll, ctx):
+        return excuse(finding, roll, "RKE2's charts cannot be installed until the servers are done")
+    is_rotating = is_excusing(roll, RollKind.ENCRYPTION_KEY, ctx.limits, ctx.now)
+    if is_rotating and finding.code in _SERVER_ERROR_CODES:
+        return excuse(finding, roll, "a server cannot read Secrets until it has restarted")
+    return finding
+
+
+def _find_current_node(roll: Roll, limits: Limits, now: datetime) -> str | None:
+    """Return the one node that is reserved, unless it has used up its time."""
+    match roll.list_nodes(NodeStatus.RESERVED):
+        case [name] if reserved := roll.nodes[name].latest:
+            return name if _is_within(reserved.at, now, limits.roll_node) else None
+    return None
+
+
+def _list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
+    """Return the nodes whose outage the finding describes, or is put down to."""
+    causes = {finding.cause, *finding.symptom_of}
+    suspects = {
+        cause.removeprefix(prefix)
+        for cause in causes
+        for prefix in (node_cause(""), etcd_member_cause(""))
+        if cause.startswith(prefix)
+    }
+    if finding.code in _REPORTED_BY_PEER and suspects - {finding.subject}:
+        return suspects - {finding.subject}
+    return suspects | ({finding.subject} & {node.name for node in cluster.nodes})
+
+
+def _is_caused_by_restart(finding: Finding, name: str) -> bool:
+    """Return whether draining and restarting the node would cause a finding of this kind."""
+    if finding.code == "H16.condition":
+        return finding.cause in {node_cause(name), etcd_member_cause(name)}
+    return finding.code in _CAUSED_BY_RESTART
+
+
+def _excuse_unchecked_node(finding: Finding, ctx: HealthContext, roll: Roll, name: str) -> Finding:
+    """Excuse that the node could not be checked, if the check has measured something else.
+
+    A check that could not run at all must not pass, so then only the notification is held back.
+    """
+    excused = excuse(finding, roll, f"{name} was not checked, because it is being changed")
+    has_run = any(row.get("subject") != name for row in ctx.facts.get(VALUES, ()))
+    groups = (ctx.cluster.etcd_nodes, ctx.cluster.api_servers)
+    if any([node.name for node in group] == [name] for group in groups):
+        return finding
+    return excused if has_run else replace(finding, notify=False, details=excused.details)
+
+
+def _are_charts_waiting(roll: Roll, ctx: HealthContext) -> bool:
+    """Return whether an upgrade has reached a server, and the last one is not long done."""
+    servers = [
+        roll.nodes[node.name] for node in ctx.cluster.control_planes if node.name in roll.nodes
+    ]
+    events = [progress.latest for progress in servers if progress.latest]
+    if not (events and is_excusing(roll, RollKind.UPGRADE, ctx.limits, ctx.now)):
+        return False
+    if any(progress.status is not NodeStatus.PASSED for progress in servers):
+        return True
+    return _is_within(max(event.at for event in events), ctx.now, ctx.limits.roll_recovery)
+
+
+def is_excusing(roll: Roll, kind: RollKind, limits: Limits, now: datetime) -> bool:
+    """Return whether the roll is of this kind, and young enough to explain mixed nodes."""
+    return roll.kind is kind and _is_within(roll.events[0].at, now, limits.roll_mixed_versions)
+
+
+def list_expected_versions(roll: Roll, name: str) -> set[str]:
+    """Return the RKE2 versions that the node may have at this point of an upgrade."""
+    before, progress = roll.facts.get("versions"), roll.nodes.get(name)
+    if progress is None or not isinstance(before, dict):
+        return set()
+    return {
+        str(roll.target),
+        *([] if progress.status is NodeStatus.PASSED else [str(before.get(name))]),
+    }
+
+
+def check_roll_age(ctx: HealthContext) -> Iterator[Finding]:
+    """Warn about a roll that has been open for so long that it excuses no mixed nodes any more."""
+    roll, limit = ctx.roll, ctx.limits.roll_mixed_versions
+    if roll and not _is_within(opened := roll.events[0].at, ctx.now, limit):
+        yield Finding(
+            "H15.roll-overdue",
+            "cluster",
+            f"{_format_roll(roll)} has been open since {opened:%Y-%m-%d %H:%M}Z",
+            Level.WARN,
+            Urgency.AT_RISK,
+            expected=f"expected it to end within {limit / 3600:g} hours",
+            diagnose=(_format_command(roll, "status"),),
+            fix=(f"Finish it, or close it: {_format_command(roll, 'abandon --reason=TEXT')}",),
+        )
+
+
+def explain_etcd_versions(views: Sequence[NodeStatusView], observer: Observer) -> str | None:
+    """Return a warning if an open upgrade explains why etcd's versions are not the pinned one.
+
+    Call this only when they differ, so that no other run sends a request for the roll.
+    """
+    if isinstance(observer.client, DryRunClient):
+        return None
+    roll, cluster = observer.observer_for(OpenRoll).find(), observer.cluster
+    if roll and is_excusing(roll, RollKind.UPGRADE, cluster.limits, datetime.now(UTC)):
+        is_expected = has_two_etcd_versions_at_most(views, cluster)
+        return f"excused by {_format_roll(roll)}" if is_expected else None
+    return None
+
+
+def has_two_etcd_versions_at_most(views: Sequence[NodeStatusView], cluster: Cluster) -> bool:
+    """Return whether the pin and the members name only two versions: the old one and the new one.
+
+    Which version of etcd the target brings is not known in advance.
+    """
+    versions = {
+        status.version
+        for view in views
+        if isinstance(view.cluster_status, EtcdClusterStatus)
+        for status in view.cluster_status.statuses
+    }
+    versions.add(cluster.versions.get("etcd", ""))
+    return len({version.removeprefix("v") for version in versions if version}) <= 2
+
+
+def _is_within(start: datetime, now: datetime, seconds: float) -> bool:
+    """Return whether that time has not run out. A start far in the future gains no extra time."""
+    return abs((now - start).total_seconds()) <= seconds
+
+
+def _format_roll(roll: Roll) -> str:
+    """Return a name for the roll, such as `the upgrade roll 20261226-1020-ab12cd`."""
+    return f"the {roll.kind} roll {sanitize(roll.id, _MAX_ID_LENGTH)}"
+
+
+def _format_command(roll: Roll, words: str) -> str:
+    """Return a command of the roll's subcommand."""
+    return f"{COMMAND_NAME} {roll.kind.command} {words}"

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -21,7 +21,7 @@ from rke2_acceptance.session.batch import list_gate_requests
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from bench.relay import RelayProcess
     from rke2_acceptance.gates import Gate
@@ -66,11 +66,13 @@ class BenchLab:
         inventory: The path of the suite's inventory.
         cluster: The loaded inventory.
         folder: The directory for OpenSSH's configuration, Ansible's inventory and the sockets.
+        control: Sends a control line to the lab. Only the process that started the lab has it.
     """
 
     inventory: Path
     cluster: Cluster
     folder: Path
+    control: Callable[[dict[str, str]], None] | None = None
 
     @classmethod
     def from_inventory(cls, inventory: Path) -> BenchLab:
@@ -166,7 +168,7 @@ def start_bench_lab(
         stack.callback(relay.close)
         testbed = _route_through_relay(Path(ready["inventory"]), relay.port)
         _write_tool_configs(testbed)
-        yield testbed, relay
+        yield replace(testbed, control=partial(_send_lab_command, lab)), relay
 
 
 def _route_through_relay(inventory: Path, port: int) -> BenchLab:

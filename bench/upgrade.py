@@ -1,0 +1,101 @@
+"""Measures `upgrade node` on a server and on an agent that are ready, on 6 and on 100 nodes."""
+
+from __future__ import annotations
+
+import argparse
+import resource
+import subprocess
+import sys
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import yaml
+
+from bench.lab_testbed import start_bench_lab
+
+if TYPE_CHECKING:
+    from bench.lab_testbed import BenchLab
+    from bench.relay import RelayProcess
+
+_MAX_ROUND_TRIPS: Final = 15
+_MAX_COST_RATIO: Final = 2.0
+_TARGET: Final = "v1.36.4+rke2r1"
+_COMMAND: Final = (sys.executable, "-c", "import rke2_acceptance.cli as c; exit(c.main())")
+_LIMITS: Final = {"roll_settle": 0.001, "roll_node": 120, "roll_recovery": 120, "roll_poll": 0.5}
+"""The settling time is left out of the goal. The limits that are not named have their defaults."""
+
+
+class Cost(NamedTuple):
+    """What one whole command needs, including its logins and its reports."""
+
+    round_trips: int
+    cpu_seconds: float
+
+
+def main() -> int:
+    """Print the costs, and return 1 if a goal is missed."""
+    parser = argparse.ArgumentParser(prog="python -m bench.upgrade", description=__doc__)
+    parser.add_argument("--nodes", type=int, nargs="+", default=[6, 100], help="cluster sizes")
+    parser.add_argument("--rounds", type=int, default=3, help="counts to take the lowest of")
+    options = parser.parse_args()
+    costs = [_measure_cluster(nodes, options.rounds) for nodes in sorted(options.nodes)]
+    missed = []
+    if any(cost.round_trips > _MAX_ROUND_TRIPS for by_role in costs for cost in by_role.values()):
+        missed.append(f"upgrade node takes at most {_MAX_ROUND_TRIPS} round trips")
+    if any(
+        large > _MAX_COST_RATIO * small
+        for role, smallest in costs[0].items()
+        for small, large in zip(smallest, costs[-1][role], strict=True)
+    ):
+        missed.append(f"the largest cluster costs at most {_MAX_COST_RATIO:g} times the smallest")
+    for goal in missed:
+        print(f"goal missed: {goal}")
+    return int(bool(missed))
+
+
+def _measure_cluster(nodes: int, rounds: int) -> dict[str, Cost]:
+    """Upgrade the servers and one agent, and return the costs of the last server and the agent."""
+    costs = {}
+    with start_bench_lab(nodes, 0.0, "g") as (lab, relay):
+        assert lab.control is not None
+        inventory = yaml.safe_load(lab.inventory.read_text("utf-8")) | {"limits": _LIMITS}
+        lab.inventory.write_text(yaml.safe_dump(inventory), "utf-8")
+        lab.control({"snapshot": "before-upgrade"})
+        _run_step(lab, "before", f"--to={_TARGET}")
+        servers, agent = lab.cluster.control_planes, lab.cluster.workers[0]
+        roles = {servers[-1].name: "a server", agent.name: "an agent"}
+        for node in (*servers, agent):
+            _run_step(lab, "next", node.name)
+            lab.control({"upgrade": node.name, "version": _TARGET})
+            # This run waits for the node, so that the measured ones find it ready.
+            _run_step(lab, "node", node.name)
+            if role := roles.get(node.name):
+                cost = costs[role] = _measure_node(lab, relay, node.name, rounds)
+                print(
+                    f"upgrade node on {role} of {nodes} nodes: {cost.round_trips} round trips, "
+                    f"{cost.cpu_seconds:.2f} CPU s"
+                )
+    return costs
+
+
+def _measure_node(lab: BenchLab, relay: RelayProcess, name: str, rounds: int) -> Cost:
+    """Return the lowest of several measurements, because load on the machine only raises them."""
+    costs = []
+    for _ in range(rounds):
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        round_trips = relay.count_round_trips(partial(_run_step, lab, "node", name))
+        costs.append((round_trips, sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before))
+    return Cost(min(count for count, _ in costs), min(seconds for _, seconds in costs))
+
+
+def _run_step(lab: BenchLab, *words: str) -> None:
+    """Run a step of the upgrade in a new process, and exit with its output unless it passes."""
+    target = [f"--inventory={lab.inventory}", f"--reports={lab.folder / 'reports'}"]
+    command = [*_COMMAND, "upgrade", *words, *target]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise SystemExit(f"upgrade {' '.join(words)} failed:\n{result.stdout}{result.stderr}")
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

@@ -1,0 +1,263 @@
+"""Checks that a verified etcd snapshot exists before the first node and after the last one."""
+
+from __future__ import annotations
+
+import re
+import time
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.canonical_json import format_timestamp
+from rke2_acceptance.components.restore.server_setup import TOKEN_PATH
+from rke2_acceptance.components.restore.snapshot import files
+from rke2_acceptance.components.restore.snapshot.snapshots import Snapshots
+from rke2_acceptance.health.api_findings import format_duration
+from rke2_acceptance.queries.commands import RKE2
+from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
+from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
+from rke2_acceptance.queries.host.files import parse_sha256sum
+from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import Unknown, parse_stdout
+from rke2_acceptance.roll_checks.before import copies
+from rke2_acceptance.roll_checks.before.api_metrics import read_api_metrics
+from rke2_acceptance.roll_checks.localize import localize
+from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.transport.adaptation import adapt_command
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rke2_acceptance.components.restore.snapshot.files import SnapshotFile
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.rolls.state import Roll
+
+# The path ends up in commands that the operator copies, so it may contain only plain characters.
+_PATH: Final = re.compile(r"/[\w./@+-]*/\w[\w.@+-]*-(?P<taken>\d{10})(?:\.zip)?", re.ASCII)
+_SCHEDULED_PREFIX: Final = "etcd-snapshot-"
+_ZIP_END: Final = re.compile("504b0506.{36}$")
+
+
+@dataclass(frozen=True, slots=True)
+class LocalSnapshot:
+    """A snapshot on a server.
+
+    Attributes:
+        created: The time in its name, which is by the server's clock.
+        taken_by: The latest time at which it may have been taken, by the workstation's clock.
+        upload: The location of an upload to S3 that has the same name and size, if there is one.
+    """
+
+    node: str
+    path: str
+    created: datetime
+    taken_by: float
+    upload: str | None
+
+    @property
+    def name(self) -> str:
+        """Return the name of its file."""
+        return self.path.rpartition("/")[2]
+
+    @property
+    def age(self) -> float:
+        """Return how many seconds ago it was taken."""
+        return time.time() - self.taken_by
+
+
+def changes_a_server(roll: Roll, cluster: Cluster) -> bool:
+    """Return whether the roll includes a server. A roll of agents does not put etcd at risk."""
+    return any(node.name in roll.nodes for node in cluster.control_planes)
+
+
+def check_snapshot_before(roll: RollContext) -> Query[Findings]:
+    """Return findings unless there is a recent, intact on-demand snapshot, and save its facts."""
+    snapshot, findings = yield from _find_snapshot_before(roll)
+    if snapshot is None:
+        return findings
+    findings = yield from _verify(roll, snapshot, "pre")
+    if not findings:
+        roll.saved["snapshot"] = roll.facts["snapshot"] | {"copy": None}
+    return findings
+
+
+def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
+    """Return findings unless that snapshot has a copy off its node, and save where that is."""
+    snapshot, findings = yield from _find_snapshot_before(roll)
+    if snapshot is None:
+        return findings
+    original = yield _read_file(roll, snapshot)
+    if original is None:
+        return files.check_snapshot_intact(None, snapshot.node, snapshot.path)
+    copy, findings = yield from copies.find_copy(roll, original, snapshot.upload)
+    roll.facts["copy"] = copy
+    if "snapshot" in roll.saved:
+        roll.saved["snapshot"]["copy"] = copy
+    return findings
+
+
+def check_snapshot_still_recent(roll: RollContext) -> Query[Findings]:
+    """Return a finding if the snapshot that `before` verified is gone or has become too old."""
+    saved, limit = roll.state.facts["snapshot"], roll.limits.roll_start_max_age
+    listed = yield _list_on_node(roll, roll.cluster.node(saved["node"]))
+    snapshot = next((snapshot for snapshot in listed if snapshot.name == saved["name"]), None)
+    if snapshot and snapshot.age <= limit:
+        return ()
+    problem = f"is {format_duration(snapshot.age)} old" if snapshot else "no longer exists"
+    finding = Finding(
+        f"the roll's snapshot {problem}",
+        where=saved["node"],
+        expected=f"expected one from the last {format_duration(limit)}",
+        details=[saved["name"]],
+        hint=Fix(f"{_format_save_command(roll, 'pre')}\nthen run `before` again"),
+    )
+    return (finding,)
+
+
+def check_snapshot_after(roll: RollContext) -> Query[Findings]:
+    """Return findings unless an intact snapshot was taken after the last node passed."""
+    listed, unknown = yield from _list_snapshots(roll, roll.cluster.etcd_nodes)
+    finished, earlier = _get_finish_time(roll.state), roll.state.facts.get("snapshot", {})
+    if listed and listed[0].taken_by >= finished and listed[0].name != earlier.get("name"):
+        findings = yield from _verify(roll, listed[0], "post")
+        roll.saved["snapshot_after"] = roll.facts.get("snapshot")
+        return findings
+    finding = Finding(
+        "no snapshot has been taken since the last node passed",
+        details=[f"the newest is {snapshot.name}" for snapshot in listed[:1]],
+        hint=Fix(_format_save_command(roll, "post")),
+    )
+    return combine_findings(() if unknown else [finding], unknown)
+
+
+def _get_finish_time(roll: Roll) -> float:
+    """Return when the last node passed. Checking a node again that had passed does not count."""
+    finished, passed = 0.0, set[str | None]()
+    for event in roll.events:
+        if event.type is EventType.NODE_PASSED and event.node not in passed:
+            finished = event.at.timestamp()
+            passed.add(event.node)
+        elif event.type in {EventType.RESERVED, EventType.NODE_FAILED}:
+            passed.discard(event.node)
+    return finished
+
+
+def _find_snapshot_before(roll: RollContext) -> Query[tuple[LocalSnapshot | None, Findings]]:
+    """Return the newest on-demand snapshot if it may be used, or else the reason why none may."""
+    cluster, limit = roll.cluster, roll.limits.roll_start_max_age
+    replaced = copies.list_replaced_nodes(roll)
+    (listed, unknown), metrics = yield (
+        _list_snapshots(roll, _list_sources(roll)),
+        {
+            node.name: or_unknown(read_api_metrics(cluster, node))
+            for node in cluster.api_servers
+            if node.name not in replaced
+        },
+    )
+    # Retention deletes scheduled snapshots, possibly before a rollback needs one.
+    newest = next((item for item in listed if not item.name.startswith(_SCHEDULED_PREFIX)), None)
+    expected = f"expected one from the last {format_duration(limit)}"
+    if newest is None:
+        observed = "there is no on-demand snapshot"
+    elif newest.age > limit:
+        observed = f"the newest on-demand snapshot is {format_duration(newest.age)} old"
+    elif restarted := [
+        name
+        for name, result in metrics.items()
+        if not isinstance(result, Unknown) and result[0].started > newest.taken_by
+    ]:
+        # A snapshot records no version, but no version changes without a new API server.
+        observed = f"the API server on {restarted[0]} started after the newest on-demand snapshot"
+        expected = "so that snapshot may be of an earlier version"
+    else:
+        return newest, ()
+    finding = Finding(
+        observed,
+        expected=expected,
+        details=[f"{newest.name} on {newest.node}"] if newest else [],
+        hint=Fix(_format_save_command(roll, "pre")),
+    )
+    return None, combine_findings([finding] if listed or not unknown else [], unknown)
+
+
+def _list_sources(roll: RollContext) -> list[Node]:
+    """Return the etcd nodes whose snapshots will survive the roll."""
+    replaced, nodes = copies.list_replaced_nodes(roll), roll.cluster.etcd_nodes
+    return [node for node in nodes if node.name not in replaced] or list(nodes)
+
+
+def _list_snapshots(
+    roll: RollContext, nodes: Sequence[Node]
+) -> Query[tuple[list[LocalSnapshot], list[str]]]:
+    """Return the nodes' snapshots, newest first, and why some nodes could not list theirs."""
+    results = yield [or_unknown(_list_on_node(roll, node)) for node in nodes]
+    listed = [item for result in results if not isinstance(result, Unknown) for item in result]
+    unknown = [result.reason for result in results if isinstance(result, Unknown)]
+    return sorted(listed, key=lambda snapshot: -snapshot.taken_by), unknown
+
+
+def _list_on_node(roll: RollContext, node: Node) -> Query[list[LocalSnapshot]]:
+    """Return the snapshots that are stored on the node."""
+    entries, clock = yield (
+        localize(roll.cluster, roll.query(Snapshots).on_node.subquery(node)),
+        build_clock_request(roll.cluster, node.name),
+    )
+    skew = read_clock_skew(clock)
+    uploads = {
+        (entry.name, entry.size): entry.location
+        for entry in entries
+        if entry.location.startswith("s3://") and entry.ready and not entry.error
+    }
+    return [
+        LocalSnapshot(
+            node.name,
+            match[0],
+            datetime.fromtimestamp(int(match["taken"]), UTC),
+            # The time in the name is rounded down to whole seconds.
+            int(match["taken"]) + 1 - skew.ahead + skew.within,
+            uploads.get((entry.name, entry.size)),
+        )
+        for entry in entries
+        # A time in the future says nothing about the age, and would always count as the newest.
+        if (match := _PATH.fullmatch(entry.path or ""))
+        and int(match["taken"]) - skew.ahead - skew.within <= time.time() + 1
+    ]
+
+
+def _read_file(roll: RollContext, snapshot: LocalSnapshot) -> Query[SnapshotFile | None]:
+    """Return the digests of the snapshot's file, or None if it does not exist."""
+    return roll.query(files.SnapshotFiles).file_details.subquery(snapshot.node, snapshot.path)
+
+
+def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Findings]:
+    """Return findings unless the snapshot is intact, and record what a restore needs to know."""
+    # Only the digest of the token leaves the server.
+    command = f"sudo -n cut -d: -f4 {TOKEN_PATH} | tr -d '\\n' | sha256sum"
+    request = localize(roll.cluster, HostCommand(snapshot.node, command, roll.limits.command))
+    file, token = yield _read_file(roll, snapshot), request
+    if file and file.path.endswith(".zip") and _ZIP_END.search(file.trailer):
+        roll.note(f"{snapshot.name} is compressed, so only the end of the archive was verified.")
+    elif defects := files.check_snapshot_intact(file, snapshot.node, snapshot.path):
+        hint = Fix(_format_save_command(roll, prefix))
+        # The last defect is the specific one. Being compressed comes first, and is none here.
+        return (Finding(defects[-1], hint=hint),)
+    roll.facts["snapshot"] = {
+        "name": snapshot.name,
+        "node": snapshot.node,
+        "path": snapshot.path,
+        "created": format_timestamp(snapshot.created),
+        "sha256": file.sha256,
+        "token_sha256": parse_stdout(files.require_pipeline_success(token), parse_sha256sum),
+    }
+    return ()
+
+
+def _format_save_command(roll: RollContext, prefix: str) -> str:
+    """Return the advice to take a snapshot with a name such as `pre-upgrade`."""
+    node = _list_sources(roll)[0]
+    command = f"sudo {RKE2} etcd-snapshot save --name {prefix}-{roll.state.kind}"
+    return f"on {node.name}: {adapt_command(roll.cluster, node.name, command)}"

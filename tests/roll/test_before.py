@@ -1,0 +1,215 @@
+"""The gates of `before`, and the gates that measure the same things again in later steps."""
+
+from rke2_acceptance.inventory.cluster import Cluster
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.roll_checks.before import access, api_metrics, disk, drain, snapshots, versions
+from rke2_acceptance.roll_checks.context import RollContext
+from rke2_acceptance.roll_checks.waiting import wait_until
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import Roll
+from rke2_acceptance.session.rolls import health
+from rke2_acceptance.session.rolls.procedure import after, before, next_node
+from rke2_acceptance.session.run import Run
+
+UPGRADE = [RollKind.UPGRADE]
+
+
+def unless_server_changes(roll: Roll, cluster: Cluster) -> str | None:
+    """Return why the roll needs no snapshot, or None if it needs one."""
+    return None if snapshots.changes_a_server(roll, cluster) else "this roll changes only agents"
+
+
+def unless_snapshot_is_due(roll: Roll, cluster: Cluster) -> str | None:
+    """Return why no recent snapshot is required now, or None if one is."""
+    if roll.has_started and "snapshot" in roll.facts:
+        return "the roll has started, and keeps the snapshot from before its first node"
+    return unless_server_changes(roll, cluster)
+
+
+def unless_roll_drains(roll: Roll, _cluster: Cluster) -> str | None:
+    """Return why no node is drained, or None if the nodes are drained."""
+    return None if roll.drains else "this roll does not drain the nodes"
+
+
+def unless_drains_are_ahead(roll: Roll, cluster: Cluster) -> str | None:
+    """Return why `before` does not check the drains, or None if it does."""
+    # A drained node uses up budgets and room, which must not keep the roll from being resumed.
+    if roll.drains and roll.has_started:
+        return "the roll has started, and `next` checks the budgets for each node"
+    return unless_roll_drains(roll, cluster)
+
+
+@before.gate(
+    "health",
+    stop="Repair these problems first, or accept each known one with a reason.",
+    checks=[versions.record_versions],
+    first=True,
+)
+def test_health(roll: RollContext, run: Run) -> None:
+    """Health has no unaccepted failure, and no undo is open."""
+    health.require_health_before(roll, run)
+    roll.require(versions.record_versions)
+
+
+@before.gate(
+    "target",
+    stop="RKE2 prevents neither a downgrade nor a skipped minor version, and supports neither.",
+    kinds=UPGRADE,
+    checks=[versions.check_target],
+)
+def test_target(roll: RollContext) -> None:
+    """The target is newer, by at most one minor version."""
+    roll.require(versions.check_target)
+
+
+@before.gate(
+    "skew",
+    stop="Kubernetes does not support a kubelet that is newer than an API server.",
+    kinds=UPGRADE,
+    requires=[Part.AGENTS],
+    acceptable=True,
+    checks=[versions.check_skew],
+)
+def test_skew(roll: RollContext) -> None:
+    """No agent is a minor version ahead of a server."""
+    roll.require(versions.check_skew)
+
+
+@before.gate(
+    "etcd-version",
+    stop="An upgrade from an earlier etcd to 3.6 can bring back removed members and lose quorum.",
+    kinds=UPGRADE,
+    requires=[Part.ETCD],
+    checks=[versions.check_etcd_version],
+)
+def test_etcd_version(roll: RollContext) -> None:
+    """Every etcd member can be upgraded to the target's etcd."""
+    roll.require(versions.check_etcd_version)
+
+
+@before.gate(
+    "snapshot",
+    stop="Without a recent snapshot there is no way back. Take one, and run `before` again.",
+    requires=[Part.ETCD],
+    leave_out=unless_snapshot_is_due,
+    checks=[snapshots.check_snapshot_before],
+)
+def test_snapshot(roll: RollContext) -> None:
+    """A recent on-demand snapshot is intact."""
+    roll.require(snapshots.check_snapshot_before)
+
+
+@before.gate(
+    "snapshot-copy",
+    stop="A snapshot is lost together with its server. Copy it, and run `before` again.",
+    requires=[Part.ETCD],
+    leave_out=unless_snapshot_is_due,
+    depends_on=["before.snapshot"],
+    acceptable=True,
+    checks=[snapshots.check_snapshot_copy],
+)
+def test_snapshot_copy(roll: RollContext) -> None:
+    """The snapshot has an identical off-node copy."""
+    roll.require(snapshots.check_snapshot_copy)
+
+
+@before.gate(
+    "removed-apis",
+    stop="The clients of these APIs will fail as soon as the servers are upgraded.",
+    kinds=UPGRADE,
+    acceptable=True,
+    checks=[api_metrics.check_removed_apis],
+)
+def test_removed_apis(roll: RollContext) -> None:
+    """No API that the target removes is in use."""
+    roll.require(api_metrics.check_removed_apis)
+
+
+@before.gate(
+    "disk",
+    stop="RKE2 cannot start if it fails to unpack its new images. Free some space first.",
+    kinds=UPGRADE,
+    acceptable=True,
+    checks=[disk.check_disk_space],
+)
+def test_disk(roll: RollContext) -> None:
+    """Every node has disk space for the new version."""
+    roll.require(disk.check_disk_space)
+
+
+@before.gate(
+    "budgets",
+    stop="A drain would wait forever. Change the budget, or accept one that is zero by design.",
+    leave_out=unless_drains_are_ahead,
+    acceptable=True,
+    checks=[drain.check_budgets],
+)
+def test_budgets(roll: RollContext) -> None:
+    """No PodDisruptionBudget forbids a drain."""
+    roll.require(drain.check_budgets)
+
+
+@before.gate(
+    "room",
+    stop="These pods would stay Pending for as long as their node is drained.",
+    leave_out=unless_drains_are_ahead,
+    acceptable=True,
+    checks=[drain.check_room],
+)
+def test_room(roll: RollContext) -> None:
+    """Each node's pods fit on the other nodes."""
+    roll.require(drain.check_room)
+
+
+@before.gate(
+    "access",
+    stop="The suite would end together with its host, and could not check that node.",
+    checks=[access.check_access],
+)
+def test_access(roll: RollContext) -> None:
+    """The roll does not take down the suite's own host."""
+    access.announce_outages(roll)
+    roll.require(access.check_access)
+
+
+@next_node.gate(
+    "snapshot",
+    stop="A rollback would lose everything that was written since the snapshot.",
+    requires=[Part.ETCD],
+    leave_out=unless_snapshot_is_due,
+    checks=[snapshots.check_snapshot_still_recent],
+)
+def test_snapshot_still_recent(roll: RollContext) -> None:
+    """The snapshot is still recent when the first node starts."""
+    roll.require(snapshots.check_snapshot_still_recent)
+
+
+@next_node.gate(
+    "budgets",
+    stop="The drain of this node would wait forever. Wait for the pods, or change the budget.",
+    kinds=[kind for kind in RollKind if kind is not RollKind.REPLACE],
+    leave_out=unless_roll_drains,
+    acceptable=True,
+    checks=[drain.check_budgets],
+)
+def test_budgets_for_node(roll: RollContext) -> None:
+    """No PodDisruptionBudget forbids this node's drain."""
+    wait_until(roll, f"the budgets allow the drain of {roll.node.name}", drain.check_budgets)
+
+
+@after.gate(
+    "snapshot",
+    stop="Restoring an earlier snapshot would undo this roll. Take one, and run `after` again.",
+    requires=[Part.ETCD],
+    leave_out=unless_server_changes,
+    checks=[snapshots.check_snapshot_after],
+)
+def test_snapshot_after(roll: RollContext) -> None:
+    """An intact snapshot was taken after the last node."""
+    roll.require(snapshots.check_snapshot_after)
+
+
+@after.gate("health", stop="These problems are new since `before`. Wait for them, or repair them.")
+def test_no_new_failures(roll: RollContext, run: Run) -> None:
+    """Health has no new failure."""
+    health.require_no_new_failures(roll, run)

@@ -45,8 +45,7 @@ def check_budgets(roll: RollContext) -> Query[Findings]:
             where=_format_name(budget),
             details=[
                 f"it blocks the drain of {format_first_names(sorted(nodes), _MAX_LISTED)}",
-                f"{budget.healthy} of {budget.expected} pods are healthy, "
-                f"and it requires {budget.desired}",
+                f"{budget.healthy} of {budget.expected} pods healthy, {budget.desired} required",
             ],
             hint=Fix(
                 "ask its owner to add a replica or to change the budget: "

@@ -44,7 +44,7 @@ class _NodeInfo(Struct, frozen=True):
 
 
 class _NodeStatus(Status, frozen=True):
-    allocatable: dict[str, str | float] = {}
+    allocatable: dict[str, str | float] = field(default_factory=dict)
     node_info: _NodeInfo = _NodeInfo()
 
 
@@ -105,7 +105,7 @@ class _Affinity(Struct, frozen=True):
 
 
 class _Resources(Struct, frozen=True):
-    requests: dict[str, str | float] = {}
+    requests: dict[str, str | float] = field(default_factory=dict)
 
 
 class _Container(Struct, frozen=True):
@@ -114,7 +114,7 @@ class _Container(Struct, frozen=True):
 
 class _PodSpec(Struct, frozen=True):
     node_name: str = ""
-    node_selector: dict[str, str] = {}
+    node_selector: dict[str, str] = field(default_factory=dict)
     affinity: _Affinity = _Affinity()
     tolerations: tuple[_Toleration, ...] = ()
     containers: tuple[_Container, ...] = ()

@@ -250,6 +250,6 @@ def _note_outdated_pins(roll: RollContext) -> None:
     if changes:
         etcd = " Compare `versions: etcd` too." if "etcd" in pins else ""
         roll.note(
-            f"Update {roll.cluster.source.name}, or the health check H15 will fail: "
-            f"set {' and '.join(changes)}.{etcd}"
+            f"The health check H15 will fail until you update {roll.cluster.source.name}: "
+            f"change {' and '.join(changes)}.{etcd}"
         )

@@ -1,0 +1,33 @@
+"""Fixtures for the tests of the gates in tests/roll/test_before.py."""
+
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.applylog.ledger import Ledger
+from selftests.rolls.harness import serve_roll
+
+
+@pytest.fixture
+def start_lab(tmp_path, monkeypatch):
+    """Provide a function that starts a lab, whose roll is an upgrade that is not open yet."""
+    # Copies of snapshots are looked for in the home directory.
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    with ExitStack() as stack:
+
+        def start(example=None):
+            (tmp_path / "lab").mkdir()
+            lab = stack.enter_context(serve_roll(tmp_path / "lab", example))
+            ledger = Ledger.open(tmp_path / "reports", "test")
+            lab.run = SimpleNamespace(client=lab.client, ledger=ledger, identity=None)
+            lab.create_roll()
+            return lab
+
+        yield start
+
+
+@pytest.fixture
+def lab(start_lab):
+    """Provide a lab with Wetopi's shape."""
+    return start_lab()

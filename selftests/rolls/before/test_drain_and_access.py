@@ -1,0 +1,78 @@
+"""A roll needs disk space, drains that can finish, and a suite that survives it."""
+
+from rke2_acceptance.roll_checks.before import access
+from rke2_acceptance.rolls.events import EventType, RollKind
+from selftests.health.harness import fault, merge
+
+WEB = fault("emptydir-pod", node="rke-platform01", name="web")
+BUDGET = fault("pdb-forbids", label="app=web", namespace="default", name="web-stays")
+DRAIN_GATES = ["before.budgets", "before.room"]
+
+
+def change_web(spec):
+    return merge("Pod", {"spec": spec}, namespace="default", labels={"app": "web"})
+
+
+def test_a_budget_that_forbids_the_drain_stops_before_and_its_node(lab):
+    lab.apply(WEB, BUDGET, fault("pdb-forbids", label="app=nothing"))
+    assert lab.run_step("before", gates=DRAIN_GATES).verdicts == {}
+    lab.create_roll(drains=True)
+    ((gate, message),) = lab.run_step("before", gates=DRAIN_GATES).failures.items()
+    assert gate == "before.budgets"
+    assert "default/web-stays allows zero disruptions" in message
+    assert "nothing-may-go" not in message
+    for node, verdict in ("rke-platform01", "FAIL"), ("rke-platform02", "PASS"):
+        result = lab.run_step("next", node, gates=["next.budgets"])
+        assert result.verdicts == {"next.budgets": verdict}
+    lab.record(EventType.RESERVED, "rke-cp01")
+    assert lab.run_step("before", gates=DRAIN_GATES).verdicts == {}
+    lab.create_roll(RollKind.REBOOT, nodes=["rke-platform02"], drains=True)
+    assert not lab.run_step("before", gates=DRAIN_GATES).failures
+
+
+def test_a_budget_is_accepted_by_its_name(lab):
+    lab.apply(WEB, BUDGET)
+    for name, verdict in ("default/other", "FAIL"), ("default/web-stays", "PASS"):
+        lab.create_roll(drains=True, accepted={f"before.budgets={name}": "by design"})
+        for step, node in ("before", None), ("next", "rke-platform01"):
+            result = lab.run_step(step, node, gates=[f"{step}.budgets"])
+            assert result.verdicts == {f"{step}.budgets": verdict}
+
+
+def test_pods_must_fit_on_a_node_that_can_run_them(lab):
+    def find_problem(*changes):
+        lab.apply(*changes)
+        return lab.run_step("before", gates=["before.room"]).failures.get("before.room", "")
+
+    lab.create_roll(drains=True)
+    large = {"containers": [{"name": "web", "resources": {"requests": {"memory": "20Gi"}}}]}
+    assert find_problem(WEB, change_web(large)) == ""
+    small = {"status": {"allocatable": {"memory": "16Gi"}}}
+    others = [merge("Node", small, name=f"rke-platform0{number}") for number in (2, 3)]
+    assert "too few free resources (memory)" in find_problem(*others)
+    assert find_problem(change_web({"tolerations": [{"operator": "Exists"}]})) == ""
+    pinned = {"nodeSelector": {"kubernetes.io/hostname": "rke-platform01"}}
+    assert "no other available node matches" in find_problem(change_web(pinned))
+
+
+def test_a_node_needs_space_for_the_new_images(lab):
+    assert lab.run_step("before", gates=["before.disk"]).verdicts == {"before.disk": "PASS"}
+    lab.apply(fault("disk-full", host="rke-platform02", bytes=2**31))
+    message = lab.run_step("before", gates=["before.disk"]).failures["before.disk"]
+    assert message.startswith("rke-platform02: only 2")
+
+
+def test_the_suite_does_not_reboot_or_replace_its_own_host(start_lab, tmp_path, monkeypatch):
+    lab = start_lab("split-roles")
+    monkeypatch.setattr(access, "MACHINE_ID_FILE", tmp_path / "machine-id")
+    access.MACHINE_ID_FILE.write_text(f"{lab.lab.world.hosts['agent-2'].machine_id}\n")
+    context = lab.build_context()
+    assert context.evaluate(access.check_access) == ()
+    assert context.facts["carriers"] == {
+        "api-1": ["is the suite's jump host", "keeps the lock"],
+        "agent-2": ["runs this suite"],
+    }
+    for kind in (RollKind.REBOOT, RollKind.REPLACE):
+        for node, failures in ("agent-1", []), ("agent-2", ["before.access"]):
+            lab.create_roll(kind, nodes=[node])
+            assert list(lab.run_step("before", gates=["before.access"]).failures) == failures

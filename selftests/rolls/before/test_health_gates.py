@@ -1,0 +1,118 @@
+"""Health stops a roll unless its failures are accepted, and some can never be accepted."""
+
+import re
+import shlex
+from dataclasses import replace
+from datetime import date
+
+import pytest
+
+from rke2_acceptance.applylog.health.results import Finding
+from rke2_acceptance.inventory.cluster import Waiver
+from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.rolls.events import EventType, RollKind
+from rke2_acceptance.session.rolls.health import _is_accepted
+from selftests.health.harness import fault
+from selftests.rolls.harness import TARGET
+
+EVERYTHING = {check.id: "in a hurry" for check in CHECKS}
+
+
+def find_problem(lab, step="before"):
+    """Return the message of the step's health gate, or an empty string if it passes."""
+    gate = f"{step}.health"
+    result = lab.run_step(step, gates=[gate])
+    assert gate in result.verdicts
+    return result.failures.get(gate, "")
+
+
+def accept_as_printed(message):
+    options = re.findall(r"--accept='[^']*'", message)
+    return dict(shlex.split(o)[0].removeprefix("--accept=").split(": ") for o in options)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_accepted"),
+    [
+        *((name, True) for name in ("H17", "h17", "pods", "H17.crash-loop", "pods=shop/web")),
+        ("H17=shop/*", True),
+        *((name, False) for name in ("H1", "H17.restarts", "H17=shop/api", "H17=", "before.disk")),
+    ],
+)
+def test_a_failure_is_accepted_by_id_name_or_code(name, is_accepted):
+    assert _is_accepted(Finding("H17.crash-loop", "shop/web", ""), [name]) is is_accepted
+
+
+def test_an_accepted_failure_passes_both_steps_but_a_new_one_fails_after(lab):
+    lab.apply(fault("server-disabled", node="rke-cp02"))
+    accepted = accept_as_printed(find_problem(lab))
+    assert accepted == {"H13.disabled=rke-cp02": "REASON"}
+    lab.open_roll(gates=["before.health"], accepted={"H13": "known"})
+    assert lab.roll.facts["versions"]["rke-cp01"] == "v1.36.3+rke2r1"
+    lab.apply(fault("node-upgraded", version=TARGET))
+    assert find_problem(lab, "after") == ""
+    lab.apply(fault("server-disabled", node="rke-cp03"))
+    assert list(accept_as_printed(find_problem(lab, "after"))) == ["H13.disabled=rke-cp03"]
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [fault("etcd-alarm")],
+        [fault("etcd-quorum-lost")],
+        pytest.param([fault("etcd-alarm", alarm="CORRUPT")], marks=pytest.mark.thorough),
+        pytest.param(
+            [fault("host-down", host=host) for host in ("rke-cp02", "rke-cp03")],
+            marks=pytest.mark.thorough,
+        ),
+    ],
+)
+def test_alarms_and_lost_quorum_are_neither_accepted_nor_waived(lab, changes):
+    waivers = tuple(Waiver(check, "*", "someone", date.max) for check in EVERYTHING)
+    lab.cluster = replace(lab.cluster, waivers=waivers)
+    lab.create_roll(accepted=EVERYTHING)
+    lab.apply(*changes)
+    message = find_problem(lab)
+    assert "cannot be accepted" in message
+    assert "--accept" not in message
+
+
+def test_only_an_upgrade_may_start_on_mixed_versions(lab):
+    lab.apply(fault("node-upgraded", version=TARGET, node="rke-cp01"))
+    assert find_problem(lab) == ""
+    lab.create_roll(RollKind.RESTART)
+    assert "H15.mixed" in find_problem(lab)
+
+
+@pytest.mark.thorough
+def test_what_a_roll_repairs_does_not_block_it_but_must_be_gone_afterwards(lab):
+    lab.apply(fault("certificates-end"))
+    assert "H1.expiry" in find_problem(lab)
+    lab.open_roll(RollKind.CERTIFICATES, gates=["before.health"])
+    assert "H1.expiry" in find_problem(lab, "after")
+
+
+@pytest.mark.thorough
+def test_a_dead_node_blocks_every_roll_but_its_replacement(lab):
+    lab.apply(fault("host-down", host="rke-platform02"))
+    accepted = accept_as_printed(find_problem(lab))
+    assert accepted
+    lab.create_roll(accepted=accepted)
+    assert find_problem(lab) == ""
+    lab.create_roll(RollKind.REPLACE, nodes=["rke-platform02"])
+    assert find_problem(lab) == ""
+
+
+@pytest.mark.thorough
+def test_a_resumed_before_excuses_the_reserved_node(lab):
+    lab.open_roll(gates=["before.health"])
+    lab.apply(fault("server-stopped", node="rke-cp03"))
+    assert "rke-cp03" in find_problem(lab)
+    lab.record(EventType.RESERVED, "rke-cp03")
+    assert find_problem(lab) == ""
+
+
+def test_the_latch_of_a_failed_undo_cannot_be_accepted(lab):
+    lab.create_roll(accepted=EVERYTHING)
+    lab.apply(fault("latch-set"))
+    assert "set the latch" in find_problem(lab)

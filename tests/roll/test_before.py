@@ -1,42 +1,27 @@
 """The gates of `before`, and the gates that measure the same things again in later steps."""
 
-from rke2_acceptance.inventory.cluster import Cluster
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.procedure.repeatable import Condition
 from rke2_acceptance.roll_checks.before import access, api_metrics, disk, drain, snapshots, versions
 from rke2_acceptance.roll_checks.context import RollContext
 from rke2_acceptance.roll_checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.state import Roll
 from rke2_acceptance.session.rolls import health
 from rke2_acceptance.session.rolls.procedure import after, before, next_node
 from rke2_acceptance.session.run import Run
 
 UPGRADE = [RollKind.UPGRADE]
-
-
-def unless_server_changes(roll: Roll, cluster: Cluster) -> str | None:
-    """Return why the roll needs no snapshot, or None if it needs one."""
-    return None if snapshots.changes_a_server(roll, cluster) else "this roll changes only agents"
-
-
-def unless_snapshot_is_due(roll: Roll, cluster: Cluster) -> str | None:
-    """Return why no recent snapshot is required now, or None if one is."""
-    if roll.has_started and "snapshot" in roll.facts:
-        return "the roll has started, and keeps the snapshot from before its first node"
-    return unless_server_changes(roll, cluster)
-
-
-def unless_roll_drains(roll: Roll, _cluster: Cluster) -> str | None:
-    """Return why no node is drained, or None if the nodes are drained."""
-    return None if roll.drains else "this roll does not drain the nodes"
-
-
-def unless_drains_are_ahead(roll: Roll, cluster: Cluster) -> str | None:
-    """Return why `before` does not check the drains, or None if it does."""
-    # A drained node uses up budgets and room, which must not keep the roll from being resumed.
-    if roll.drains and roll.has_started:
-        return "the roll has started, and `next` checks the budgets for each node"
-    return unless_roll_drains(roll, cluster)
+SERVERS_CHANGE: Condition = (snapshots.changes_a_server, "this roll changes only agents")
+SNAPSHOT_IS_DUE: Condition = (
+    lambda roll, cluster: snapshots.changes_a_server(roll, cluster) and not roll.has_started,
+    "a snapshot is required only at the start of a roll that changes a server",
+)
+DRAINS: Condition = (lambda roll, _: roll.drains, "this roll does not drain the nodes")
+# A drained node uses up budgets and room, which must not keep the roll from being resumed.
+DRAINS_ARE_AHEAD: Condition = (
+    lambda roll, _: roll.drains and not roll.has_started,
+    "this is checked only at the start of a roll with --drain",
+)
 
 
 @before.gate(
@@ -91,7 +76,7 @@ def test_etcd_version(roll: RollContext) -> None:
     "snapshot",
     stop="Without a recent snapshot there is no way back. Take one, and run `before` again.",
     requires=[Part.ETCD],
-    leave_out=unless_snapshot_is_due,
+    only_if=SNAPSHOT_IS_DUE,
     checks=[snapshots.check_snapshot_before],
 )
 def test_snapshot(roll: RollContext) -> None:
@@ -103,7 +88,7 @@ def test_snapshot(roll: RollContext) -> None:
     "snapshot-copy",
     stop="A snapshot is lost together with its server. Copy it, and run `before` again.",
     requires=[Part.ETCD],
-    leave_out=unless_snapshot_is_due,
+    only_if=SNAPSHOT_IS_DUE,
     depends_on=["before.snapshot"],
     acceptable=True,
     checks=[snapshots.check_snapshot_copy],
@@ -140,7 +125,7 @@ def test_disk(roll: RollContext) -> None:
 @before.gate(
     "budgets",
     stop="A drain would wait forever. Change the budget, or accept one that is zero by design.",
-    leave_out=unless_drains_are_ahead,
+    only_if=DRAINS_ARE_AHEAD,
     acceptable=True,
     checks=[drain.check_budgets],
 )
@@ -152,7 +137,7 @@ def test_budgets(roll: RollContext) -> None:
 @before.gate(
     "room",
     stop="These pods would stay Pending for as long as their node is drained.",
-    leave_out=unless_drains_are_ahead,
+    only_if=DRAINS_ARE_AHEAD,
     acceptable=True,
     checks=[drain.check_room],
 )
@@ -176,7 +161,7 @@ def test_access(roll: RollContext) -> None:
     "snapshot",
     stop="A rollback would lose everything that was written since the snapshot.",
     requires=[Part.ETCD],
-    leave_out=unless_snapshot_is_due,
+    only_if=SNAPSHOT_IS_DUE,
     checks=[snapshots.check_snapshot_still_recent],
 )
 def test_snapshot_still_recent(roll: RollContext) -> None:
@@ -188,7 +173,7 @@ def test_snapshot_still_recent(roll: RollContext) -> None:
     "budgets",
     stop="The drain of this node would wait forever. Wait for the pods, or change the budget.",
     kinds=[kind for kind in RollKind if kind is not RollKind.REPLACE],
-    leave_out=unless_roll_drains,
+    only_if=DRAINS,
     acceptable=True,
     checks=[drain.check_budgets],
 )
@@ -201,7 +186,7 @@ def test_budgets_for_node(roll: RollContext) -> None:
     "snapshot",
     stop="Restoring an earlier snapshot would undo this roll. Take one, and run `after` again.",
     requires=[Part.ETCD],
-    leave_out=unless_server_changes,
+    only_if=SERVERS_CHANGE,
     checks=[snapshots.check_snapshot_after],
 )
 def test_snapshot_after(roll: RollContext) -> None:

@@ -57,13 +57,13 @@ def require_health_before(roll: RollContext, run: RunState) -> None:
         is_expected = is_repaired(finding, state) or (
             state.kind is RollKind.UPGRADE and finding.code in _ENDED_BY_UPGRADE
         )
-        if _is_accepted(finding, state.accepted):
+        if reason := _find_acceptance(finding, state.accepted):
             accepted.append(finding.id)
+            remark = f"accepted ({reason}): {finding.code}: {finding.headline}"
+            roll.facts.setdefault("remarks", []).append(remark)
         elif not is_expected or finding.code in _NEVER_ACCEPTED:
             blocking.append(finding)
-    roll.saved[_KNOWN_FAILURES] = roll.facts["accepted_failures"] = accepted
-    if accepted:
-        roll.note(f"Accepted for this roll: {', '.join(accepted)}.")
+    roll.saved[_KNOWN_FAILURES] = accepted
     gates.require_no_findings(
         gates.check_all(
             lambda: _check_no_open_undo(roll, run),
@@ -88,7 +88,7 @@ def require_no_new_failures(roll: RollContext, run: RunState) -> None:
             finding
             for finding in _run_health_checks(roll, run, excuse_roll=False)
             if finding.code in _NEVER_ACCEPTED
-            or not (finding.id in known or _is_accepted(finding, for_one_object))
+            or not (finding.id in known or _find_acceptance(finding, for_one_object))
         ]
         findings = _report(new, "to accept it, run `before` again with")
         # Waiting does not renew a certificate or make a backup.
@@ -177,17 +177,18 @@ def _load_health_tests() -> dict[str, Callable[[HealthContext], None]]:
     }
 
 
-def _is_accepted(finding: Finding, accepted: Iterable[str]) -> bool:
-    """Return whether one of the names, each `NAME` or `NAME=OBJECT`, covers the finding."""
+def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | None:
+    """Return the reason of an acceptance, by `NAME` or `NAME=OBJECT`, that covers the finding."""
     if finding.code in _NEVER_ACCEPTED:
-        return False
-    for name, has_object, subject in (entry.partition("=") for entry in accepted):
+        return None
+    for entry, reason in accepted.items():
+        name, has_object, subject = entry.partition("=")
         check = find_check(name)
         is_named = check.id == finding.check if check else name.lower() == finding.code.lower()
         is_covered = subject == finding.subject or fnmatchcase(finding.subject, subject)
         if is_named and (is_covered or not has_object):
-            return True
-    return False
+            return reason
+    return None
 
 
 def _report(findings: Sequence[Finding], accept_advice: str) -> gates.Findings:

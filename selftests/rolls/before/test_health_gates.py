@@ -11,7 +11,7 @@ from rke2_acceptance.applylog.health.results import Finding
 from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.rolls.events import EventType, RollKind
-from rke2_acceptance.session.rolls.health import _is_accepted
+from rke2_acceptance.session.rolls.health import _find_acceptance
 from selftests.health.harness import fault
 from selftests.rolls.harness import TARGET
 
@@ -40,7 +40,8 @@ def accept_as_printed(message):
     ],
 )
 def test_a_failure_is_accepted_by_id_name_or_code(name, is_accepted):
-    assert _is_accepted(Finding("H17.crash-loop", "shop/web", ""), [name]) is is_accepted
+    reason = _find_acceptance(Finding("H17.crash-loop", "shop/web", ""), {name: "known"})
+    assert reason == ("known" if is_accepted else None)
 
 
 def test_an_accepted_failure_passes_both_steps_but_a_new_one_fails_after(lab):

@@ -17,7 +17,7 @@ PAGES = b"snapshot" * 128
 CONTENT = PAGES + hashlib.sha256(PAGES).digest()
 
 
-def save(lab, node, age=5, content=CONTENT, prefix="pre-upgrade", suffix=""):
+def save(lab, node, *, age=5, content=CONTENT, prefix="pre-upgrade", suffix=""):
     """Put a snapshot of that age on a node, and return its name."""
     host = lab.lab.world.hosts[node]
     name = f"{prefix}-{node}-{lab.lab.world.now(host).timestamp() - age:.0f}{suffix}"

@@ -38,10 +38,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.roll_checks.context import RollContext
     from rke2_acceptance.session.run_state import RunState
 
-_KNOWN_FAILURES: Final = "health_failures"
-"""The fact of a roll that lists the ids of the failures with which `before` last passed."""
 _PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})
-_ENDED_BY_UPGRADE: Final = frozenset({"H15.mixed", "H15.binary"})
+_CHART_INSTALLER: Final = "kube-system/helm-install-rke2-"
+_MIXED_VERSIONS: Final = frozenset({"H15.mixed", "H15.binary"})
 _NEVER_ACCEPTED: Final = frozenset(
     {"H7.nospace", "H7.alarm", "H8.alarm", "H10.alarm", "H10.quorum"}
 )
@@ -52,22 +51,19 @@ def require_health_before(roll: RollContext, run: RunState) -> None:
     """Raise unless no undo is open, and every failure is accepted or is what the roll repairs."""
     state = roll.state
     failures = _run_health_checks(roll, run, excuse_roll=not roll.is_opening)
-    accepted, blocking = [], []
-    for finding in failures:
-        is_expected = is_repaired(finding, state) or (
-            state.kind is RollKind.UPGRADE and finding.code in _ENDED_BY_UPGRADE
-        )
-        if reason := _find_acceptance(finding, state.accepted):
-            accepted.append(finding.id)
-            remark = f"accepted ({reason}): {finding.code}: {finding.headline}"
-            roll.facts.setdefault("remarks", []).append(remark)
-        elif not is_expected or finding.code in _NEVER_ACCEPTED:
-            blocking.append(finding)
-    roll.saved[_KNOWN_FAILURES] = accepted
+    unaccepted = _drop_accepted(roll, failures, state.accepted)
+    known = [finding.id for finding in failures if finding not in unaccepted]
+    roll.saved["health"] = {"failures": known, "acceptances": list(state.accepted)}
+    blocking = [
+        finding
+        for finding in unaccepted
+        if finding.code in _NEVER_ACCEPTED
+        or not (is_repaired(finding, state) or _is_ended_by_upgrade(finding, roll))
+    ]
     gates.require_no_findings(
         gates.check_all(
             lambda: _check_no_open_undo(roll, run),
-            lambda: _report(blocking, "to accept it for this roll, add"),
+            lambda: _report(blocking),
         )
     )
 
@@ -75,22 +71,23 @@ def require_health_before(roll: RollContext, run: RunState) -> None:
 def require_no_new_failures(roll: RollContext, run: RunState) -> None:
     """Wait until health has only the failures with which `before` passed, or else raise.
 
-    An acceptance of a whole check does not cover what that check has found since.
+    A whole check that was accepted in `before` is not accepted for what it has found since.
     """
-    known, attempts = roll.state.facts.get(_KNOWN_FAILURES, ()), 0
-    for_one_object = {name: why for name, why in roll.state.accepted.items() if "=" in name}
+    before, attempts = roll.state.facts.get("health", {}), 0
+    accepted = {
+        name: reason
+        for name, reason in roll.state.accepted.items()
+        if "=" in name or name not in before.get("acceptances", ())
+    }
 
     def check() -> gates.Findings:
         nonlocal attempts
         if (attempts := attempts + 1) > 1:
             run.client.clear_cache()
-        new = [
-            finding
-            for finding in _run_health_checks(roll, run, excuse_roll=False)
-            if finding.code in _NEVER_ACCEPTED
-            or not (finding.id in known or _find_acceptance(finding, for_one_object))
-        ]
-        findings = _report(new, "to accept it, run `before` again with")
+        failures = _run_health_checks(roll, run, excuse_roll=False)
+        new = [finding for finding in failures if finding.id not in before.get("failures", ())]
+        new = _drop_accepted(roll, new, accepted)
+        findings = _report(new)
         # Waiting does not renew a certificate or make a backup.
         is_permanent = all(finding.urgency is Urgency.AT_RISK for finding in new)
         return tuple(map(gates.PermanentFinding, findings)) if is_permanent else findings
@@ -177,6 +174,32 @@ def _load_health_tests() -> dict[str, Callable[[HealthContext], None]]:
     }
 
 
+def _is_ended_by_upgrade(finding: Finding, roll: RollContext) -> bool:
+    """Return whether the roll is an upgrade, and the finding comes from mixed versions."""
+    if roll.state.kind is not RollKind.UPGRADE:
+        return False
+    if finding.check in {"H17", "H19"} and finding.subject.startswith(_CHART_INSTALLER):
+        # RKE2's charts cannot be installed for as long as a server has the old version.
+        with suppress(InconclusiveError):
+            nodes = roll.query(Nodes).via_api().nodes
+            servers = {node.name for node in roll.cluster.control_planes}
+            return len({node.kubelet for node in nodes if node.name in servers}) > 1
+    return finding.code in _MIXED_VERSIONS
+
+
+def _drop_accepted(
+    roll: RollContext, findings: Iterable[Finding], accepted: Mapping[str, str]
+) -> list[Finding]:
+    """Return the findings that were not accepted, and record the others as warnings."""
+    reasons = {finding: _find_acceptance(finding, accepted) for finding in findings}
+    roll.facts["remarks"] = [
+        f"accepted ({reason}): {finding.code}: {finding.headline}"
+        for finding, reason in reasons.items()
+        if reason
+    ]
+    return [finding for finding, reason in reasons.items() if not reason]
+
+
 def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | None:
     """Return the reason of an acceptance, by `NAME` or `NAME=OBJECT`, that covers the finding."""
     if finding.code in _NEVER_ACCEPTED:
@@ -191,15 +214,15 @@ def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | Non
     return None
 
 
-def _report(findings: Sequence[Finding], accept_advice: str) -> gates.Findings:
+def _report(findings: Sequence[Finding]) -> gates.Findings:
     """Return one finding for each cause, or raise `InconclusiveError` if none is a failure."""
     by_level: dict[Level, list[str]] = {Level.FAIL: [], Level.UNKNOWN: []}
     for problem in group_by_cause(findings):
-        by_level[problem.main.level].append(_describe_problem(problem, accept_advice))
+        by_level[problem.main.level].append(_describe_problem(problem))
     return gates.combine_findings(by_level[Level.FAIL], by_level[Level.UNKNOWN])
 
 
-def _describe_problem(problem: Problem, accept_advice: str) -> gates.Finding:
+def _describe_problem(problem: Problem) -> gates.Finding:
     """Return a gate's finding with the problem's advice and the options that would accept it."""
     main, members = problem.main, [*problem.findings, *problem.symptoms]
     details = [*main.details, *(f"{other.code}: {other.headline}" for other in members[1:])]
@@ -208,7 +231,7 @@ def _describe_problem(problem: Problem, accept_advice: str) -> gates.Finding:
     if any(finding.code in _NEVER_ACCEPTED for finding in members):
         advice = "lost quorum and etcd alarms cannot be accepted or waived, so repair etcd first"
     else:
-        advice = f"{accept_advice}: {' '.join(dict.fromkeys(map(_format_option, members)))}"
+        advice = f"to accept it for this roll, add {' '.join(dict.fromkeys(map(_format_option, members)))}"
     return gates.Finding(
         f"{main.code}: {main.headline}",
         where=main.subject,

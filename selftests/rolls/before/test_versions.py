@@ -118,9 +118,9 @@ def test_metrics_that_were_cut_off_are_inconclusive(lab):
 
 
 @QUICK
-@given(st.integers(0, 300), st.text(max_size=20))
+@given(st.integers(0, 300), st.binary(max_size=20))
 def test_damaged_metrics_raise_only_parse_errors(position, noise):
     text = f"{REMOVED}process_start_time_seconds 1.79e+09\n"
     with suppress(ParseError):
-        metrics = parse_api_metrics(text[:position] + noise + text[position:])
+        metrics = parse_api_metrics(text[:position] + noise.decode("latin-1") + text[position:])
         assert all(name.isprintable() for name in metrics.removals)

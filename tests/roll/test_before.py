@@ -27,7 +27,7 @@ DRAINS_ARE_AHEAD: Condition = (
 @before.gate(
     "health",
     stop="Repair these problems first, or accept each known one with a reason.",
-    checks=[versions.record_versions],
+    checks=[health.plan_health_checks, versions.record_versions],
     first=True,
 )
 def test_health(roll: RollContext, run: Run) -> None:
@@ -194,7 +194,11 @@ def test_snapshot_after(roll: RollContext) -> None:
     roll.require(snapshots.check_snapshot_after)
 
 
-@after.gate("health", stop="These problems are new since `before`. Wait for them, or repair them.")
+@after.gate(
+    "health",
+    stop="These problems are new since `before`. Wait for them to end, or repair them.",
+    checks=[health.plan_health_checks],
+)
 def test_no_new_failures(roll: RollContext, run: Run) -> None:
     """Health has no new failure."""
     health.require_no_new_failures(roll, run)

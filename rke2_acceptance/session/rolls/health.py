@@ -25,6 +25,7 @@ from rke2_acceptance.inventory.installation import COMMAND, SUITE_DIR
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries import findings as gates
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.query import DryRunClient, Query
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 from rke2_acceptance.report.health.causes import group_by_cause
 from rke2_acceptance.roll_checks.maintenance.repairs import is_repaired
@@ -96,6 +97,13 @@ def require_no_new_failures(roll: RollContext, run: RunState) -> None:
     findings = check_eventually(check, roll.wait, policy, "health has no new failure")
     gates.require_no_findings(findings)
     _note_outdated_pins(roll)
+
+
+def plan_health_checks(roll: RollContext) -> Query[gates.Findings]:
+    """Show the checks' first requests to `--plan`. A real run sends them in bundles instead."""
+    if isinstance(roll.client, DryRunClient):
+        yield collect_requests(roll.cluster, [check.id for check in CHECKS])
+    return ()
 
 
 def _run_health_checks(roll: RollContext, run: RunState, *, excuse_roll: bool) -> list[Finding]:
@@ -231,7 +239,8 @@ def _describe_problem(problem: Problem) -> gates.Finding:
     if any(finding.code in _NEVER_ACCEPTED for finding in members):
         advice = "lost quorum and etcd alarms cannot be accepted or waived, so repair etcd first"
     else:
-        advice = f"to accept it for this roll, add {' '.join(dict.fromkeys(map(_format_option, members)))}"
+        options = " ".join(dict.fromkeys(map(_format_option, members)))
+        advice = f"to accept it for this roll, add {options}"
     return gates.Finding(
         f"{main.code}: {main.headline}",
         where=main.subject,
@@ -243,9 +252,12 @@ def _describe_problem(problem: Problem) -> gates.Finding:
 
 def _format_option(finding: Finding) -> str:
     """Return the option that accepts exactly this finding."""
-    # A colon and a space start the reason, but `?` matches any character.
-    subject = finding.subject.replace(": ", "? ") or "*"
-    return f"--accept={shlex.quote(f'{finding.code}={subject}: REASON')}"
+    check = find_check(finding.check)
+    has_code = check and finding.code in {*check.codes, f"{check.id}.unknown"}
+    # The option allows no spaces in an object's name, but `?` matches any character.
+    subject = finding.subject.replace(" ", "?") or "*"
+    name = f"{finding.code if has_code else finding.check}={subject}"
+    return f"--accept={shlex.quote(f'{name}: REASON')}"
 
 
 def _check_no_open_undo(roll: RollContext, run: RunState) -> gates.Findings:

@@ -1,0 +1,68 @@
+"""`after` compares the cluster with the target and with the baseline."""
+
+import json
+
+import pytest
+
+from rke2_acceptance.rolls.state import RELEASE_LABEL
+from selftests.health.harness import fault, merge
+from selftests.rolls.node.steps import (
+    AGENT,
+    SECOND,
+    assert_passed,
+    assert_stopped,
+    pass_nodes,
+    upgraded,
+)
+
+CLAIM = {"namespace": "default", "name": "data"}
+BOUND = {"spec": {"volumeName": "pv-1"}, "status": {"phase": "Bound"}}
+HASH = {"rke2.io/encryption-config-hash": "start-0"}
+FAULTS = {
+    "old agent": (upgraded(AGENT, "v1.36.3+rke2r1"), "after.versions", AGENT),
+    "cordoned": (fault("node-cordoned", node=AGENT), "after.nodes", "kubectl uncordon"),
+    "chart": (fault("chart-fails"), "after.charts", "logs job/helm-install-rke2-traefik"),
+    "workload": (fault("workload-stays-down"), "after.workloads", "rke2-snapshot-controller"),
+    "claim": (
+        merge("PersistentVolumeClaim", {"status": {"phase": "Lost"}}, **CLAIM),
+        "after.volumes",
+        "default/data is Lost",
+    ),
+    "label": (fault("label-lost", node=AGENT), "after.labels", f"kubectl label node {AGENT}"),
+    "taint": (fault("cp-taint-missing"), "after.labels", f"kubectl taint node {SECOND}"),
+    "hash": (
+        merge("Node", {"metadata": {"annotations": HASH}}, name=SECOND),
+        "after.encryption",
+        "hashes do not match",
+    ),
+}
+
+
+@pytest.mark.parametrize(("change", "gate", "cause"), FAULTS.values(), ids=FAULTS)
+def test_a_fault_keeps_the_roll_open(lab, change, gate, cause):
+    lab.apply(merge("PersistentVolumeClaim", BOUND, **CLAIM))
+    lab.open_roll()
+    pass_nodes(lab, *lab.roll.nodes)
+    lab.apply(change)
+    assert_stopped(lab.run_step("after", gates=[gate]), gate, cause)
+
+
+def test_labels_that_change_by_design_are_ignored(lab):
+    def label(value):
+        labels = dict.fromkeys((RELEASE_LABEL, "plan.upgrade.cattle.io/agents"), value)
+        return merge("Node", {"metadata": {"labels": labels}}, name=AGENT)
+
+    lab.apply(label("old"))
+    lab.open_roll()
+    lab.apply(label("new"), fault("node-cordoned", node=AGENT))
+    assert_passed(lab.run_step("after", gates=["after.labels"]))
+
+
+def test_the_baseline_is_small_and_is_kept_when_the_roll_is_resumed(lab):
+    lab.open_roll()
+    recorded = json.dumps(lab.baseline)
+    assert len(recorded) < 6000
+    assert "node-args" not in recorded
+    lab.apply(upgraded(), fault("node-cordoned", node=AGENT))
+    result = lab.run_step("before", gates=["before.baseline"])
+    assert (result.saved, json.dumps(lab.baseline)) == ({}, recorded)

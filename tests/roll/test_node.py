@@ -13,6 +13,14 @@ from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import node
 
 REPAIR = "Change no other node. Wait or repair this one, and then check it again."
+# Each kind of roll has its own gates that wait until the node has been changed.
+CHANGE_GATES = [
+    "node.version",
+    "node.restarted",
+    "node.rebooted",
+    "node.same-cluster",
+    "node.replaced",
+]
 
 
 @node.gate(
@@ -30,7 +38,7 @@ def test_version(roll: RollContext) -> None:
     "etcd",
     stop=f"etcd has not regained this member. {REPAIR}",
     applies=lambda node: node.runs_etcd,
-    depends_on=["node.version"],
+    depends_on=CHANGE_GATES,
     checks=[etcd.check_voter],
 )
 def test_etcd(roll: RollContext) -> None:
@@ -41,7 +49,7 @@ def test_etcd(roll: RollContext) -> None:
 @node.gate(
     "service",
     stop=f"RKE2 has not finished starting. {REPAIR}",
-    depends_on=["node.version", "node.etcd"],
+    depends_on=[*CHANGE_GATES, "node.etcd"],
     checks=[recovery.check_service],
 )
 def test_service(roll: RollContext) -> None:
@@ -75,7 +83,7 @@ def test_static_pods(roll: RollContext) -> None:
     "api",
     stop=f"This server's API server cannot stand in for the others. {REPAIR}",
     applies=lambda node: node.runs_api_server,
-    depends_on=["node.static-pods"],
+    depends_on=["node.static-pods", "node.encryption-key"],
     checks=[recovery.check_api_server],
 )
 def test_api(roll: RollContext) -> None:

@@ -101,7 +101,7 @@ def test_only_a_resumed_or_replaced_node_may_be_broken(lab):
 
 
 def test_five_members_keep_quorum_with_one_down_but_it_still_stops_the_roll(tmp_path):
-    with serve_roll(tmp_path, "load-balancer") as lab:
+    with serve_roll(tmp_path, "hardened") as lab:
         first, second, *_ = (node.name for node in lab.cluster.etcd_nodes)
         lab.open_roll()
         lab.apply(fault("etcd-member-down", node=second))
@@ -112,7 +112,7 @@ def test_five_members_keep_quorum_with_one_down_but_it_still_stops_the_roll(tmp_
     ("servers", "reason"), [(1, "only etcd member"), (2, "two members"), (3, None)]
 )
 def test_an_outage_is_expected_below_three_members(servers, reason):
-    cluster = load_example("load-balancer")
+    cluster = load_example("hardened")
     cluster = replace(cluster, nodes=(*cluster.control_planes[:servers], *cluster.workers))
     explanation = explain_outage(cluster, cluster.nodes[0])
     assert reason in explanation if reason else explanation is None

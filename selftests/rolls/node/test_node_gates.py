@@ -1,8 +1,6 @@
 """`node` passes only when every layer runs the target, and it names the first cause."""
 
-import threading
 from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
@@ -102,7 +100,7 @@ def test_what_was_wrong_before_the_roll_is_excused(lab):
 @pytest.mark.parametrize("hours", [-3, 3])
 def test_ready_is_judged_by_the_clock_of_the_node(lab, hours):
     def set_clock(world):
-        world.hosts[AGENT].clock_skew = timedelta(hours=hours)
+        world.hosts[AGENT].clock_offset = hours * 3600.0
 
     lab.open_roll()
     lab.apply(set_clock, upgraded(AGENT))
@@ -157,7 +155,8 @@ def settle_with(lab, *changes_by_sample):
 
 
 def restart_unit(world):
-    world.hosts[AGENT].units["rke2-agent.service"].restarts += 1
+    units = world.hosts[AGENT].units
+    units["rke2-agent.service"] = replace(units["rke2-agent.service"], restarts=1)
 
 
 def restart_container(count):
@@ -180,12 +179,12 @@ def test_one_interruption_starts_the_settling_again(lab):
     cordon, uncordon = (
         merge("Node", {"spec": {"unschedulable": value}}, name=AGENT) for value in (True, False)
     )
-    applied = threading.Event()
-    settle_with(lab, [cordon], [uncordon], [lambda _world: applied.set()])
-    assert applied.is_set()
+    later_samples = []
+    settle_with(lab, [cordon], [uncordon], [later_samples.append])
+    assert later_samples
 
 
-@pytest.mark.parametrize("example", [None, "single-server", "load-balancer", "split-roles"])
+@pytest.mark.parametrize("example", [None, "single-server", "hardened", "split-roles"])
 def test_a_good_upgrade_passes(tmp_path, example):
     with serve_roll(tmp_path, example) as lab:
         lab.open_roll()

@@ -32,10 +32,21 @@ def check_each_node(
     results = yield [
         or_unknown(find_first_cause(replace(roll, current_node=node), checks)) for node in nodes
     ]
+    return combine_results(roll, results)
+
+
+def combine_results(roll: RollContext, results: Sequence[Findings | Unknown]) -> Findings:
+    """Return the findings that are not accepted. An accepted one hides no inconclusive result."""
+    findings = (finding for result in results if isinstance(result, tuple) for finding in result)
     return combine_findings(
-        (finding for result in results if isinstance(result, tuple) for finding in result),
+        roll.drop_accepted(findings),
         (result.reason for result in results if isinstance(result, Unknown)),
     )
+
+
+def with_acceptances_of(roll: RollContext, gate_id: str) -> RollContext:
+    """Return the context in which another gate's check is repeated with that gate's acceptances."""
+    return replace(roll, gate_id=gate_id, acceptable=True)
 
 
 def wait_until(roll: RollContext, description: str, *checks: RollCheck) -> None:

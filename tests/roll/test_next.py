@@ -8,10 +8,6 @@ from rke2_acceptance.roll_checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import next_node
 
-CONTROL_PLANE_CHECKS = [
-    control_plane.check_other_api_server,
-    control_plane.check_quorum_without_node,
-]
 VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
 
 
@@ -38,9 +34,21 @@ def test_outage(roll: RollContext) -> None:
 
 
 @next_node.gate(
+    "api",
+    stop="Changing this node could take the API down. Wait for the other servers, or repair them.",
+    only_if=(lambda _, cluster: len(cluster.api_servers) > 1, "there is only one API server"),
+    depends_on=["next.quorum"],
+    checks=[control_plane.check_other_api_server],
+)
+def test_api(roll: RollContext) -> None:
+    """An API server on another node is ready."""
+    wait_until(roll, "another API server is ready", control_plane.check_other_api_server)
+
+
+@next_node.gate(
     "nodes",
     stop="Only one node may be in transition. Wait for the node that is named, or repair it.",
-    depends_on=["next.quorum"],
+    depends_on=["next.quorum", "next.api"],
     acceptable=True,
     checks=[nodes.check_nodes],
 )
@@ -99,13 +107,11 @@ def test_volumes(roll: RollContext) -> None:
 
 
 @next_node.gate(
-    "api",
-    stop="Changing this node could take the API down. Wait for the other servers, or repair them.",
-    applies=lambda node: node.role is Role.CONTROL_PLANE,
-    checks=CONTROL_PLANE_CHECKS,
+    "recheck",
+    stop="The cluster changed while the other gates were waiting. Wait for it, or repair it.",
+    checks=[nodes.check_safety_again],
     last=True,
 )
-def test_api(roll: RollContext) -> None:
-    """The other servers, if any, can keep the API up."""
-    # Quorum is checked again, because the gates in between may have waited for minutes.
-    wait_until(roll, "another API server is ready", *CONTROL_PLANE_CHECKS)
+def test_recheck(roll: RollContext) -> None:
+    """The cluster can still spare this node after any waiting."""
+    wait_until(roll, f"the cluster can spare {roll.node.name}", nodes.check_safety_again)

@@ -95,6 +95,7 @@ def test_api(roll: RollContext) -> None:
     "pods",
     stop=f"Pods on this node may lack their network, storage or logging. {REPAIR}",
     depends_on=["node.static-pods", "node.api"],
+    acceptable=True,
     checks=[recovery.check_daemon_set_pods],
 )
 def test_pods(roll: RollContext) -> None:

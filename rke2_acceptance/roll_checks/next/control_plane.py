@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
@@ -14,7 +15,7 @@ from rke2_acceptance.roll_checks.node.etcd import (
     check_leader_and_alarms,
     query_members,
 )
-from rke2_acceptance.roll_checks.waiting import check_each_node
+from rke2_acceptance.roll_checks.waiting import combine_results
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.rules import format_before_arguments
 
@@ -45,11 +46,10 @@ def check_no_outage(roll: RollContext) -> Query[Findings]:
     yield None
     if (reason := explain_outage(roll.cluster, roll.node)) is None:
         return ()
-    command = f"rke2-acceptance {roll.state.kind.command} {format_before_arguments(roll.state)}"
     finding = Finding(
         f"the Kubernetes API will be down while {roll.node.name} restarts, because {reason}",
         where=roll.node.name,
-        hint=f"to acknowledge the outage, run: {command} --accept='next.outage: REASON'",
+        hint="to acknowledge the outage, repeat the command with --accept='next.outage: REASON'",
     )
     return (finding,)
 
@@ -83,14 +83,9 @@ def check_quorum_without_node(roll: RollContext) -> Query[Findings]:
 
 def check_other_api_server(roll: RollContext) -> Query[Findings]:
     """Return findings unless an API server on another node is ready, if the cluster has one."""
-    results = yield [
-        or_unknown(check_each_node(roll, [node], [recovery.check_api_ready]))
+    results: list[Findings | Unknown] = yield [
+        or_unknown(recovery.check_api_ready(replace(roll, current_node=node)))
         for node in roll.cluster.api_servers
         if node != roll.node
     ]
-    if () in results:
-        return ()
-    return combine_findings(
-        (finding for result in results if isinstance(result, tuple) for finding in result),
-        (result.reason for result in results if isinstance(result, Unknown)),
-    )
+    return () if () in results else combine_results(roll, results)

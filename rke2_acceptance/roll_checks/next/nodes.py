@@ -10,11 +10,11 @@ from rke2_acceptance.components.nodes.readiness import check_nodes_ready
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.roll_checks.baseline import query_versions
-from rke2_acceptance.roll_checks.next.control_plane import may_be_broken
+from rke2_acceptance.roll_checks.next import control_plane
 from rke2_acceptance.roll_checks.node import recovery, versions
 from rke2_acceptance.roll_checks.node.etcd import query_members
 from rke2_acceptance.roll_checks.node.settling import CORE_CHECKS
-from rke2_acceptance.roll_checks.waiting import check_each_node, find_first_cause
+from rke2_acceptance.roll_checks.waiting import check_each_node, find_first_cause, with_acceptances_of
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ def check_etcd_members(roll: RollContext) -> Query[Findings]:
         for node in roll.cluster.etcd_nodes
         if not _is_excused(roll, node)
     )
-    return tuple(filter(None, problems))
+    return roll.drop_accepted(filter(None, problems))
 
 
 def check_nodes(roll: RollContext) -> Query[Findings]:
@@ -87,9 +87,21 @@ def check_nodes(roll: RollContext) -> Query[Findings]:
     return find_first_cause(roll, [check_no_node_in_transition, check_etcd_members])
 
 
+def check_safety_again(roll: RollContext) -> Query[Findings]:
+    """Repeat the checks of quorum, the API and the nodes, and return the first cause."""
+    return find_first_cause(
+        roll,
+        [
+            control_plane.check_quorum_without_node,
+            control_plane.check_other_api_server,
+            lambda context: check_nodes(with_acceptances_of(context, "next.nodes")),
+        ],
+    )
+
+
 def _is_excused(roll: RollContext, node: Node) -> bool:
     """Return whether the node may be broken: it is being repaired, or an agent that was down."""
-    if node == roll.current_node and may_be_broken(roll):
+    if node == roll.current_node and control_plane.may_be_broken(roll):
         return True
     progress = roll.state.nodes.get(node.name)
     was_down = not roll.baseline.get("nodes", {}).get(node.name, {}).get("ready", True)

@@ -25,10 +25,12 @@ from rke2_acceptance.roll_checks.node.versions import (
     check_kubelet_version,
     format_log_hint,
 )
-from rke2_acceptance.roll_checks.waiting import find_first_cause
+from rke2_acceptance.roll_checks.waiting import find_first_cause, with_acceptances_of
 from rke2_acceptance.roll_checks.workloads import CNI_AGENT, format_kubectl
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
@@ -151,20 +153,26 @@ def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     if not cni and roll.cluster.network.cni is not Cni.OTHER:
         observed = f"{node.name} has no pod of the CNI ({roll.cluster.network.cni})"
         return (Finding(observed, hint=Diagnose("kubectl get daemonsets -A")),)
-    excused = roll.state.facts.get("degraded_daemon_sets", ())
-    unready = {name: pod for name, pod in by_daemon_set.items() if not pod.healthy}
-    names = [name for name in unready if name in cni] or [
-        name for name in unready if name not in excused
-    ]
-    return tuple(
-        Finding(
-            f"the {'CNI ' if name in cni else ''}pod of DaemonSet {name} on "
-            f"{node.name} is {format_pod_state(unready[name])}",
+    findings = {
+        name: Finding(
+            f"the {'CNI ' if name in cni else ''}pod of DaemonSet {name} on {node.name} is "
+            f"{format_pod_state(pod)}",
             where=name,
-            hint=Diagnose(format_kubectl("describe", "pod", str(unready[name]))),
+            hint=Diagnose(format_kubectl("describe", "pod", str(pod))),
         )
-        for name in names
-    )
+        for name, pod in by_daemon_set.items()
+        if not pod.healthy
+    }
+    cni_findings = [findings.pop(name) for name in cni if name in findings]
+    remaining = with_acceptances_of(roll, "node.pods").drop_accepted(cni_findings)
+    return remaining or drop_excused(roll, findings.values())
+
+
+def drop_excused(roll: RollContext, findings: Iterable[Finding]) -> Findings:
+    """Drop the findings about DaemonSets that were accepted, or were degraded before the roll."""
+    degraded = roll.state.facts.get("degraded_daemon_sets", ())
+    remaining = (finding for finding in findings if finding.where not in degraded)
+    return with_acceptances_of(roll, "node.pods").drop_accepted(remaining)
 
 
 def check_uncordoned(roll: RollContext) -> Query[Findings]:

@@ -97,17 +97,12 @@ def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
     def check_containers(context: RollContext) -> Query[Findings]:
         # A container that is crash-looping can be Ready at every sample.
         pods: tuple[Pod, ...] = yield context.query(NodeRuntime).pods.subquery(context.node)
-        excused = context.state.facts.get("degraded_daemon_sets", ())
-        return tuple(
-            Finding(
-                f"a container of the pod {sanitize(str(pod), 320)} has restarted",
-                where=context.node.name,
-                hint=Diagnose(format_kubectl("describe", "pod", str(pod))),
-            )
-            for pod in pods
-            if pod.mirror or (recovery.get_daemon_set(pod) not in {None, *excused})
-            if pod.restarts > restart_counts.setdefault(pod.uid, pod.restarts)
-        )
+        restarted = [
+            pod for pod in pods if pod.restarts > restart_counts.setdefault(pod.uid, pod.restarts)
+        ]
+        findings = [_describe_restart(pod) for pod in restarted if recovery.get_daemon_set(pod)]
+        static = [_describe_restart(pod) for pod in restarted if pod.mirror]
+        return (*static, *recovery.drop_excused(context, findings))
 
     def sample() -> Findings | Unknown:
         nonlocal samples
@@ -127,3 +122,12 @@ def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
             description=f"{roll.node.name} has stayed healthy for the settling time",
         )
     return ()
+
+
+def _describe_restart(pod: Pod) -> Finding:
+    """Return the finding that a container of a static pod or a DaemonSet's pod has restarted."""
+    return Finding(
+        f"a container of the pod {sanitize(str(pod), 320)} has restarted",
+        where=recovery.get_daemon_set(pod) or "",
+        hint=Diagnose(format_kubectl("describe", "pod", str(pod))),
+    )

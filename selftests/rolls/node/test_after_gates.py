@@ -1,6 +1,7 @@
 """`after` compares the cluster with the target and with the baseline."""
 
 import json
+from copy import deepcopy
 
 import pytest
 
@@ -40,7 +41,8 @@ FAULTS = {
 
 @pytest.mark.parametrize(("change", "gate", "cause"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_keeps_the_roll_open(lab, change, gate, cause):
-    lab.apply(merge("PersistentVolumeClaim", BOUND, **CLAIM))
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": dict(CLAIM)}
+    lab.apply(lambda world: world.objects.put(claim | deepcopy(BOUND)))
     lab.open_roll()
     pass_nodes(lab, *lab.roll.nodes)
     lab.apply(change)

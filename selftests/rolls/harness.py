@@ -128,7 +128,7 @@ class RollLab:
             options: The command's options, such as `resume=True`.
         """
         context, result = self.build_context(f"{step}.", node, limits, **options), StepResult()
-        expanded = _get_step(step).expand(self.roll.kind, self.cluster, context.current_node)
+        expanded = _get_step(step).expand(self.roll, self.cluster, context.current_node)
         stopped = set()
         for task, declared in expanded.tasks:
             gate = declared.gate
@@ -150,7 +150,8 @@ class RollLab:
     def _run_gate(self, declared, context, saved):
         """Call a gate's test. One that takes the fixture `run` gets this object's `run`."""
         fixtures = {"run": self.run} if "run" in signature(declared.test).parameters else {}
-        declared.test(replace(context, gate_id=declared.gate.id, facts={}, saved=saved), **fixtures)
+        fields = {"gate_id": declared.gate.id, "acceptable": declared.acceptable}
+        declared.test(replace(context, facts={}, saved=saved, **fields), **fixtures)
 
 
 @cache

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
-from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
+from rke2_acceptance.queries.findings import Finding, Findings
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.roll_checks.node import recovery
@@ -17,7 +17,6 @@ from rke2_acceptance.roll_checks.node.etcd import (
 )
 from rke2_acceptance.roll_checks.waiting import combine_results
 from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.rules import format_before_arguments
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node

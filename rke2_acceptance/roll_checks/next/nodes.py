@@ -14,7 +14,11 @@ from rke2_acceptance.roll_checks.next import control_plane
 from rke2_acceptance.roll_checks.node import recovery, versions
 from rke2_acceptance.roll_checks.node.etcd import query_members
 from rke2_acceptance.roll_checks.node.settling import CORE_CHECKS
-from rke2_acceptance.roll_checks.waiting import check_each_node, find_first_cause, with_acceptances_of
+from rke2_acceptance.roll_checks.waiting import (
+    check_each_node,
+    find_first_cause,
+    with_acceptances_of,
+)
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:

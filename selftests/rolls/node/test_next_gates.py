@@ -117,3 +117,12 @@ def test_an_outage_is_expected_below_three_members(servers, reason):
     explanation = explain_outage(cluster, cluster.nodes[0])
     assert reason in explanation if reason else explanation is None
     assert explain_outage(cluster, cluster.workers[0]) is None
+
+
+def test_an_accepted_node_hides_no_other_problem(lab):
+    lab.open_roll()
+    lab.record(EventType.BEFORE_PASSED, accepted={f"next.nodes={AGENT}": "its disk is broken"})
+    lab.apply(fault("node-not-ready", node=AGENT))
+    assert_passed(lab.run_step("next", FIRST, gates=["next.nodes", "next.recheck"]))
+    lab.apply(reply("rke-platform02", "systemctl show", rc=1))
+    assert lab.run_step("next", FIRST, gates=["next.nodes"]).verdicts == {"next.nodes": "UNKNOWN"}

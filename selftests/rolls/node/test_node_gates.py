@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 import pytest
-from rke2_acceptance.lab.components.rolls.installer import install_rke2
 
+from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.roll_checks.node import settling
 from rke2_acceptance.rolls.events import EventType

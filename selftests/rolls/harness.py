@@ -13,6 +13,7 @@ The timeouts are zero, so a gate that fails does so at once. Pass `limits` to ch
 
 import asyncio
 import json
+import shutil
 import threading
 from concurrent.futures import Future
 from contextlib import contextmanager
@@ -74,6 +75,13 @@ class RollLab:
                     await result
 
         asyncio.run_coroutine_threadsafe(apply_all(), self._loop).result()
+
+    def reset(self):
+        """Forget the roll and every change. This costs less than a new lab and its logins."""
+        shutil.rmtree(self.lab._rolls_directory, ignore_errors=True)
+        self.apply(lambda _world: self.lab.reset_world())
+        self.client.pop_evidence()
+        self.roll, self.baseline = None, {}
 
     def create_roll(self, kind=RollKind.UPGRADE, target=TARGET, nodes=None, **fields):
         """Create the roll as the first `before` sees it. It has no events yet."""

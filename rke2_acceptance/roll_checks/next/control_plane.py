@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
 from rke2_acceptance.queries.findings import Finding, Findings
 from rke2_acceptance.queries.query import Query, or_unknown
-from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.roll_checks.node import recovery
 from rke2_acceptance.roll_checks.node.etcd import (
     MemberState,
@@ -20,6 +19,7 @@ from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.results import Unknown
     from rke2_acceptance.roll_checks.context import RollContext
 
 

@@ -92,7 +92,7 @@ def require_settled(roll: RollContext) -> None:
 
 def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
     """Sample the node for the settling time, and return the first sample that does not pass."""
-    samples, restart_counts = 0, dict[str, int]()
+    restart_counts: dict[str, int] = {}
 
     def check_containers(context: RollContext) -> Query[Findings]:
         # A container that is crash-looping can be Ready at every sample.
@@ -104,18 +104,18 @@ def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
         static = [_describe_restart(pod) for pod in restarted if pod.mirror]
         return (*static, *recovery.drop_excused(context, findings))
 
-    def sample() -> Findings | Unknown:
-        nonlocal samples
-        samples += 1
+    def sample(*, refresh: bool) -> Findings | Unknown:
         try:
-            return roll.evaluate(detector, check_node, check_containers, refresh=samples > 1)
+            return roll.evaluate(detector, check_node, check_containers, refresh=refresh)
         except InconclusiveError as error:
             return Unknown(str(error))
 
+    # The settling time starts from the cached results, with which the other gates have passed.
+    first = [sample(refresh=False)]
     # The wait is for a failure, so its timeout means success.
     with suppress(CheckFailedError):
         return roll.wait(
-            sample,
+            lambda: first.pop() if first else sample(refresh=True),
             bool,
             within=roll.limits.roll_settle,
             every=roll.limits.roll_poll,

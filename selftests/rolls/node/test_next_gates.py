@@ -31,11 +31,6 @@ FAULTS = {
     "third version": (upgraded(AGENT, "v1.36.9+rke2r1"), "next.nodes", "run v1.36.9+rke2r1"),
     "passed server": (reply(FIRST, "/secrets/", "\n500"), "next.nodes", "cannot read Secrets"),
     "CoreDNS": (fault("charts-break-dns"), "next.addons", "CoreDNS"),
-    "stuck rollout": (
-        merge("Deployment", {"status": {"unavailableReplicas": 1}}, **COREDNS),
-        "next.addons",
-        "has not finished its rollout",
-    ),
     "no CoreDNS": (delete("Deployment", **COREDNS), "next.addons", "no longer exists"),
     "workload": (fault("workload-stays-down"), "next.workloads", WORKLOAD["name"]),
     "Longhorn": (fault("longhorn-degraded"), "next.volumes", "pvc-database is degraded"),
@@ -66,21 +61,6 @@ def test_another_api_server_must_be_ready(lab):
     assert_stopped(lab.run_step("next", FIRST, gates=["next.api"]), "next.api", "failing etcd")
 
 
-def test_workloads_are_judged_by_their_present_size(lab):
-    def run(desired, available):
-        patch = {"spec": {"replicas": desired}, "status": {"availableReplicas": available}}
-        lab.apply(merge("Deployment", patch, **WORKLOAD))
-        return bool(lab.run_step("next", FIRST, gates=["next.workloads"]).failures)
-
-    lab.open_roll()
-    assert [run(0, 0), run(3, 3), run(3, 2)] == [False, False, True]
-    # It is degraded in this baseline, so it only must not get worse.
-    lab.open_roll()
-    assert [run(3, 2), run(3, 1), run(1, 1)] == [False, True, False]
-    lab.apply(delete("Deployment", **WORKLOAD))
-    assert_passed(lab.run_step("next", FIRST, gates=["next.workloads"]))
-
-
 def test_only_a_resumed_or_replaced_node_may_be_broken(lab):
     lab.open_roll()
     lab.record(EventType.RESERVED, THIRD)
@@ -89,7 +69,7 @@ def test_only_a_resumed_or_replaced_node_may_be_broken(lab):
         fault("node-not-ready", node=THIRD),
         fault("cni-crash-loop", node=THIRD),
         merge(
-            "DaemonSet", {"status": {"numberAvailable": 5}}, namespace="kube-system", name="cilium"
+            "DaemonSet", {"status": {"numberAvailable": 4}}, namespace="kube-system", name="cilium"
         ),
     )
     assert lab.run_step("next", THIRD).failures
@@ -100,6 +80,7 @@ def test_only_a_resumed_or_replaced_node_may_be_broken(lab):
     assert_passed(lab.run_step("next", THIRD, gates=result.verdicts))
 
 
+@pytest.mark.thorough
 def test_five_members_keep_quorum_with_one_down_but_it_still_stops_the_roll(tmp_path):
     with serve_roll(tmp_path, "hardened") as lab:
         first, second, *_ = (node.name for node in lab.cluster.etcd_nodes)

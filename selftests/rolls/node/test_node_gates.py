@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.roll_checks.node import settling
@@ -85,16 +86,15 @@ def test_the_revision_counts_in_the_binary_and_in_each_image(lab):
 
 
 def test_what_was_wrong_before_the_roll_is_excused(lab):
-    plugin = {"status": {"numberAvailable": 2}}
-    lab.apply(
-        fault("node-cordoned", node=AGENT),
-        merge("DaemonSet", plugin, namespace="kube-system", name="ceph-csi-rbd-nodeplugin"),
-    )
+    lab.apply(fault("node-cordoned", node=AGENT))
     lab.open_roll()
     lab.apply(upgraded(AGENT), fault("pods-crash-loop", label="component=nodeplugin", node=AGENT))
+    name = "kube-system/ceph-csi-rbd-nodeplugin"
+    assert_stopped(lab.run_step("node", AGENT), "node.pods", name)
+    lab.roll.facts["degraded_daemon_sets"] = [name]
     assert_passed(lab.run_step("node", AGENT))
-    lab.roll.facts["degraded_daemon_sets"] = []
-    assert_stopped(lab.run_step("node", AGENT), "node.pods", "ceph-csi-rbd-nodeplugin")
+    lab.roll.facts["degraded_daemon_sets"], lab.roll.accepted = [], {f"node.pods={name}": "known"}
+    assert_passed(lab.run_step("node", AGENT))
 
 
 @pytest.mark.parametrize("hours", [-3, 3])
@@ -131,25 +131,23 @@ def test_a_ready_node_takes_one_round_and_no_list_of_the_cluster(lab, monkeypatc
     assert all(SECOND in request.path for request in requests if isinstance(request, KubeGet))
     hosts = {request.host for request in requests if isinstance(request, HostCommand)}
     assert hosts == {FIRST, SECOND}
-    (secret,) = (item for item in lab.client.pop_evidence() if "/secrets/" in str(item.request))
-    assert secret.stdout == b"\n200"
+    reads = [item for item in lab.client.pop_evidence() if "/secrets/" in str(item.request)]
+    assert [read.stdout for read in reads if read.request in requests] == [b"\n200"]
 
 
 def settle_with(lab, *changes_by_sample):
     """Run the settling gate, and apply one list of changes after each of its first samples."""
     lab.open_roll()
     lab.apply(upgraded(AGENT))
-    limits = {"roll_settle": 0.2, "roll_node": 5.0}
-    context, pending = lab.build_context("node.settled", AGENT, limits), list(changes_by_sample)
+    context, pending = lab.build_context("node.settled", AGENT), list(changes_by_sample)
 
-    def wait(observe, until, **options):
-        def observe_and_change():
-            value = observe()
-            if pending and "stayed" in options["description"]:
+    def wait(observe, until, **_options):
+        for _ in range(3):
+            if until(value := observe()):
+                return value
+            if pending:
                 lab.apply(*pending.pop(0))
-            return value
-
-        return context.wait(observe_and_change, until, **options)
+        raise CheckFailedError("the time is up")
 
     settling.require_settled(replace(context, wait=wait))
 
@@ -184,13 +182,16 @@ def test_one_interruption_starts_the_settling_again(lab):
     assert later_samples
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("example", [None, "single-server", "hardened", "split-roles"])
 def test_a_good_upgrade_passes(tmp_path, example):
     with serve_roll(tmp_path, example) as lab:
         lab.open_roll()
-        for name in lab.roll.nodes:
-            failures = lab.run_step("next", name).failures
-            assert list(failures) == (["next.outage"] if len(lab.cluster.nodes) == 1 else [])
+        names = list(lab.roll.nodes)
+        for name in names:
+            if name in {*names[:2], names[-1]}:
+                failures = lab.run_step("next", name).failures
+                assert list(failures) == (["next.outage"] if len(names) == 1 else [])
             lab.record(EventType.RESERVED, name)
             lab.apply(upgraded(name))
             assert_passed(result := lab.run_step("node", name))

@@ -221,6 +221,11 @@ not_breaking:
     faults: [component-label-lost]
   - reason: Only ICMP echo requests to the VIP are lost. The API at the VIP answers every request.
     faults: [ping-loses]
+  - reason: It concerns system-upgrade-controller, which only the gates of an upgrade check.
+    faults:
+      [plans-of-earlier-roll, plan-for-os, plan-without-tolerations, plan-follows-channel,
+       plan-concurrency, plan-without-selector, plan-has-wrong-version, release-label-left,
+       upgrade-job-fails, upgrade-pod-stays-pending]
   - reason: This is a harmless variation of a healthy cluster. An unlisted node gives a warning.
     faults:
       [login-prints, speaks-spanish, api-slow, decoy-address, keepalived-included, policies-late,

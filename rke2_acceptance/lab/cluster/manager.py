@@ -24,6 +24,7 @@ from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import volumes
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods import services
+from rke2_acceptance.lab.components.upgrade_controller import controller
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -66,6 +67,7 @@ class ClusterManager:
         for item in store.iterate("Namespace"):
             namespaces.create_default_service_account(world, store, item["metadata"]["name"])
         gitops.start_drift_detection(world)
+        controller.watch_plans(world)
 
     def resume_kubelet(self, host: Host) -> None:
         """Run the steps that were deferred while the host's kubelet could not reach the API."""
@@ -118,7 +120,7 @@ def _handle_pod_change(world: World, pod: KubeObject, *, deleted: bool) -> None:
         schedule_action(world, world.delays.pod_scheduling, scheduler.schedule_pod, namespace, name)
     if deleted or is_pod_finished(pod):
         store.delete("CiliumEndpoint", namespace, name)
-    if owner := get_owning_controller(store, pod):
+    if (owner := get_owning_controller(store, pod)) and owner["kind"] != "Job":
         _schedule_reconcile(world, owner)
     for service in store.iterate("Service", namespace):
         if (selector := service["spec"].get("selector")) and has_labels(pod, selector):

@@ -24,6 +24,7 @@ from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
 from rke2_acceptance.lab.components.preconditions.bastion_state import BastionState
 from rke2_acceptance.lab.components.preconditions.proxmox import ProxmoxState
 from rke2_acceptance.lab.components.rolls.state import RollState
+from rke2_acceptance.lab.components.upgrade_controller.state import UpgradeControllerState
 from rke2_acceptance.lab.components.vip.election import VipElection
 from rke2_acceptance.lab.model.delays import Delays
 from rke2_acceptance.lab.model.from_cluster import normalize_ip_address
@@ -160,6 +161,7 @@ class World:
     gitops: ArgoCdState = field(default_factory=ArgoCdState)  # The simulated state of Argo CD.
     # The VMs as their Proxmox nodes report them.
     proxmox: ProxmoxState = field(default_factory=ProxmoxState)
+    upgrade_controller: UpgradeControllerState = field(default_factory=UpgradeControllerState)
     # The progress and the faults of an upgrade or of maintenance.
     rolls: RollState = field(default_factory=RollState)
 

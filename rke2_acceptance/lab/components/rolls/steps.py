@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import Callable
 
-from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.rolls import operator, persistence
 from rke2_acceptance.lab.components.rolls.registry import STEP_HOOKS, StepRequest
+from rke2_acceptance.lab.components.upgrade_controller import controller
 from rke2_acceptance.lab.model.world import World, WorldProvider
-from rke2_acceptance.rolls.state import NodeStatus, Roll
+from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus, Roll
 
 # A change that takes longer is stuck, which is for the gates to find out.
 _CHANGE_TIMEOUT_SECONDS = 6.0
@@ -36,16 +36,14 @@ async def prepare_step(
         operator.reboot_bastion_if_asked(lab.world)
     elif request.step == "watch":
         world.timeline.start_task(operator.take_final_snapshot(world, roll))
-        if not request.authorized and not _has_upgrade_plan(world):
+        if not request.authorized and not _has_unpaced_plan(world):
             world.timeline.start_task(operator.play_roll(world, roll))
 
 
-def _has_upgrade_plan(world: World) -> bool:
-    """Return whether system-upgrade-controller has a Plan that upgrades RKE2."""
-    plans = world.objects.iterate("Plan")
-    return any(
-        "rke2-upgrade" in str(get_nested_field(plan, "spec.upgrade.image")) for plan in plans
-    )
+def _has_unpaced_plan(world: World) -> bool:
+    """Return whether a Plan upgrades RKE2 without waiting for a release."""
+    plans = controller.list_rke2_plans(world)
+    return any(RELEASE_LABEL not in str(plan["spec"].get("nodeSelector")) for plan in plans)
 
 
 async def _change_node(

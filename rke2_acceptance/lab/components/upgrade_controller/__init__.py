@@ -1,0 +1,1 @@
+"""The simulated system-upgrade-controller, with its Plans and Jobs."""

@@ -1,0 +1,249 @@
+"""Follows a whole roll, whoever performs it, and decides the gates of each node."""
+
+from __future__ import annotations
+
+import time
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.drills.availability.continuous import ContinuousSampler
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.text import format_first_names, sanitize
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Findings, format_findings
+from rke2_acceptance.queries.polling import Deadline
+from rke2_acceptance.roll_checks.before import snapshots
+from rke2_acceptance.roll_checks.watch.progress import PollingClient, ProgressTracker
+from rke2_acceptance.roll_checks.watch.servers import ServerMonitor
+from rke2_acceptance.rolls import rules
+from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.rolls.state import NodeStatus
+from rke2_acceptance.rolls.store import RollStore
+from rke2_acceptance.session.rolls import steps
+from rke2_acceptance.session.rolls.runner import StepCancelledError
+from rke2_acceptance.session.rolls.watch_pacing import Pacer, plan_pacing
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.drills.plan import PlanningClient
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.session.rolls.runner import RollRunner
+
+_ORDER_TITLE: Final = "Servers went one at a time, and before any agent"
+_MAX_LISTED_NODES: Final = 5
+
+
+def run_watch(runner: RollRunner) -> bool:
+    """Follow the open roll to its end, and return whether it was completed without a failure."""
+    watch = Watch(runner)
+    with ExitStack() as stack:
+        stack.callback(watch.sampler.stop)
+        stack.callback(watch.servers.stop)
+        try:
+            return watch.follow()
+        except (CheckFailedError, InconclusiveError) as error:
+            runner.report_error("watch.state", "The roll is open and can be observed", error)
+            return False
+
+
+def plan_watch(cluster: Cluster, client: PlanningClient, roll: Roll, *, authorized: bool) -> None:
+    """Add to the plan what `watch` does besides running the steps of the roll."""
+    client.add_note(
+        f"every {cluster.limits.roll_poll:g} s: read the state of the roll, look for changed "
+        "nodes, and connect to the ports of each server; all the time: sample the API's /readyz"
+    )
+    if authorized:
+        plan_pacing(cluster, client, roll)
+
+
+class Watch:
+    """One run of `watch`. It keeps no state that a later run would need."""
+
+    def __init__(self, runner: RollRunner) -> None:
+        run = runner.run
+        self._runner, self._roll_id, self._limits = runner, runner.roll.id, run.cluster.limits
+        self._client = PollingClient(run.client)
+        # A second store, because reading through the runner's would change what a step decides on.
+        self._store = RollStore(run.cluster, self._client)
+        self._tracker = ProgressTracker()
+        self._next_poll = Deadline.after(0)
+        self._is_violation_recorded = False
+        self.servers = ServerMonitor(run.cluster, run.client.bastion)
+        self.sampler = ContinuousSampler(
+            run.client, partial(run.write_log, LineKind.SAMPLE, gate="watch")
+        )
+
+    def follow(self) -> bool:
+        """Decide node after node and then `after`, and return whether all of that passed."""
+        runner = self._runner
+        pacer = Pacer(runner) if runner.run.drills.authorized_by else None
+        if pacer and not pacer.start():
+            return False
+        self.servers.start()
+        while (roll := self._read_roll()).is_open:
+            self._poll(roll)
+            if self._list_violations():
+                return self._check_order()
+            if (name := rules.find_next_node(roll)) is None:
+                return self._finish()
+            if pacer:
+                runner.on_wait = partial(self._poll_during_step, None)
+                has_passed = pacer.upgrade(name, is_at_target=name in self._tracker.at_target)
+            else:
+                has_passed = self._follow_next_node()
+            if not has_passed:
+                # A broken rule is often the reason why the node failed.
+                return bool(self._list_violations()) and self._check_order()
+        return self._check_order()
+
+    def _follow_next_node(self) -> bool:
+        """Wait until a node has been changed, run its gates, and return whether to go on."""
+        runner, known = self._runner, self._runner.roll
+        expected = rules.find_next_node(known)
+        assert expected is not None
+
+        def find_node() -> str | None:
+            return self._tracker.find_node_to_check(self._create_context(known))
+
+        if not self._wait_for(find_node, f"{expected} or another node is changed"):
+            waited = f"no node has been changed for {self._limits.roll_idle:g} s (roll_idle)"
+            runner.run.add_note(f"{waited}, so {expected} is checked as it is")
+        if self._list_violations() or self._read_roll().events != known.events:
+            return True
+        name = find_node() or expected
+        runner.on_wait = partial(self._poll_during_step, name)
+        result = steps.run_node(runner, name)
+        return bool(result) or result.outcome is steps.Outcome.CANCELLED
+
+    def _finish(self) -> bool:
+        """Wait for the snapshot that `after` needs, and run that step unless someone else has."""
+        runner, roll, is_announced = self._runner, self._runner.roll, False
+
+        def has_snapshot() -> bool:
+            nonlocal is_announced
+            findings = self._create_context(roll).evaluate(snapshots.check_snapshot_after)
+            if findings and not is_announced:
+                is_announced, finding = True, Finding(findings[0])
+                runner.run.add_note(f"every node has passed, but {finding}")
+                runner.screen.flush_rows()
+            return not findings
+
+        cluster = runner.run.cluster
+        if cluster.has(Part.ETCD) and snapshots.changes_a_server(roll, cluster):
+            self._wait_for(has_snapshot, "a new snapshot exists")
+        if not self._check_order():
+            return False
+        runner.on_wait = partial(self._poll_during_step, None)
+        if not self._read_roll().is_open:
+            return True
+        result = steps.run_after(runner)
+        if result.outcome is steps.Outcome.CANCELLED:
+            return not self._read_roll().is_open
+        return bool(result)
+
+    def _wait_for(self, condition: Callable[[], object], description: str) -> bool:
+        """Poll until the condition holds or the roll moves on, and return False on a timeout."""
+        runner, deadline = self._runner, Deadline.after(self._limits.roll_idle)
+        runner.screen.flush_rows()
+        try:
+            while not deadline.expired:
+                runner.require_running()
+                with suppress(InconclusiveError):
+                    if condition():
+                        return True
+                runner.run.live.show_wait(description, deadline.elapsed, deadline.limit)
+                time.sleep(self._limits.roll_poll)
+                roll = self._peek()
+                self._poll(roll or runner.roll)
+                if self._list_violations() or (roll and roll.events != runner.roll.events):
+                    return True
+            return False
+        finally:
+            runner.run.live.clear()
+
+    def _poll_during_step(self, name: str | None) -> None:
+        """Keep observing while a gate waits, and end the step if it has become pointless."""
+        if not self._next_poll.expired:
+            return
+        roll = self._peek()
+        self._poll(roll or self._runner.roll)
+        if roll and (roll.id != self._roll_id or not roll.is_open):
+            raise StepCancelledError("the roll was closed")
+        if roll and name and roll.nodes[name].status is NodeStatus.PASSED:
+            raise StepCancelledError(f"{name} has passed in another run")
+
+    def _poll(self, roll: Roll) -> None:
+        """Look at the nodes once, and stop the roll at once if a rule has been broken."""
+        self.sampler.start()
+        # Without a view nothing is learned, and the sampler logs that time as not observed.
+        with suppress(InconclusiveError):
+            self._tracker.observe(self._create_context(roll))
+        if (violations := self._list_violations()) and not self._is_violation_recorded:
+            with suppress(CheckFailedError, InconclusiveError):
+                self._record_violations(violations)
+        self._next_poll = Deadline.after(self._limits.roll_poll)
+
+    def _list_violations(self) -> Findings:
+        """Return a finding for each rule that this run has seen broken."""
+        before = self._runner.request.format_command(
+            rules.format_before_arguments(self._runner.roll)
+        )
+        hint = f"stop whatever changes the nodes, wait until they are back, and then run: {before}"
+        findings = []
+        if down := self.servers.overlap:
+            details = [sanitize(f"{name}, {down[name]}", 120) for name in sorted(down)]
+            observed = f"{len(down)} servers were down at once: {', '.join(sorted(down))}"
+            findings.append(Finding(observed, details=details, hint=hint))
+        if early := format_first_names(self._tracker.early_agents, _MAX_LISTED_NODES):
+            late = format_first_names(self._tracker.late_servers, _MAX_LISTED_NODES)
+            observed = f"an agent went before a server: {early} changed before {late}"
+            findings.append(Finding(observed, hint=hint))
+        return tuple(findings)
+
+    def _record_violations(self, violations: Findings) -> None:
+        """Add the event after which no node is released until `before` has passed again."""
+        reason = "; ".join(Finding(violation).observed for violation in violations)
+        self._runner.record(EventType.VIOLATION, reason=reason, agents=self._tracker.early_agents)
+        self._is_violation_recorded = True
+        self._runner.run.live.print_notice(f"VIOLATION  {reason}")
+
+    def _check_order(self) -> bool:
+        """Give the verdict on the rules that concern the whole roll, and return if it passed."""
+
+        def check() -> None:
+            if violations := self._list_violations():
+                if not self._is_violation_recorded and self._runner.roll.is_open:
+                    with suppress(CheckFailedError, InconclusiveError):
+                        self._record_violations(violations)
+                raise CheckFailedError(format_findings(violations))
+            if not self.servers.rounds:
+                raise InconclusiveError("the ports of the servers could never be observed")
+
+        return self._runner.run_check("watch.order", _ORDER_TITLE, "", check)
+
+    def _read_roll(self) -> Roll:
+        """Return the roll, which is open or completed, or raise `CheckFailedError`."""
+        roll = self._runner.state.read()
+        self._runner.run.client.pop_evidence()
+        if roll is None or roll.id != self._roll_id:
+            raise CheckFailedError(f"the roll {self._roll_id} is no longer the cluster's roll")
+        if (last := roll.events[-1]).type is EventType.ABANDONED:
+            reason = sanitize(f"{last.operator}: {last.data.get('reason')}", 300)
+            raise CheckFailedError(Finding(f"the roll was abandoned by {reason}"))
+        return roll
+
+    def _peek(self) -> Roll | None:
+        """Return the cluster's latest roll, or None if it cannot be read right now."""
+        with suppress(InconclusiveError):
+            return self._store.read()
+        return None
+
+    def _create_context(self, roll: Roll) -> RollContext:
+        """Return a context for polling, whose requests are not kept as evidence."""
+        return replace(self._runner.create_context(roll, None), client=self._client)

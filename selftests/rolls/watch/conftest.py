@@ -1,0 +1,109 @@
+"""A lab in this process, against which the commands of a roll run in processes of their own."""
+
+import os
+import threading
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from rke2_acceptance.lab.components.rolls import operator, snapshots
+from rke2_acceptance.lab.components.rolls.registry import StepRequest
+from rke2_acceptance.lab.components.upgrade_controller.faults import apply_plans
+from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
+from rke2_acceptance.rolls.store import RollStore
+from selftests.rolls.harness import TARGET, serve_roll
+from selftests.session.suite import begin, log_lines
+
+
+class WatchedLab:
+    """A running lab with an open roll, which records every change of the release label.
+
+    Attributes:
+        releases: The nodes that have the label, each time that this changes.
+    """
+
+    def __init__(self, lab, directory):
+        self.lab, self.directory, self.apply = lab, directory, lab.apply
+        self.releases = [[]]
+        lab.apply(lambda world: world.objects.watch(self._note_labels))
+
+    def _note_labels(self, _before, after):
+        if after and after["kind"] == "Node":
+            nodes = [node["metadata"] for node in self.lab.lab.world.objects.iterate("Node")]
+            labelled = [node["name"] for node in nodes if RELEASE_LABEL in node["labels"]]
+            if labelled != self.releases[-1]:
+                self.releases.append(labelled)
+
+    @property
+    def released(self):
+        """Return the nodes in the order in which they got the label."""
+        assert max(map(len, self.releases)) <= 1, f"two nodes were released: {self.releases}"
+        return [labelled[0] for labelled in self.releases if labelled]
+
+    def read_roll(self):
+        """Return the roll as the cluster keeps it."""
+        return RollStore(self.lab.cluster, self.lab.client).read()
+
+    def list_passed(self):
+        """Return the nodes that have passed."""
+        return self.read_roll().list_nodes(NodeStatus.PASSED)
+
+    def wait_until(self, condition):
+        """Wait for at most a minute until the function returns true."""
+        assert any(condition() or threading.Event().wait(0.1) for _ in range(600))
+
+    def begin(self, marker, *arguments, workstation="ann", **environment):
+        """Start a command, and return a function that waits for its end."""
+        return begin(
+            *("-m", marker, *arguments),
+            f"--inventory={self.lab.cluster.source}",
+            f"--reports={self.directory / workstation}",
+            f"--operator={workstation}",
+            PYTHONPATH=os.fspath(Path(__file__).parents[3]),
+            **environment,
+        )
+
+    def run(self, marker, *arguments, **options):
+        """Run a command to its end."""
+        return self.begin(marker, *arguments, **options)()
+
+    def pace(self, *arguments, **options):
+        """Run `upgrade watch --authorize` to its end."""
+        return self.run("upgrade_watch", "--authorize=Ann", *arguments, **options)
+
+    def apply_plans(self):
+        """Apply the Plans for the open roll."""
+        roll = self.read_roll()
+        self.apply(lambda world: apply_plans(world, roll, StepRequest("watch", authorized=True)))
+
+    def upgrade(self, name):
+        """Upgrade a node by hand, and return as soon as RKE2 has started."""
+        self.apply(lambda world: operator.upgrade_node(world, world.hosts[name], TARGET))
+
+    def take_snapshot(self, name="post-upgrade"):
+        """Take a snapshot and copy it off its node."""
+        self.apply(lambda world: snapshots.take_snapshot(world, name))
+
+    def read_log(self, kind, workstation="ann"):
+        """Return the lines of one kind in a workstation's log, which may not exist yet."""
+        reports = self.directory / workstation
+        exists = (reports / self.lab.cluster.name / "apply-log.jsonl").exists()
+        lines = log_lines(reports, self.lab.cluster.name) if exists else []
+        return [line for line in lines if line["kind"] == kind]
+
+
+@pytest.fixture
+def open_upgrade(tmp_path):
+    """Return a function that starts a lab, by default with one agent, and opens an upgrade."""
+    with ExitStack() as stack:
+
+        def start(*arguments, example=None):
+            lab = stack.enter_context(serve_roll(tmp_path / "lab", example, nodes=4))
+            watched = WatchedLab(lab, tmp_path)
+            watched.take_snapshot("pre-upgrade")
+            ended = watched.run("upgrade_before", f"--to={TARGET}", *arguments)
+            assert ended.status == 0, ended.screen
+            return watched
+
+        yield start

@@ -1,0 +1,25 @@
+"""A pytest plugin that sends SIGKILL to its own run after it has made KILL_AFTER changes.
+
+A change is an event of the roll or a write to the API. Between two of them the cluster looks the
+same to the next run, so this covers every point at which a run can die.
+"""
+
+import os
+import signal
+
+from rke2_acceptance.queries.requests import KubeChange
+from rke2_acceptance.transport.remote_client import RemoteClient
+
+
+def pytest_configure():
+    send, changes = RemoteClient._send_one, []
+
+    def send_and_die(self, request, interruptions):
+        result = send(self, request, interruptions)
+        if isinstance(request, KubeChange) or b'"event"' in (getattr(request, "stdin", 0) or b""):
+            changes.append(request)
+        if len(changes) == int(os.environ["KILL_AFTER"]):
+            os.kill(os.getpid(), signal.SIGKILL)
+        return result
+
+    RemoteClient._send_one = send_and_die

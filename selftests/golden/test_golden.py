@@ -76,4 +76,6 @@ def test_the_rehearsal_gives_its_verdicts_and_leaks_no_planted_secret(tmp_path):
 def test_every_scenario_has_golden_verdicts():
     """`selftests/scenarios/replay.py` compares each replay with these verdicts."""
     written = {line.partition(" | ")[0] for line in read_golden_lines("scenarios.txt")}
-    assert written == {str(path.relative_to(SCENARIOS)) for path in SCENARIOS.rglob("*.yaml")}
+    paths = (path.relative_to(SCENARIOS) for path in SCENARIOS.rglob("*.yaml"))
+    # The scenarios of rolls run no gate of the runbook, and have a replay of their own.
+    assert written == {str(path) for path in paths if path.parts[0] != "rolls"}

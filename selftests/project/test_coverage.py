@@ -34,7 +34,9 @@ def test_every_scenario_is_replayed():
 
 def test_scenarios_expect_something_of_gates_only():
     undone = {f"{gate.id}.undo" for gate in GATES if gate.drill}
-    assert coverage.verdicts().keys() <= IDS | undone
+    # The replay of a roll's scenario fails if its gate does not exist.
+    steps = ("before.", "next.", "node.", "after.", "watch.")
+    assert {gate for gate in coverage.verdicts() if not gate.startswith(steps)} <= IDS | undone
 
 
 def test_the_stop_clauses_list_exactly_the_existing_gates():

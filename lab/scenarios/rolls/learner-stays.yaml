@@ -1,0 +1,5 @@
+# Give this to: rke2-acceptance upgrade node SERVER
+name: the restarted server stays an etcd learner
+expect: {node.etcd: FAIL}
+faults:
+  - learner-stays

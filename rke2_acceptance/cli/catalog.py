@@ -14,6 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.cli import roll_catalog
 from rke2_acceptance.cli.selectors import find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError, quote, wants_help
 from rke2_acceptance.gates import (
@@ -38,16 +39,18 @@ if TYPE_CHECKING:
 _WIDTH: Final = 100
 _LABEL_WIDTH: Final = 14
 _LIST_HELP: Final = f"""\
-usage: {COMMAND_NAME} list [gates|checks|PHASE] [--inventory=FILE]
+usage: {COMMAND_NAME} list [gates|checks|PHASE|upgrade|maintenance|KIND] [--inventory=FILE]
 
-List the gates of the bring-up runbook in the order in which they run, and the health checks.
-With `gates`, `checks` or a phase such as `c`, list only those.
+List the gates of the runbook, of upgrades and of maintenance in running order, and the checks.
+With `gates` (the runbook's), `checks` or a phase such as `c`, list only those.
+With `upgrade`, `maintenance` or a kind such as `reboot`, list the gates of that roll.
 With --inventory or $RKE2_INVENTORY, list what applies to that cluster and what is left out."""
 _EXPLAIN_HELP: Final = f"""\
 usage: {COMMAND_NAME} explain ID… [--inventory=FILE]
 
 Describe what a gate or a health check verifies, what it needs, and how to run it.
-ID is a gate (C.5), a check (H7 or etcd-quota), a finding's code (H7.nospace) or a phase (c).
+ID is a gate (C.5 or node.etcd), a check (H7 or etcd-quota), a finding's code (H7.nospace)
+or a phase (c).
 With --inventory or $RKE2_INVENTORY, describe it as it applies to that cluster."""
 
 
@@ -58,7 +61,7 @@ def list_items(arguments: list[str]) -> int:
         return 0
     words, cluster = _parse_arguments(arguments)
     graph, sections = build_graph(cluster), []
-    for word in words or ("gates", "checks"):
+    for word in words or ("gates", "upgrade", "maintenance", "checks"):
         if word == "gates":
             sections += [_format_phase(phase, graph) for phase in graph.steps]
             sections += ["\n".join(_format_left_out(graph, STEPS))] if graph.left_out else []
@@ -68,8 +71,12 @@ def list_items(arguments: list[str]) -> int:
             sections.append(
                 "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
             )
+        elif roll_catalog.select_kinds(word):
+            sections.append(_format_roll(word, cluster))
         else:
-            raise UsageError(f"list takes `gates`, `checks` or a phase, not {quote(word)}")
+            raise UsageError(
+                f"list takes `gates`, `checks`, a phase, `upgrade` or `maintenance`, not {quote(word)}"
+            )
     print("\n\n".join(sections))
     return 0
 
@@ -128,8 +135,12 @@ def _describe(word: str, cluster: Cluster | None) -> str:
         return _format_rows(f"{check.id}: {check.name}", _describe_check(check, cluster))
     if phase := find_phase(word):
         return "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
+    if description := roll_catalog.describe_gate(word.partition("[")[0], cluster):
+        return _format_rows(*description)
+    if roll_catalog.select_kinds(word):
+        return _format_roll(word, cluster)
     names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
-    similar = find_similar(word, names)
+    similar = find_similar(word, [*names, *roll_catalog.list_gate_ids()])
     raise UsageError(
         f"{quote(word)} is not a gate or a health check. "
         + (f"Did you mean {similar}? " if similar else "")
@@ -202,6 +213,16 @@ def _format_phase(phase: Step, graph: TaskGraph) -> str:
         for gate in gates
     )
     return "\n".join([f"Phase {phase.value}: {graph.procedure.step_titles[phase]}", *lines])
+
+
+def _format_roll(word: str, cluster: Cluster | None) -> str:
+    """Return a heading for each step of a roll, and a line for each of its gates."""
+    sections = []
+    for heading, rows in roll_catalog.list_steps(roll_catalog.select_kinds(word), cluster):
+        width = max(len(gate_id) for gate_id, _ in rows) + 2
+        lines = (_wrap(f"  {gate_id:<{width}}", text) for gate_id, text in rows)
+        sections.append("\n".join([heading, *lines]))
+    return "\n\n".join(sections)
 
 
 def _format_checks(cluster: Cluster | None) -> str:

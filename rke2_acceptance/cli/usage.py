@@ -51,6 +51,7 @@ _EXAMPLES: Final = (
     ("health --lab", "try it on the simulated cluster"),
     ("health --ssh my-server", "check a real cluster"),
     ("init --ssh my-server", "write its inventory to cluster.yaml"),
+    ("upgrade before --to=v1.36.4+rke2r1", "check that an upgrade may start"),
     ("run 0 --inventory=cluster.yaml", "run the gates of phase 0"),
     ("plan C.5 --inventory=cluster.yaml", "see what a drill would do"),
     ("explain etcd-quota", "see what a check means"),

@@ -134,7 +134,7 @@ class RollStore:
             InconclusiveError: It is not known whether the roll was opened.
         """
         if self._current and self._current.roll and self._current.roll.is_open:
-            raise RollConflictError(_describe_conflict(self._current.roll))
+            raise RollConflictError(describe_conflict(self._current.roll))
         previous = self._by_host[self.host]
         content = json.dumps(baseline, sort_keys=True, separators=(",", ":")).encode()
         digest = hashlib.sha256(content).hexdigest()
@@ -226,7 +226,7 @@ class RollStore:
         roll = stored.roll
         if roll is None or stored.events.get(number) != expected or expected not in roll.events:
             # The caller decided on an outdated state, so it must read again before it writes.
-            raise RollConflictError(_describe_conflict(roll))
+            raise RollConflictError(describe_conflict(roll))
         self._current = self._by_host[stored.host] = stored
         return roll
 
@@ -252,7 +252,7 @@ class RollStore:
             if stored.roll and stored.roll.is_open:
                 reason = {"reason": "another roll was opened at the same time"}
                 self.append(replace(opened, type=EventType.ABANDONED, data=reason))
-                raise RollConflictError(_describe_conflict(stored.roll))
+                raise RollConflictError(describe_conflict(stored.roll))
 
     def _remove_previous_roll(self, previous: _HostEvents, baseline_digest: str) -> None:
         """Delete the files of the closed roll, so that reading never gets slower."""
@@ -301,7 +301,7 @@ class RollStore:
         return InconclusiveError(Finding(observed, where=host, details=[detail], hint=Fix(hint)))
 
 
-def _describe_conflict(roll: Roll | None) -> Finding:
+def describe_conflict(roll: Roll | None) -> Finding:
     """Return a finding that says what another run did first."""
     if roll is None:
         return Finding("the state of the roll was removed while this command ran")

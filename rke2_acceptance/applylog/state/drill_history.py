@@ -58,7 +58,8 @@ def build_drill_history(record: GateRecord, lines: Iterable[LogLine]) -> DrillHi
         ):
             history.authorization = line.fields
     for line in gate_lines:
-        if line.kind is LineKind.SAMPLE and "sha256" in line.fields:
+        is_same_node = line.fields.get("node") in (None, record.node)
+        if line.kind is LineKind.SAMPLE and "sha256" in line.fields and is_same_node:
             history.samples_file, history.sha256 = (
                 _get_text_field(line, "file"),
                 _get_text_field(line, "sha256"),

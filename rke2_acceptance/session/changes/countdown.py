@@ -83,6 +83,8 @@ def _summarize_changes(section: PlanSection, cluster: Cluster) -> Iterator[str]:
     notes = (entry for entry in section.entries if isinstance(entry, PlanNote))
     yield from (f"expected: {note.text}" for note in notes if note.outage)
     yield from _describe_undo(section)
+    if not section.is_complete:
+        yield "further changes may follow, which depend on the results"
 
 
 def _shorten_command(command: str) -> str:

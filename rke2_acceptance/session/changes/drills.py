@@ -232,7 +232,8 @@ class DrillManager:
 
     def create_watch(self, gate_id: str) -> AvailabilityMonitor:
         """Return a new availability monitor for this gate's drill."""
-        run, client = self.run, self.run.client
+        run, client, attempt = self.run, self.run.client, self.run.current
+        node = attempt and (attempt.node.name if attempt.node else attempt.host)
 
         def create_sampler(sink: RecordSink, on_change: RecordSink) -> Sampler:
             self._move_tunnels_off_target()
@@ -242,11 +243,13 @@ class DrillManager:
             )
 
         def log(**fields: Any) -> None:
-            run.write_log(LineKind.SAMPLE, gate=gate_id, **fields)
+            run.write_log(
+                LineKind.SAMPLE, gate=gate_id, **({"node": node} if node else {}) | fields
+            )
             if progress := self.progress:
                 progress.record_api_change(fields)
 
-        samples = SampleFile(run.ledger.folder, run.ledger.run, gate_id)
+        samples = SampleFile(run.ledger.folder, run.ledger.run, gate_id, node)
         return AvailabilityMonitor(create_sampler, samples, log, run.record_fact)
 
     def _move_tunnels_off_target(self) -> None:

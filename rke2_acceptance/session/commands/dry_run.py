@@ -66,6 +66,7 @@ class PlanSection:
         reused: The requests that it needs and that were already sent for another gate.
         entries: The requests and notes that follow when the gate runs.
         is_complete: False if the remaining steps of a drill depend on the results.
+        refusal: Why a drill cannot be planned at all, and so cannot be authorized.
     """
 
     gate: Gate | None
@@ -74,6 +75,7 @@ class PlanSection:
     reused: list[Request] = field(default_factory=list)
     entries: list[PlanEntry] = field(default_factory=list)
     is_complete: bool = True
+    refusal: str = ""
 
     @property
     def changes(self) -> list[PlannedRequests]:
@@ -85,6 +87,19 @@ class PlanSection:
 def build_plan_sections(cluster: Cluster, items: Sequence[pytest.Item]) -> Iterator[PlanSection]:
     """Yield the plan of these gates in the order in which they run, without contacting a host."""
     return _PlanBuilder(cluster).build_sections(items)
+
+
+def explain_unplannable(cluster: Cluster, gate: Gate, item: pytest.Item) -> str:
+    """Return why a dry run cannot call the gate's test, or an empty string if it can."""
+    test = inspect.unwrap(cast("pytest.Function", item).function)
+    known = {"node", *OBSERVERS, *_PlanBuilder(cluster).build_fake_fixtures(gate)}
+    parameters = inspect.signature(test).parameters
+    if unknown := [name for name in parameters if RENAMED_FIXTURES.get(name, name) not in known]:
+        return (
+            f"a plan has no stand-in for the fixture `{unknown[0]}`, so it cannot show this "
+            "drill's changes, and the drill cannot be authorized; call a plain function instead"
+        )
+    return ""
 
 
 def plan_log_anchor(cluster: Cluster, client: PlanningClient) -> bool:
@@ -206,6 +221,8 @@ class _PlanBuilder:
             if request in self._client.cached_requests and request not in batch
         ]
         if gate.needs_authorization:
+            if refusal := explain_unplannable(self._cluster, gate, item):
+                return PlanSection(gate, get_gate_key(item), batch, reused, refusal=refusal)
             self._locks.require_no_latch_or_stop()
         is_complete = (
             self._dry_run_test(gate, cast("pytest.Function", item)) or not gate.needs_authorization
@@ -227,7 +244,9 @@ class _PlanBuilder:
     def _dry_run_test(self, gate: Gate, item: pytest.Function) -> bool:
         """Run the gate's test with fake fixtures, and return whether it ran to its end."""
         test: Callable[..., None] = inspect.unwrap(item.function)
-        fixtures = self._build_fake_fixtures(gate)
+        fixtures = self.build_fake_fixtures(gate) | {
+            name: get_observer_class(name)(self._cluster, self._client) for name in OBSERVERS
+        }
         parameters = inspect.signature(test).parameters
         if "node" in parameters:
             fixtures["node"] = get_node(item)
@@ -241,12 +260,11 @@ class _PlanBuilder:
             fixtures["probe_secret"].remove()
         return True
 
-    def _build_fake_fixtures(self, gate: Gate) -> dict[str, Any]:
-        """Return the dry-run replacement for each fixture, by name."""
+    def build_fake_fixtures(self, gate: Gate) -> dict[str, Any]:
+        """Return the dry-run replacement for each fixture that is not an observer, by name."""
         cluster, client = self._cluster, self._client
         baseline = RestoreBaseline(EPOCH_PLACEHOLDER, 0)
         return {
-            **{name: get_observer_class(name)(cluster, client) for name in OBSERVERS},
             "cluster": cluster,
             "record": lambda _name, _value: None,
             "wait": self._plan_wait,

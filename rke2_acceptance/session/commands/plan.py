@@ -114,6 +114,8 @@ def format_section(cluster: Cluster, section: PlanSection) -> Iterator[str]:
             yield f"  {conditions}:"
         for entry in entries:
             yield from _format_entry(cluster, entry, _NESTED_INDENT if conditions else _INDENT)
+    if section.refusal:
+        yield f"  REFUSED: {section.refusal}"
     if not section.is_complete:
         yield "  the remaining steps depend on the results"
 

@@ -26,7 +26,7 @@ from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.rolls import opening, steps
 from rke2_acceptance.session.rolls.accepting import parse_acceptances
-from rke2_acceptance.session.rolls.procedure import ROLL
+from rke2_acceptance.session.rolls.procedure import ROLL, STATE_TITLE
 from rke2_acceptance.session.rolls.runner import RollRunner
 from rke2_acceptance.session.rolls.screen import RollScreen
 from rke2_acceptance.session.rolls.shared_state import SharedState
@@ -72,7 +72,7 @@ def run_command(session: pytest.Session) -> None:
         live.clear()
     runner = _start_run(session, live, state, roll, accepted)
     if error:
-        runner.report_error(f"{request.action}.state", steps.STATE_TITLE, error)
+        runner.report_error(f"{request.action}.state", STATE_TITLE, error)
     elif roll and _run_action(runner, roll):
         runner.require_running()
         # `watch` may have seen a gate fail that passed later.
@@ -162,6 +162,9 @@ def _start_run(
 def _run_action(runner: RollRunner, roll: Roll) -> bool:
     """Run the step or the other action, and return whether the caller may go on."""
     config, request = runner.config, runner.request
+    if not roll.is_open:
+        title = "`watch` has checked this, and has completed the roll"
+        return runner.run_check(f"{request.action}.state", title, "", lambda: None)
     match request.action:
         case "before":
             return bool(steps.run_before(runner, roll))
@@ -193,7 +196,7 @@ def _run_next(runner: RollRunner, roll: Roll) -> bool:
     try:
         name = find_rotated_server(run.cluster, run.client, roll) or name
     except InconclusiveError as error:
-        runner.report_error("next.state", steps.STATE_TITLE, error)
+        runner.report_error("next.state", STATE_TITLE, error)
         return False
 
     def print_name() -> None:

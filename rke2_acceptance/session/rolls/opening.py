@@ -10,7 +10,7 @@ import pytest
 from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.report.rolls.status import format_roll_title
 from rke2_acceptance.roll_checks.maintenance.scope import explain_refusal
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import order_nodes
 from rke2_acceptance.rolls.state import NodeProgress, Roll
 from rke2_acceptance.rolls.store import create_roll_id
@@ -52,6 +52,8 @@ def require_own_command(request: RollRequest, roll: Roll) -> None:
 
 def select_roll(request: RollRequest, cluster: Cluster, latest: Roll | None) -> Roll:
     """Return the open roll, or a new one for the first `before`, or raise `UsageError`."""
+    if latest and _was_just_completed_by_watch(request, cluster, latest):
+        return latest
     if latest is None or not latest.is_open:
         if request.action == "before":
             assert request.kind is not None
@@ -78,6 +80,20 @@ def select_roll(request: RollRequest, cluster: Cluster, latest: Roll | None) -> 
             f"which covers {_format_names(latest.nodes)}"
         )
     return latest
+
+
+def _was_just_completed_by_watch(request: RollRequest, cluster: Cluster, roll: Roll) -> bool:
+    """Return whether `watch` has overtaken the caller, whose last steps have nothing left to do."""
+    last = roll.events[-1]
+    age = (datetime.now(UTC) - last.at).total_seconds()
+    last_steps = [("next", None), ("after", None), *(("node", name) for name in roll.nodes)]
+    return (
+        (request.action, request.node) in last_steps
+        and roll.kind.command == request.command
+        and last.type is EventType.COMPLETED
+        and bool(last.data.get("by_watch"))
+        and age <= cluster.limits.roll_start_max_age
+    )
 
 
 def _require_same_inventory(request: RollRequest, cluster: Cluster, roll: Roll) -> None:

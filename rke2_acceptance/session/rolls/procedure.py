@@ -13,6 +13,10 @@ from rke2_acceptance.procedure.step import Step
 if TYPE_CHECKING:
     from rke2_acceptance.roll_checks.context import RollCheck
 
+STATE_TITLE: Final = "The state of the roll allows this step"
+"""The title of the gate `STEP.state`, which the session runs ahead of the declared gates."""
+RECORD_TITLE: Final = "The decision is recorded on the cluster"
+"""The title of the gate `STEP.record`, which is reported only if it fails."""
 RollStep: TypeAlias = RepeatableStep["RollCheck"]
 
 

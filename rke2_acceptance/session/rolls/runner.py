@@ -105,9 +105,20 @@ class RollRunner:
         details = REDACTOR.redact_fields(data)
         return RollEvent(event_type, roll_id, now, run.operator, run.ledger.run, node, details)
 
-    def record(self, event_type: EventType, node: str | None = None, **data: Any) -> None:
-        """Add an event to the open roll. `SharedState.append` describes the errors."""
-        self.state.append(self.create_event(event_type, self.roll.id, node, **data))
+    def record(
+        self,
+        event_type: EventType,
+        node: str | None = None,
+        *,
+        decided_on: Roll | None = None,
+        **data: Any,
+    ) -> None:
+        """Add an event that was decided on this state of the roll, by default on the latest one.
+
+        `SharedState.append` describes the errors.
+        """
+        roll = decided_on or self.roll
+        self.state.append(self.create_event(event_type, roll.id, node, **data), roll)
 
     def create_context(self, roll: Roll, node: str | None, *, resume: bool = False) -> RollContext:
         """Return the context from which those of a step's gates are derived."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.inventory.verdicts import CheckFailedError
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus
-from rke2_acceptance.rolls.store import RollConflictError
+from rke2_acceptance.rolls.store import RollConflictError, describe_conflict
+from rke2_acceptance.session.outcomes import summarize_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -48,27 +49,23 @@ class SharedState:
             self.read()
             raise CheckFailedError(str(conflict)) from None
 
-    def append(self, event: RollEvent) -> None:
-        """Add an event that was decided on `roll`, unless another run's event contradicts it.
+    def append(self, event: RollEvent, decided_on: Roll) -> None:
+        """Add an event, unless one that was added after `decided_on` was read contradicts it.
 
         Raises:
             CheckFailedError: The roll has changed so that the decision no longer stands.
             InconclusiveError: It is not known whether the event was stored.
         """
-        decided_on = self.roll
-        assert decided_on is not None
         # A response may be lost after the event was stored, which a second attempt finds out.
         patience = max(self.patience, self.store.cluster.limits.command)
-        while True:
+        while not _is_superfluous(event, self.roll):
+            if self.roll is None or not _still_stands(event, decided_on, self.roll):
+                hint = "run the command again, which decides on the present state"
+                raise CheckFailedError(Finding(describe_conflict(self.roll), hint=hint))
             try:
                 self._remember(self._retry(lambda: self.store.append(event), patience))
-            except RollConflictError as conflict:
-                roll = self.read()
-                if _is_completed(roll, event.roll_id) and event.type is EventType.NODE_PASSED:
-                    return
-                if roll is None or not _still_stands(event, decided_on, roll):
-                    hint = "run the command again, which decides on the present state"
-                    raise CheckFailedError(Finding(str(conflict), hint=hint)) from None
+            except RollConflictError:
+                self.read()
             else:
                 return
 
@@ -83,9 +80,20 @@ class SharedState:
         """Return the action's result, and repeat it for a while if it is inconclusive."""
         if not within:
             return action()
+        errors: list[str] = []
+
+        def attempt() -> T:
+            try:
+                return action()
+            except InconclusiveError as error:
+                if not errors:
+                    errors.append(summarize_error(error))
+                    self._live.print_notice(f"note: trying again for {within:g} s: {errors[0]}")
+                raise
+
         try:
             return poll_until(
-                action,
+                attempt,
                 lambda _: True,
                 within=within,
                 every=self.store.cluster.limits.roll_poll,
@@ -96,9 +104,14 @@ class SharedState:
             self._live.clear()
 
 
-def _is_completed(roll: Roll | None, roll_id: str) -> bool:
-    """Return whether this is the roll with that id, and it has been completed."""
-    return roll is not None and roll.id == roll_id and roll.events[-1].type is EventType.COMPLETED
+def _is_superfluous(event: RollEvent, current: Roll | None) -> bool:
+    """Return whether the event is a pass, and another run has completed its roll already."""
+    return (
+        event.type in {EventType.NODE_PASSED, EventType.COMPLETED}
+        and current is not None
+        and current.id == event.roll_id
+        and current.events[-1].type is EventType.COMPLETED
+    )
 
 
 def _still_stands(event: RollEvent, decided_on: Roll, current: Roll) -> bool:

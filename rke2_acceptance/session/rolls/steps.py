@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.drills.locks import describe_lock_owner
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
@@ -15,6 +15,7 @@ from rke2_acceptance.report.findings import format_finding_headline, get_record_
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.session.rolls import identity, procedure
+from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, STATE_TITLE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -24,9 +25,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.state import Roll
     from rke2_acceptance.session.rolls.procedure import RollStep
     from rke2_acceptance.session.rolls.runner import RollRunner
-
-STATE_TITLE: Final = "The state of the roll allows this step"
-_RECORD_TITLE: Final = "The decision is recorded on the cluster"
 
 
 class Outcome(Enum):
@@ -55,7 +53,7 @@ def run_before(runner: RollRunner, roll: Roll) -> StepResult:
     def record_pass(context: RollContext) -> None:
         data = {"accepted": dict(runner.accepted), "facts": context.saved}
         if roll.events:
-            runner.record(EventType.BEFORE_PASSED, **data)
+            runner.record(EventType.BEFORE_PASSED, decided_on=roll, **data)
             return
         event = runner.create_event(
             EventType.OPENED,
@@ -72,7 +70,7 @@ def run_before(runner: RollRunner, roll: Roll) -> StepResult:
 
     def record_failure(reason: str) -> None:
         if roll.events:
-            runner.record(EventType.BEFORE_FAILED, reason=reason)
+            runner.record(EventType.BEFORE_FAILED, decided_on=roll, reason=reason)
 
     return _Step(runner, procedure.before, roll).run(None, record_pass, record_failure)
 
@@ -97,7 +95,9 @@ def run_node(runner: RollRunner, name: str) -> StepResult:
     def record_failure(reason: str) -> None:
         # The node may have been reserved while its gates were waiting.
         current = runner.state.read()
-        if current and current.id == step.roll.id and rules.should_record_failure(current, name):
+        if current is None or current.id != step.roll.id or not current.is_open:
+            return
+        if rules.should_record_failure(current, name):
             runner.record(EventType.NODE_FAILED, name, reason=reason)
 
     step = _Step(runner, procedure.node, runner.roll, name)
@@ -179,7 +179,9 @@ class _Step:
         data: dict[str, Any] = {"facts": context.saved}
         if self.runner.accepted:
             data["accepted"] = dict(self.runner.accepted)
-        self.runner.record(event_type, self.node, **data)
+        if self.runner.request.action == "watch":
+            data["by_watch"] = True
+        self.runner.record(event_type, self.node, decided_on=self.roll, **data)
 
     def _prepare(self, refusal: str | None) -> None:
         """Fail if the step may not run. Otherwise send its batch and identify the cluster."""
@@ -211,7 +213,7 @@ class _Step:
         try:
             record()
         except (CheckFailedError, InconclusiveError) as error:
-            self.runner.report_error(f"{self.step.name}.record", _RECORD_TITLE, error, self.node)
+            self.runner.report_error(f"{self.step.name}.record", RECORD_TITLE, error, self.node)
             return False
         self.runner.forget(f"{self.step.name}.record", self.node)
         return True

@@ -75,7 +75,8 @@ def list_items(arguments: list[str]) -> int:
             sections.append(_format_roll(word, cluster))
         else:
             raise UsageError(
-                f"list takes `gates`, `checks`, a phase, `upgrade` or `maintenance`, not {quote(word)}"
+                "list takes `upgrade`, `maintenance`, `gates`, `checks` or a phase, "
+                f"not {quote(word)}"
             )
     print("\n\n".join(sections))
     return 0

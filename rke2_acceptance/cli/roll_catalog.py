@@ -25,13 +25,17 @@ _STEP_NAMES: Final = [step.name for step in ROLL.steps]
 _OWN_GATES: Final = {
     "state": (
         STATE_TITLE,
-        "The roll can be read, it was opened on this cluster, and its rules let the step run. "
-        "Except for `node`, there is also no latch, no STOP file and no lock of a drill.",
+        (
+            "The roll can be read, it was opened on this cluster, and its rules let the step run. "
+            "Except for `node`, there is also no latch, no STOP file and no lock of a drill."
+        ),
     ),
     "record": (
         RECORD_TITLE,
-        "It is shown only if it fails: another run changed the roll first, something stopped the "
-        "roll meanwhile, or the state could not be written. Run the command again.",
+        (
+            "It is shown only if it fails: another run changed the roll first, something stopped the "
+            "roll meanwhile, or the state could not be written. Run the command again."
+        ),
     ),
 }
 

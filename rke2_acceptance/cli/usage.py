@@ -33,13 +33,13 @@ class Subcommand(NamedTuple):
 
 SUBCOMMANDS: Final = {
     "health": Subcommand("cli.health:main", "check a running cluster without changing it"),
-    "upgrade": Subcommand("cli.rolls:upgrade", "gate an upgrade of RKE2 node by node"),
-    "maintenance": Subcommand("cli.rolls:maintenance", "gate restarts, rotations and rebuilds"),
     "init": Subcommand("cli.init:main", "discover a running cluster and write its inventory"),
     "run": Subcommand("cli.runbook:run", "run gates of the bring-up runbook, or custom checks"),
     "plan": Subcommand("cli.runbook:plan", "print the commands that `run` would send; send none"),
     "ping": Subcommand("cli.runbook:ping", "test the SSH connection to every host"),
     "adopt": Subcommand("cli.runbook:adopt", "record phases that were applied before this log"),
+    "upgrade": Subcommand("cli.rolls:upgrade", "gate an upgrade of RKE2 node by node"),
+    "maintenance": Subcommand("cli.rolls:maintenance", "gate restarts, rotations and rebuilds"),
     "status": Subcommand("cli.tools:status", "show what has passed, what is open and what is next"),
     "list": Subcommand("cli.catalog:list_items", "list the gates and the health checks"),
     "explain": Subcommand("cli.catalog:explain", "describe one gate or health check"),

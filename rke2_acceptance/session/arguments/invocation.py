@@ -148,6 +148,22 @@ def uses_suite_fixture(item: pytest.Item, fixture_name: str) -> bool:
     return False
 
 
+def list_foreign_fixtures(item: pytest.Item) -> list[str]:
+    """Return the test's arguments that are fixtures which neither the suite nor pytest defines."""
+    if not isinstance(item, pytest.Function):
+        return []
+    definitions = item._fixtureinfo.name2fixturedefs
+    return [
+        name
+        for name in item._fixtureinfo.argnames
+        if name in definitions
+        and not any(
+            definition.func.__module__.startswith((FIXTURES_PACKAGE, "_pytest."))
+            for definition in definitions[name]
+        )
+    ]
+
+
 def uses_cluster(item: pytest.Item) -> bool:
     """Return whether the test uses any of the suite's fixtures."""
     return any(uses_suite_fixture(item, name) for name in getattr(item, "fixturenames", ()))

@@ -39,7 +39,7 @@ from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.leftovers.changed_objects import undo_worker_drill
 from rke2_acceptance.session.leftovers.objects import list_namespace_requests
-from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
+from rke2_acceptance.session.marks import explain_unplannable, get_gate, get_gate_key, get_node
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
 from rke2_acceptance.transport.copy_plan import FileCopy
 
@@ -87,19 +87,6 @@ class PlanSection:
 def build_plan_sections(cluster: Cluster, items: Sequence[pytest.Item]) -> Iterator[PlanSection]:
     """Yield the plan of these gates in the order in which they run, without contacting a host."""
     return _PlanBuilder(cluster).build_sections(items)
-
-
-def explain_unplannable(cluster: Cluster, gate: Gate, item: pytest.Item) -> str:
-    """Return why a dry run cannot call the gate's test, or an empty string if it can."""
-    test = inspect.unwrap(cast("pytest.Function", item).function)
-    known = {"node", *OBSERVERS, *_PlanBuilder(cluster).build_fake_fixtures(gate)}
-    parameters = inspect.signature(test).parameters
-    if unknown := [name for name in parameters if RENAMED_FIXTURES.get(name, name) not in known]:
-        return (
-            f"a plan has no stand-in for the fixture `{unknown[0]}`, so it cannot show this "
-            "drill's changes, and the drill cannot be authorized; call a plain function instead"
-        )
-    return ""
 
 
 def plan_log_anchor(cluster: Cluster, client: PlanningClient) -> bool:
@@ -221,7 +208,7 @@ class _PlanBuilder:
             if request in self._client.cached_requests and request not in batch
         ]
         if gate.needs_authorization:
-            if refusal := explain_unplannable(self._cluster, gate, item):
+            if refusal := explain_unplannable(item):
                 return PlanSection(gate, get_gate_key(item), batch, reused, refusal=refusal)
             self._locks.require_no_latch_or_stop()
         is_complete = (
@@ -244,12 +231,13 @@ class _PlanBuilder:
     def _dry_run_test(self, gate: Gate, item: pytest.Function) -> bool:
         """Run the gate's test with fake fixtures, and return whether it ran to its end."""
         test: Callable[..., None] = inspect.unwrap(item.function)
-        fixtures = self.build_fake_fixtures(gate) | {
-            name: get_observer_class(name)(self._cluster, self._client) for name in OBSERVERS
-        }
+        fixtures = self._build_fake_fixtures(gate)
         parameters = inspect.signature(test).parameters
         if "node" in parameters:
             fixtures["node"] = get_node(item)
+        if gate.needs_authorization:
+            # A fixture such as `request` must not keep a drill's changes out of the plan.
+            fixtures = dict.fromkeys(parameters, NotQueried()) | fixtures
         try:
             test(**{name: fixtures[RENAMED_FIXTURES.get(name, name)] for name in parameters})
         except Exception:
@@ -260,11 +248,12 @@ class _PlanBuilder:
             fixtures["probe_secret"].remove()
         return True
 
-    def build_fake_fixtures(self, gate: Gate) -> dict[str, Any]:
-        """Return the dry-run replacement for each fixture that is not an observer, by name."""
+    def _build_fake_fixtures(self, gate: Gate) -> dict[str, Any]:
+        """Return the dry-run replacement for each fixture, by name."""
         cluster, client = self._cluster, self._client
         baseline = RestoreBaseline(EPOCH_PLACEHOLDER, 0)
         return {
+            **{name: get_observer_class(name)(cluster, client) for name in OBSERVERS},
             "cluster": cluster,
             "record": lambda _name, _value: None,
             "wait": self._plan_wait,

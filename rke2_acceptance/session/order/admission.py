@@ -10,7 +10,7 @@ from pytest_dependency import DependencyItemStatus, DependencyManager
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.step import Step
 from rke2_acceptance.session.batch import get_gate_test
-from rke2_acceptance.session.marks import ADMIT, get_gate
+from rke2_acceptance.session.marks import ADMIT, explain_unplannable, get_gate
 from rke2_acceptance.session.order import adopting, blocked
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from rke2_acceptance.session.output import terminal
@@ -92,7 +92,8 @@ def admit_gate(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     if attest_only:
         adopting.attest_instead_of_running(item, run, gate)
     elif gate.needs_authorization:
-        _require_plannable(item, run, gate)
+        if run.drills.is_in_scope(gate) and (reason := explain_unplannable(item)):
+            raise NotRunError(Verdict.UNAUTHORIZED, reason)
         run.drills.require_authorized(gate)
         attempt.drill_admitted = True
     # pytest-dependency knows nothing of earlier runs, and must not skip an admitted gate.
@@ -101,12 +102,3 @@ def admit_gate(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
         for key in marker.kwargs["depends"]:
             status = manager.results[key] = DependencyItemStatus()
             status.results = dict.fromkeys(status.Phases, "passed")
-
-
-def _require_plannable(item: pytest.Item, run: Run, gate: Gate) -> None:
-    """Raise `NotRunError` for a drill whose changes nobody could have reviewed with `--plan`."""
-    if run.drills.is_in_scope(gate):
-        from rke2_acceptance.session.commands.dry_run import explain_unplannable
-
-        if reason := explain_unplannable(run.cluster, gate, item):
-            raise NotRunError(Verdict.UNAUTHORIZED, reason)

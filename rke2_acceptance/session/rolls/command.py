@@ -73,7 +73,7 @@ def run_command(session: pytest.Session) -> None:
     runner = _start_run(session, live, state, roll, accepted)
     if error:
         runner.report_error(f"{request.action}.state", STATE_TITLE, error)
-    elif roll and _run_action(runner, roll):
+    elif roll and (_run_action(runner, roll) if roll.is_open else _report_completed(runner)):
         runner.require_running()
         # `watch` may have seen a gate fail that passed later.
         config.stash[COMMAND_FAILED], session.testsfailed = False, 0
@@ -122,7 +122,7 @@ def _connect(config: pytest.Config, live: LiveLine) -> SharedState:
     config.add_cleanup(client.close)
     replaced = request.node if request.kind is RollKind.REPLACE else None
     # The node that is being changed may carry the state, or the way to it.
-    patience = cluster.limits.roll_recovery if request.action in {"node", "watch"} else 0.0
+    patience = cluster.limits.roll_node if request.action in {"node", "watch"} else 0.0
     return SharedState(RollStore(cluster, client, replaced), live, patience)
 
 
@@ -162,9 +162,6 @@ def _start_run(
 def _run_action(runner: RollRunner, roll: Roll) -> bool:
     """Run the step or the other action, and return whether the caller may go on."""
     config, request = runner.config, runner.request
-    if not roll.is_open:
-        title = "`watch` has checked this, and has completed the roll"
-        return runner.run_check(f"{request.action}.state", title, "", lambda: None)
     match request.action:
         case "before":
             return bool(steps.run_before(runner, roll))
@@ -182,6 +179,12 @@ def _run_action(runner: RollRunner, roll: Roll) -> bool:
 
     config.hook.rke2_roll_step_starting(config=config, step="watch", roll=roll, node=None)
     return bool(run_watch(runner))
+
+
+def _report_completed(runner: RollRunner) -> bool:
+    """Tell a playbook that `watch` has done its last steps for it, and let it go on."""
+    title = "`watch` has checked this, and has completed the roll"
+    return runner.run_check(f"{runner.request.action}.state", title, "", lambda: None)
 
 
 def _run_next(runner: RollRunner, roll: Roll) -> bool:

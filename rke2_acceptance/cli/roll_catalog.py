@@ -33,8 +33,8 @@ _OWN_GATES: Final = {
     "record": (
         RECORD_TITLE,
         (
-            "It is shown only if it fails: another run changed the roll first, something stopped the "
-            "roll meanwhile, or the state could not be written. Run the command again."
+            "It is shown only if it fails: another run changed the roll first, something stopped "
+            "the roll meanwhile, or the state could not be written. Run the command again."
         ),
     ),
 }

@@ -136,7 +136,9 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
         from rke2_acceptance.session.rolls.command import run_command
 
         run_command(session)
-        return None
+        html_report.pytest_runtestloop(session)
+        # pytest's own loop would take a gate that has failed for an error during collection.
+        return True
     gates = config.stash.get(SELECTED_ITEMS, [])
     if config.option.collectonly or not gates:
         target.disable_html_report(config)

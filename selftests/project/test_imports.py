@@ -45,6 +45,7 @@ BELOW = {
     "fixtures": ["session"],
     "tests": ["roll_checks"],
 }
+DECLARES_GATES = {"api", "session.marks", "session.rolls", "session.run"}
 TOUCHES_PYTEST = ("session", "fixtures", "lab.plugin", "tests")
 # testinfra itself is a pytest plugin, so it is always imported; its backends are not.
 HEAVY = {
@@ -87,7 +88,7 @@ def test_imports_point_one_way():
     violations = {}
     for module in modules():
         part = part_of(module)
-        allowed = may_import(part) | ({"session.marks", "api"} if part == "tests" else set())
+        allowed = may_import(part) | (DECLARES_GATES if part == "tests" else set())
         allowed |= {"compat"} if module == "rke2_acceptance" else set()
         forbidden = [
             name

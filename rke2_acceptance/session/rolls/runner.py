@@ -256,7 +256,8 @@ class RollRunner:
 
         def admit() -> None:
             if unmet := self._list_unmet(task):
-                reason = Finding(f"waits for {', '.join(unmet)}", code=FindingCode.PREREQUISITE)
+                gate_id = unmet[0].partition("[")[0]
+                reason = Finding(f"waits for {gate_id}", code=FindingCode.PREREQUISITE)
                 raise NotRunError(Verdict.BLOCKED, reason)
 
         item.stash[marks.ADMIT] = admit

@@ -175,7 +175,7 @@ def _describe_snapshot(roll: RollContext) -> list[str]:
     return [
         f"snapshot: {name}",
         f"off-node copy: {copy}",
-        f"its SHA-256: {digest}",
-        f"SHA-256 of its token: {token_digest}",
+        f"its digest is SHA-256 {digest}",
+        f"the digest of its token is SHA-256 {token_digest}",
         f"a restore would lose all writes since {created}",
     ]

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
@@ -111,13 +112,14 @@ def test_ready_is_judged_by_the_clock_of_the_node(lab, hours):
 
 def test_a_lost_quorum_names_the_snapshot(lab):
     lab.open_roll()
-    snapshot = {"name": "s1", "copy": "bastion:/s/s1", "sha256": "ab", "token_sha256": "cd"}
+    snapshot = {"name": "s1", "copy": "bastion:/s/s1", "sha256": "ab", "token_sha256": "cd" * 32}
     lab.record(EventType.BEFORE_PASSED, facts={"snapshot": snapshot | {"created": "noon"}})
     lab.apply(upgraded(FIRST), fault("etcd-quorum-lost"))
     limits = dict.fromkeys(("etcd", "kubectl", "api_request"), 0.2)
     result = lab.run_step("node", FIRST, limits=limits)
-    phrases = ("lost quorum", "bastion:/s/s1", ": ab", ": cd", "since noon", "in Git", "escalate")
+    phrases = ("lost quorum", "bastion:/s/s1", "256 ab", "since noon", "in Git", "escalate")
     assert_stopped(result, "node.etcd", *phrases)
+    assert "cd" * 32 in REDACTOR.redact_fields(result.failures)["node.etcd"]
 
 
 def test_a_ready_node_takes_one_round_and_no_list_of_the_cluster(lab, monkeypatch):

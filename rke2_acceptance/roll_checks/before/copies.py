@@ -139,8 +139,8 @@ def _build_ssh_command(cluster: Cluster, host: str) -> list[str]:
 def _build_route_command(cluster: Cluster, route: Sequence[Login]) -> list[str]:
     """Return an `ssh` command for the last login of a route, which jumps through the others."""
     *hops, login = route
-    words = ["ssh", *(["-F", str(cluster.ssh_config)] if cluster.ssh_config else [])]
-    if any(_list_ssh_options(hop) for hop in hops):
+    words = ["ssh"]
+    if any(_list_ssh_options(cluster, hop) for hop in hops):
         # `ssh -J` cannot give a jump host options of its own.
         *command, destination = _build_route_command(cluster, hops)
         proxy = shlex.join(command).replace("%", "%%")
@@ -148,12 +148,13 @@ def _build_route_command(cluster: Cluster, route: Sequence[Login]) -> list[str]:
     elif hops:
         words += ["-J", ",".join(_format_destination(hop, with_port=True) for hop in hops)]
     words += ["-p", str(login.port)] if login.port not in {None, 22} else []
-    return [*words, *_list_ssh_options(login), _format_destination(login)]
+    return [*words, *_list_ssh_options(cluster, login), _format_destination(login)]
 
 
-def _list_ssh_options(login: Login) -> list[str]:
-    """Return the options for the login's key, its known_hosts file and an alias's address."""
-    words = ["-i", str(login.key)] if login.key else []
+def _list_ssh_options(cluster: Cluster, login: Login) -> list[str]:
+    """Return the options for the login's files, and for an alias at another address."""
+    words = ["-F", str(cluster.ssh_config)] if cluster.ssh_config and login.alias else []
+    words += ["-i", str(login.key)] if login.key else []
     if login.known_hosts and login.known_hosts.parts[-2:] != (".ssh", "known_hosts"):
         words += ["-o", f"UserKnownHostsFile={login.known_hosts}"]
     return words + (["-o", f"HostName={login.address}"] if login.alias and login.address else [])

@@ -224,10 +224,11 @@ def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | Non
 
 def _report(findings: Sequence[Finding]) -> gates.Findings:
     """Return one finding for each cause, or raise `InconclusiveError` if none is a failure."""
-    by_level: dict[Level, list[str]] = {Level.FAIL: [], Level.UNKNOWN: []}
-    for problem in group_by_cause(findings):
-        by_level[problem.main.level].append(_describe_problem(problem))
-    return gates.combine_findings(by_level[Level.FAIL], by_level[Level.UNKNOWN])
+    problems = tuple(map(_describe_problem, group_by_cause(findings)))
+    # Beside a failure, what is UNKNOWN is listed too, so that one run shows all that is in the way.
+    if any(finding.level is Level.FAIL for finding in findings):
+        return problems
+    return gates.combine_findings((), problems)
 
 
 def _describe_problem(problem: Problem) -> gates.Finding:

@@ -247,7 +247,6 @@ class RollRunner:
         item = pytest.Function.from_parent(
             modules.get(module) or next(iter(modules.values()), self.session),
             name=f"{name}[{task.node}]" if task.node else name,
-            originalname=name,
             callobj=test,
         )
         item.stash[marks.GATE] = task.gate

@@ -1,4 +1,4 @@
-"""Generates docs/gates.md from the table of gates; run it with `make docs`."""
+"""Generates docs/gates.md from the tables of gates and the tests of a roll; run it with `make docs`."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -12,13 +12,16 @@ from rke2_acceptance.gates import (
     list_phase_prerequisites,
     select_procedure,
 )
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import RollStep, load_procedure
 
 TARGET = Path(__file__).with_name("gates.md")
 _PAGE_HEADER = """\
 # The gates
 
-`make docs` generates this page from `rke2_acceptance/runbook/`. The report of a failed gate quotes
-the runbook's STOP clause.
+`make docs` generates this page from `rke2_acceptance/runbook/` and `tests/roll/`. The gates of the
+bring-up runbook come first, and those of [upgrades and maintenance](#upgrades-and-maintenance) last.
+The report of a failed gate quotes its STOP clause.
 
 A gate is read-only unless it has one of these marks:
 
@@ -57,6 +60,16 @@ Without the part `runbook-site`, only phases C, D2 and W remain, with titles tha
 - A drill that is not safe on the cluster, such as stopping its only server, is left out too. Naming
   it with `--gate` is refused with the reason.
 """
+_ROLL_HEADER = """
+## Upgrades and maintenance
+
+These gates only read, and run as a [whole step](command-line.md#steps-of-an-upgrade-or-of-maintenance).
+`rke2-acceptance explain node.etcd` says what a failure of a gate means. `--accept` can name a gate
+that is marked **acceptable**. A gate without kinds belongs to upgrades and to all maintenance.
+
+Each step begins with the gate `STEP.state`: the roll can be read, it was opened on this cluster, and
+its rules allow the step. `STEP.record` appears only if the decision could not be stored.
+"""
 
 
 def render() -> str:
@@ -66,7 +79,19 @@ def render() -> str:
     for deviation in dict.fromkeys(gate.deviation for gate in GATES if gate.deviation):
         ids = [gate.id for gate in GATES if gate.deviation == deviation]
         lines.append(f"- {_format_gate_ids(ids)}: {deviation}.")
-    return "\n".join(lines) + "\n"
+    lines.append(_ROLL_HEADER)
+    lines += (line for step in load_procedure().steps for line in _render_roll_step(step))
+    return "\n".join(lines)
+
+
+def _render_roll_step(step: RollStep) -> Iterator[str]:
+    yield f"### `{step.name}`: {step.title}\n"
+    yield "| gate | claim | kinds | parts |\n|---|---|---|---|"
+    for declared in step.list_gates():
+        gate, mark = declared.gate, " (**acceptable**)" if declared.acceptable else ""
+        kinds = ", ".join(kind for kind in RollKind if kind in declared.kinds)
+        yield f"| {gate.id} | {gate.title}{mark} | {kinds} | {', '.join(sorted(gate.requires))} |"
+    yield ""
 
 
 def _render_phase(phase: Phase) -> Iterator[str]:

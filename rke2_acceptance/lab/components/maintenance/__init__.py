@@ -1,0 +1,1 @@
+"""Maintenance in the lab: rotated certificates and keys, and replaced nodes."""

@@ -25,6 +25,7 @@ from rke2_acceptance.lab.api.responses import (
 from rke2_acceptance.lab.cluster import disruption
 from rke2_acceptance.lab.cluster.kubelet import logs
 from rke2_acceptance.lab.components.health import metrics
+from rke2_acceptance.lab.components.secrets.key_rotation import can_read_secrets
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import World
@@ -80,6 +81,9 @@ _ETCD_DEPENDENT_CHECKS = frozenset({"etcd", "etcd-readiness"})
 TIMEOUT_MESSAGE = (
     "the server was unable to return a response in the time allotted, but may still be "
     "processing requests"
+)
+UNKNOWN_KEY_MESSAGE = (
+    "Internal error occurred: no matching key was found for the provided AES transformer"
 )
 UNKNOWN_PATH_MESSAGE = "the server could not find the requested resource"
 
@@ -156,6 +160,8 @@ def _handle_resource_request(
         return ApiResponse(
             404, "404 page not found\n", PLAIN_TEXT_CONTENT_TYPE, is_modelled=bool(target)
         )
+    if target.resource.kind == "Secret" and not can_read_secrets(world, host):
+        return build_failure_response(500, "InternalError", UNKNOWN_KEY_MESSAGE)
     body, store = _parse_request_body(raw_body), world.get_host_store(host)
     # If a DELETE has a body, the real server ignores dryRun in the query.
     dry_run = body.get("dryRun") if method == "DELETE" and raw_body else target.query.get("dryRun")

@@ -27,6 +27,7 @@ from rke2_acceptance.lab.api.responses import (
     require_existing_object,
 )
 from rke2_acceptance.lab.api.selectors import get_nested_field
+from rke2_acceptance.lab.components.maintenance.removal import handle_node_deletion
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 
@@ -154,7 +155,10 @@ def delete_object(
             owners = dependent["metadata"]["ownerReferences"]
             others = [owner for owner in owners if owner["uid"] != metadata["uid"]]
             store.merge(*get_object_key(dependent), {"metadata": {"ownerReferences": others}})
-    item = _start_deletion(world, store, item, options.get("gracePeriodSeconds"))
+    if kind == "Node" and store is world.objects and name in world.hosts:
+        handle_node_deletion(world, name)
+    else:
+        item = _start_deletion(world, store, item, options.get("gracePeriodSeconds"))
     world.timeline.notify_watchers()
     status = SUCCESS_STATUS | {"details": build_status_details(resource, name, uid=metadata["uid"])}
     return store.get(*key) or (item if kind in ("Namespace", "Pod") else status)

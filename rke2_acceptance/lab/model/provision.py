@@ -8,6 +8,7 @@ from functools import partial
 from rke2_acceptance.inventory.access import Endpoint
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.components.ceph.kernel import render_proc_netstat
+from rke2_acceptance.lab.components.maintenance.certificates import write_certificates
 from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.preconditions import bastion as operations
 from rke2_acceptance.lab.model import configs
@@ -130,6 +131,7 @@ def provision_control_plane(world: World, host: Host, pki: Pki | None = None) ->
     for name in ("server-ca", "peer-ca"):
         files.add_file(f"{tls_dir}/etcd/{name}.crt", lambda: issuer.etcd_ca.certificate)
     files.add_file("/etc/rancher/rke2/rke2-pss.yaml", configs.render_pss(world.layout), 0o600)
+    write_certificates(world, host)
 
 
 def provision_worker(world: World, host: Host) -> None:
@@ -138,6 +140,7 @@ def provision_worker(world: World, host: Host) -> None:
     host.files.add_file(
         f"{host.data_dir}/agent/kubelet.kubeconfig", b"apiVersion: v1\nkind: Config\n", 0o600
     )
+    write_certificates(world, host)
 
 
 def provision_bastion(world: World) -> None:

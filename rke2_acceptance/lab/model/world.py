@@ -19,6 +19,7 @@ from rke2_acceptance.lab.components.ceph.storage import StorageState
 from rke2_acceptance.lab.components.cilium.cilium import HUBBLE_PORT, CiliumState, is_hubble_serving
 from rke2_acceptance.lab.components.cilium.connectivity import ConnectivityFaults
 from rke2_acceptance.lab.components.cilium.flows import FlowState
+from rke2_acceptance.lab.components.maintenance.state import MaintenanceState
 from rke2_acceptance.lab.components.nodes import node_heartbeat
 from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
 from rke2_acceptance.lab.components.preconditions.bastion_state import BastionState
@@ -164,6 +165,7 @@ class World:
     upgrade_controller: UpgradeControllerState = field(default_factory=UpgradeControllerState)
     # The progress and the faults of an upgrade or of maintenance.
     rolls: RollState = field(default_factory=RollState)
+    maintenance: MaintenanceState = field(default_factory=MaintenanceState)
 
     def start(self) -> None:
         """Start the simulation and its controllers, after which changes take time to happen."""

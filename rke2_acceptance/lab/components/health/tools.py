@@ -6,6 +6,7 @@ from datetime import timedelta
 from cryptography import x509
 
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+from rke2_acceptance.lab.components.maintenance import certificates
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
@@ -15,7 +16,7 @@ def run_certificate_check(call: Invocation, data_dir: str) -> int:
     names = ["client-kubelet", "serving-kubelet"]
     if call.files.exists(f"{data_dir}/server/tls"):
         names += ["client-admin", "serving-kube-apiserver", "peer-server-client"]
-    days = call.world.faults.certificate_days.get(call.host.name, 364)
+    days = certificates.get_days_left(call.world, call.host)
     status = "OK" if days > 120 else "WARNING" if days > 0 else "EXPIRED"
     expiry = f"{call.world.now() + timedelta(days=days):%Y-%m-%dT%H:%M:%SZ}"
     rows = [{"Filename": f"{name}.crt", "ExpiryTime": expiry, "Status": status} for name in names]
@@ -53,23 +54,23 @@ def render_etcd_health(cluster: EtcdCluster) -> tuple[int, str]:
 
 
 async def openssl(call: Invocation) -> int:
-    """Simulate `s_client` to the node's supervisor and `x509 -noout -enddate [-in FILE]`."""
-    if call.arguments[:1] == ("s_client",):
-        if "supervisor" not in call.host.processes:
-            return 1
-        call.write(
-            call.world.pki.issue_serving_certificate(call.host.name, ("127.0.0.1",)).certificate
+    """Simulate `s_client` to a port of the node, and `x509 [-noout -enddate [-in FILE]]`."""
+    if call.arguments[:2] == ("s_client", "-connect"):
+        port = "".join(call.arguments[2:3]).rpartition(":")[2]
+        served = port.isdigit() and certificates.get_served_certificate(
+            call.world, call.host, int(port)
         )
-        return 0
-    if call.arguments[:3] != ("x509", "-noout", "-enddate"):
-        raise UsageError("openssl: the lab supports only `s_client` and `x509 -noout -enddate`")
+        call.write(served or b"")
+        return 0 if served else 1
+    if call.arguments[:3] not in (("x509",), ("x509", "-noout", "-enddate")):
+        raise UsageError("openssl: the lab supports only `s_client` and `x509 [-noout -enddate]`")
     try:
         path = call.arguments[4:]
         text = call.files.read(path[0], call.user) if path else await call.streams.stdin.read()
         expiry = x509.load_pem_x509_certificate(text).not_valid_after_utc
     except (FileError, ValueError):
         return call.fail("Unable to load certificate")
-    call.print_lines(f"notAfter={expiry:%b %e %H:%M:%S %Y} GMT")
+    call.write(f"notAfter={expiry:%b %e %H:%M:%S %Y} GMT\n" if call.arguments[1:] else text)
     return 0
 
 

@@ -26,8 +26,8 @@ def get_password_name(node: str) -> str:
 
 def handle_node_deletion(world: World, name: str) -> None:
     """Remove a node whose Node a client has deleted, and record that for the next process."""
-    if name in world.hosts:
-        remove_node(world, world.hosts[name])
+    remove_node(world, world.hosts[name])
+    if world.rolls.history.has_begun:
         world.rolls.history.record("node-removed", name)
 
 

@@ -2,6 +2,7 @@
 
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.lab.components.health.tools import run_certificate_check
+from rke2_acceptance.lab.components.maintenance.certificates import run_certificate_rotate
 from rke2_acceptance.lab.components.restore.etcd_snapshot import run_etcd_snapshot
 from rke2_acceptance.lab.components.restore.reset import ClusterReset
 from rke2_acceptance.lab.components.secrets.encryption import run_secrets_encrypt
@@ -13,7 +14,7 @@ _RESTORE_PATH_OPTION = "--cluster-reset-restore-path"
 
 
 async def rke2(call: Invocation) -> int:
-    """Simulate `rke2 --version|certificate check|etcd-snapshot|secrets-encrypt|server`."""
+    """Simulate `rke2 --version|certificate|etcd-snapshot|secrets-encrypt|server`."""
     data_dir = _pop_data_dir(call)
     command, *arguments = call.arguments or ("",)
     if command in ("--version", "-v"):
@@ -22,11 +23,8 @@ async def rke2(call: Invocation) -> int:
         version = call.host.rke2.process if is_deleted else call.host.rke2.binary
         call.print_lines(f"rke2 version {version} (c4f306e6)", "go version go1.26.8")
         return 0
-    if call.arguments == ("certificate", "check", "--output", "json"):
-        if call.files.exists(data_dir):
-            return run_certificate_check(call, data_dir)
-        call.print_lines('{"Certificates": []}')
-        return 0
+    if command == "certificate":
+        return _run_certificate_command(call, arguments, data_dir)
     if command == "server":
         return await _run_server_command(call, arguments)
     if command not in ("etcd-snapshot", "secrets-encrypt"):
@@ -39,6 +37,19 @@ async def rke2(call: Invocation) -> int:
     return await (run_etcd_snapshot if command == "etcd-snapshot" else run_secrets_encrypt)(
         call, arguments
     )
+
+
+def _run_certificate_command(call: Invocation, arguments: list[str], data_dir: str) -> int:
+    """Simulate `certificate rotate` and `certificate check --output json`."""
+    if arguments == ["rotate"]:
+        return run_certificate_rotate(call, data_dir)
+    if arguments != ["check", "--output", "json"]:
+        raise UsageError("No help topic for 'certificate'", 3)
+    # A rotation deletes the certificates, and only the next start issues new ones.
+    if call.files.exists(data_dir) and not call.files.exists(f"{data_dir}/force-restart"):
+        return run_certificate_check(call, data_dir)
+    call.print_lines('{"Certificates": []}')
+    return 0
 
 
 def _pop_data_dir(call: Invocation) -> str:

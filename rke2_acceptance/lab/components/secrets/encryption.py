@@ -1,21 +1,20 @@
-"""A simulation of `rke2 secrets-encrypt status` (captures: k3s-encrypt.out)."""
+"""A simulation of `rke2 secrets-encrypt` (captures: k3s-encrypt.out)."""
 
 import json
 
+from rke2_acceptance.lab.components.secrets.key_rotation import HASH_ANNOTATION, rotate_key
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.host import EncryptionState
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, parse_arguments
 
-_HASH_ANNOTATION = "rke2.io/encryption-config-hash"
-
 
 async def run_secrets_encrypt(call: Invocation, arguments: list[str]) -> int:
-    """Simulate `status [-o json]`. Any other output format prints text."""
+    """Simulate `rotate-keys` and `status [-o json]`. Any other output format prints text."""
     error_template = "Incorrect Usage: flag provided but not defined: {flag}"
     options = parse_arguments(
         arguments, value_flags=("-o", "--output"), name="rke2", error_template=error_template
     )
-    if options.positional != ["status"]:
+    if options.positional not in (["status"], ["rotate-keys"]):
         raise UsageError(f"No help topic for '{' '.join(options.positional)}'", 3)
     host, world = call.host, call.world
     if "supervisor" not in host.processes:
@@ -31,7 +30,15 @@ async def run_secrets_encrypt(call: Invocation, arguments: list[str]) -> int:
             call, f"see server log for details: Internal error occurred: {error}"
         )
     encryption, hash_error = host.encryption, _find_hash_mismatch(call)
-    if options.get("-o", "--output") == "json":
+    if options.positional == ["rotate-keys"]:
+        if hash_error or not encryption.enabled:
+            error = "secret-encrypt error ID 36868"
+            reason = hash_error or "secrets encryption is not enabled"
+            journal.write_rke2_journal_entry(world, host, "error", f"{error}: {reason}")
+            return journal.fail_with_fatal_log(call, f"see server log for details: {error}")
+        rotate_key(world, host)
+        call.print_lines("keys rotated, reencryption finished")
+    elif options.get("-o", "--output") == "json":
         call.print_lines(json.dumps(_build_status_document(encryption, hash_error), indent="\t"))
     else:
         call.write(_format_status(encryption, hash_error))
@@ -45,7 +52,7 @@ def _find_hash_mismatch(call: Invocation) -> str:
     """
     node_by_hash: dict[str, str] = {}
     for node in call.world.get_host_store(call.host).iterate("Node"):
-        if config_hash := node["metadata"].get("annotations", {}).get(_HASH_ANNOTATION):
+        if config_hash := node["metadata"].get("annotations", {}).get(HASH_ANNOTATION):
             node_by_hash.setdefault(config_hash, node["metadata"]["name"])
     names = list(node_by_hash.values())
     return f"hash does not match between {names[0]} and {names[1]}" if names[1:] else ""

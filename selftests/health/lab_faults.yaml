@@ -6,6 +6,7 @@
 breaking:
   # Hosts and services.
   host-down: {finds: H13.unknown, parameters: rke-platform02}
+  node-dead: {finds: H16.not-ready, parameters: rke-platform02}
   host-unreachable: {finds: H13.unknown, parameters: rke-platform02}
   clock-skew: {finds: H12.skew, parameters: {host: rke-cp02, seconds: 600}}
   disk-full: {finds: H11.disk, parameters: rke-cp02}
@@ -153,6 +154,13 @@ not_breaking:
       [restart-skipped, wrong-version-installed, restart-takes, old-apiserver-stays, learner-stays,
        ready-is-stale, left-cordoned, flaps-after-restart, roll-snapshot, bastion-reboots,
        servers-change-together, agent-goes-first, chart-fails, charts-break-dns, workload-stays-down]
+  - reason: >-
+      This spoils an action of maintenance, whose gates report it. The tests in
+      selftests/rolls/maintenance cover that.
+    faults:
+      [config-changed-after-restart, old-certificate-served, key-rotated-on, key-not-rotated,
+       reencryption-hangs, secrets-unreadable, rebuilt-without-server, rebuilt-with-setting,
+       rebuilt-with-new-host-key, member-left-over, node-password-left-over, founds-new-cluster]
   - reason: >-
       The cluster works, but it is at another version, or it is not safe to change one of its nodes
       now. The gates of a roll report that.

@@ -38,9 +38,6 @@ def test_node_states(roll: RollContext) -> None:
 def test_rotation_possible(roll: RollContext) -> None:
     """Secrets are encrypted, and no rotation is under way."""
     roll.require(encryption_key.check_rotation_possible)
-    if roll.is_opening:
-        advice = encryption_key.format_rotation(roll.cluster)
-        roll.facts["remarks"] = [f"Now rotate the key, unless you have done so: {advice}"]
 
 
 @before.gate(
@@ -81,12 +78,10 @@ def test_key_rotated(roll: RollContext) -> None:
         within=roll.limits.roll_node,
     )
     if roll.cluster.api_servers[1:]:
-        roll.facts["remarks"] = [
-            (
-                "Until its restart, a server reports a hash mismatch and answers 500 for Secrets. "
-                "That is expected: continue the roll."
-            )
-        ]
+        roll.note(
+            "Until its restart, a server reports a hash mismatch and answers 500 for Secrets. "
+            "That is expected: continue the roll."
+        )
 
 
 @next_node.gate(

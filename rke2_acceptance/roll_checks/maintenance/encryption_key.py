@@ -18,7 +18,13 @@ from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.query import Query, or_unknown, run_query
-from rke2_acceptance.queries.results import excerpt, parse_stdout, require_success
+from rke2_acceptance.queries.results import (
+    Unknown,
+    excerpt,
+    parse_stdout,
+    require_known,
+    require_success,
+)
 from rke2_acceptance.roll_checks.maintenance.hosts import build_command, format_advice
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus
@@ -39,6 +45,11 @@ def _query_status(cluster: Cluster, node: Node) -> Query[EncryptionStatus]:
     return parse_stdout(require_success((yield request)), parse_encryption_status)
 
 
+def _query_statuses(cluster: Cluster) -> dict[str, Query[EncryptionStatus | Unknown]]:
+    """Return the query of each API server's status, by the server's name."""
+    return {node.name: or_unknown(_query_status(cluster, node)) for node in cluster.api_servers}
+
+
 def _has_rotated(status: EncryptionStatus, roll: Roll) -> bool:
     """Return whether the server has a newer key than at the start, or is switching to one."""
     old_key = roll.facts.get(_KEY_FACT, status.active)
@@ -51,9 +62,7 @@ def find_rotated_server(cluster: Cluster, client: Client, roll: Roll) -> str | N
         return None
 
     def find() -> Query[str]:
-        statuses = yield {
-            node.name: or_unknown(_query_status(cluster, node)) for node in cluster.api_servers
-        }
+        statuses = yield _query_statuses(cluster)
         rotated = (
             name
             for name, status in statuses.items()
@@ -97,8 +106,12 @@ def check_may_restart(roll: RollContext) -> Query[Findings]:
     cluster, name = roll.cluster, roll.node.name
     # A node that is being resumed may be down, and that must not prevent its repair.
     is_resumed = roll.state.nodes[name].reservation is not None
-    servers = [node for node in cluster.api_servers if not (is_resumed and node.name == name)]
-    statuses = yield {node.name: _query_status(cluster, node) for node in servers}
+    results = yield _query_statuses(cluster)
+    statuses = {
+        server: require_known(status)
+        for server, status in results.items()
+        if not (is_resumed and server == name and isinstance(status, Unknown))
+    }
     if unfinished := tuple(
         Finding(
             f"Secrets are still being re-encrypted: the stage is {excerpt(status.stage)}",

@@ -16,8 +16,8 @@ class Maintenance:
     def __init__(self, lab, kind, names):
         self.lab, self.apply = lab, lab.apply
         lab.create_roll(kind, nodes=names)
-        lab.cluster = lab.client.cluster = adapt_cluster(lab.cluster, kind, lab.roll.nodes)
-        lab.client.bastion.extend(lab.cluster)
+        lab.cluster = adapt_cluster(lab.cluster, kind, lab.roll.nodes)
+        lab.client.extend(lab.cluster)
 
     def act(self, step, name=None):
         """Let the lab's operator do what comes ahead of the step."""

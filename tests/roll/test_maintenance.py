@@ -23,10 +23,17 @@ RESTARTS = [RollKind.RESTART, RollKind.CERTIFICATES, RollKind.ENCRYPTION_KEY]
     stop="Without this record, no gate could prove that a node has changed.",
     kinds=MAINTENANCE,
     checks=[changes.save_state],
+    last=True,
 )
 def test_node_states(roll: RollContext) -> None:
     """The state of each node can be read and is saved."""
     roll.require(changes.save_state)
+    # This gate runs only after all others have passed, so the operator may act on its notes.
+    if roll.is_opening and roll.state.kind is RollKind.REPLACE:
+        roll.note(replacement.describe_removal(roll))
+    elif roll.is_opening and roll.state.kind is RollKind.ENCRYPTION_KEY:
+        advice = encryption_key.format_rotation(roll.cluster)
+        roll.note(f"Before `next`, rotate the key if you have not done so yet: {advice}")
 
 
 @before.gate(

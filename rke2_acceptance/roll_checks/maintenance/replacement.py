@@ -98,8 +98,8 @@ def describe_removal(roll: RollContext) -> str:
     """Return what the operator has to do between `before` and `next`."""
     (name,) = roll.state.nodes
     return (
-        f"Now drain {name} unless it is dead, run `kubectl delete node {name}`, and rebuild the "
-        "host. Install and configure RKE2, but start it only after `next` has passed."
+        f"Before `next`, drain {name} unless it is dead, run `kubectl delete node {name}`, and "
+        "rebuild the host. Install and configure RKE2, but start it only after `next` has passed."
     )
 
 

@@ -2,6 +2,7 @@
 
 from contextlib import contextmanager
 
+from rke2_acceptance.lab.components.rolls import operator
 from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster
 from rke2_acceptance.rolls.events import EventType, RollKind
 from selftests.rolls.harness import serve_roll
@@ -27,7 +28,7 @@ class Maintenance:
         """Run the gates of `before` that save something, and open the roll."""
         self.act("before")
         result = self.lab.run_step("before", gates=_BEFORE_GATES)
-        assert result.failures == {}
+        assert not result.failures, result.failures
         versions = dict.fromkeys(
             (node.name for node in self.lab.cluster.nodes), self.lab.lab.layout.rke2_version
         )
@@ -40,7 +41,7 @@ class Maintenance:
     def require_pass(self, step, name=None, **options):
         """Run a step, which must pass, and return the facts that it saved."""
         result = self.lab.run_step(step, name, limits=_WAITING, **options)
-        assert result.failures == {}
+        assert not result.failures, result.failures
         return result.saved
 
     def reserve(self, name):
@@ -59,7 +60,7 @@ class Maintenance:
 def open_maintenance(directory, kind, names=None, *faults, example=None):
     """Start a lab with these faults, and provide a `Maintenance` whose roll is open."""
     with serve_roll(directory, example) as lab:
-        lab.apply(*faults)
+        lab.apply(*faults, operator.wait_until_settled)
         maintenance = Maintenance(lab, RollKind(kind), names)
         maintenance.open()
         yield maintenance

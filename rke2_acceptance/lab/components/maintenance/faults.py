@@ -103,6 +103,7 @@ def inject_dead_node(world: World, node: str = "rke-cp01") -> None:
         host.link = LinkState.DOWN
         host.processes.clear()
         nodes.mark_node_unreachable(world, world.objects, host.name)
+        world.timeline.notify_watchers()
 
 
 def _after_rebuild(world: World, node: str, effect: HostFunction) -> None:

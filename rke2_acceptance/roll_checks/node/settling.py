@@ -21,8 +21,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.roll_checks.context import RollCheck, RollContext
 
-CORE_CHECKS: Final[tuple[RollCheck, ...]] = (
-    versions.check_rke2_version,
+_RUNNING_CHECKS: Final[tuple[RollCheck, ...]] = (
     # On a busy cluster, every member lags now and then.
     partial(etcd.check_voter, allow_lag=True),
     recovery.check_service,
@@ -30,13 +29,22 @@ CORE_CHECKS: Final[tuple[RollCheck, ...]] = (
     versions.check_static_pods,
     recovery.check_api_server,
 )
+CORE_CHECKS: Final[tuple[RollCheck, ...]] = (versions.check_rke2_version, *_RUNNING_CHECKS)
 """The checks that RKE2 itself works on a node, with causes before their symptoms."""
 _MAX_ATTEMPTS: Final = 3
 
 
 def check_node(roll: RollContext) -> Query[Findings]:
     """Return the first reason why the node would not pass the other gates of the step."""
-    checks = (*CORE_CHECKS, recovery.check_daemon_set_pods, recovery.check_uncordoned)
+    return find_first_cause(roll, [versions.check_rke2_version, _check_running_node])
+
+
+def _check_running_node(roll: RollContext) -> Query[Findings]:
+    """Check the node, except for the version of RKE2's process, which only a restart can change.
+
+    That keeps a sample within the number of commands that one SSH connection runs at once.
+    """
+    checks = (*_RUNNING_CHECKS, recovery.check_daemon_set_pods, recovery.check_uncordoned)
     return find_first_cause(roll, checks)
 
 
@@ -106,7 +114,7 @@ def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
 
     def sample(*, refresh: bool) -> Findings | Unknown:
         try:
-            return roll.evaluate(detector, check_node, check_containers, refresh=refresh)
+            return roll.evaluate(detector, _check_running_node, check_containers, refresh=refresh)
         except InconclusiveError as error:
             return Unknown(str(error))
 

@@ -39,9 +39,10 @@ external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines
 
-machines-full: .venv/.stamp ## as root on Linux: run the longer tests on the machines lab, which CI leaves out
+machines-full: .venv/.bench ## as root on Linux: run the longer tests on the machines lab, which CI leaves out
 	@.ci/step 'discovery from one SSH login' $(python) -m machines acceptance --fault ssh
 	@.ci/step 'health under real faults' $(python) -m machines acceptance --fault health
+	@.ci/step 'the upgrade playbook' $(python) -m machines acceptance --fault upgrade
 	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 

@@ -29,6 +29,7 @@ from machines import (
     testinfra_comparison,
     tofu_verification,
     topology,
+    upgrade,
 )
 from machines.build import build_layers
 from machines.commands import format_tail
@@ -113,6 +114,8 @@ class AcceptanceRun:
             ssh_discovery.verify_discovery(self.folder / Stage.SSH, self.counter.step)
         if Stage.HEALTH in selected:
             health_faults.verify_health_faults(self.folder, self.counter.step)
+        if Stage.UPGRADE in selected:
+            upgrade.verify_upgrade(self.folder / Stage.UPGRADE, self.counter.step)
         with self.counter.step("no secret value appears in the reports or the output"):
             if leaks := planted_secrets.check_no_secrets_leaked(
                 self.folder, planted_secrets.collect_planted_secrets()

@@ -18,6 +18,13 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 PROXMOX_PROVIDER: Final = "terraform-provider-proxmox"
+STATIC_POD_PROGRAMS: Final = (
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-proxy",
+    "kube-scheduler",
+)
+"""The programs that RKE2 ships in its Kubernetes image, and that an upgrade therefore replaces."""
 
 # Inlining and debug information are off because the programs take longer to build than they run.
 _FAST_BUILD_FLAGS: Final = "-gcflags=all=-l -dwarf=false"
@@ -78,16 +85,29 @@ class GoModule:
         return dirs.get_cache_dir() / "go" / f"{self.name}-{self.compute_cache_key()}"
 
 
-def _build_kubernetes_ldflags() -> str:
-    """Return the Go linker flags that make Kubernetes programs report RKE2's version."""
-    major, minor, _ = topology.RKE2_VERSION.removeprefix("v").split(".", 2)
+def define_kubernetes_module(version: str) -> GoModule:
+    """Return the module whose Kubernetes programs report this version of RKE2.
+
+    The version is only a linker flag, so Go compiles nothing again for a second one.
+    """
+    major, minor, _ = version.removeprefix("v").split(".", 2)
     values = {
-        "gitVersion": topology.RKE2_VERSION,
+        "gitVersion": version,
         "gitMajor": major,
         "gitMinor": minor,
         "gitTreeState": "clean",
     }
-    return "-s -w " + " ".join(f"-X {_VERSION_PACKAGE}.{key}={values[key]}" for key in values)
+    return GoModule(
+        "kubernetes",
+        {name: f"k8s.io/kubernetes/cmd/{name}" for name in (*STATIC_POD_PROGRAMS, "kubectl")},
+        "-s -w " + " ".join(f"-X {_VERSION_PACKAGE}.{key}={values[key]}" for key in values),
+    )
+
+
+def define_rke2_module(version: str) -> GoModule:
+    """Return the module of the stand-in `rke2` binary that reports this version."""
+    programs = {"rke2": "rke2-acceptance.invalid/rke2"}
+    return GoModule("rke2", programs, f"-s -w -X main.version={version}")
 
 
 def _build_kwok_edit(file: str, old: str, new: str) -> Edit:
@@ -152,20 +172,8 @@ MODULES: Final = (
         "-s -w -X sigs.k8s.io/kwok/pkg/consts.Version=0.7.0",
         _KWOK_EDITS,
     ),
-    GoModule(
-        "kubernetes",
-        {
-            name: f"k8s.io/kubernetes/cmd/{name}"
-            for name in (
-                "kube-apiserver",
-                "kube-controller-manager",
-                "kube-proxy",
-                "kube-scheduler",
-                "kubectl",
-            )
-        },
-        _build_kubernetes_ldflags(),
-    ),
+    define_kubernetes_module(topology.RKE2_VERSION),
+    define_rke2_module(topology.RKE2_VERSION),
     GoModule(PROXMOX_PROVIDER, {PROXMOX_PROVIDER: f"rke2-acceptance.invalid/{PROXMOX_PROVIDER}"}),
     # Without the flag that releases use, OpenTofu reports itself as a development build.
     GoModule(

@@ -48,7 +48,7 @@ def prepare_for_health_run() -> None:
     copy.write_bytes((server.root / newest.lstrip("/")).read_bytes())
 
 
-def _write_inventory() -> Path:
+def write_health_inventory() -> Path:
     """Write a copy of the lab's inventory that tolerates a busy host, and return its path."""
     inventory = yaml.safe_load(lab.get_inventory_path().read_text())
     expiry = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
@@ -66,7 +66,7 @@ def run_health_command(reports: Path, *options: str) -> subprocess.CompletedProc
         [
             *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
             *(str(Path(sys.executable).with_name("rke2-acceptance")), "health"),
-            *(f"--inventory={_write_inventory()}", f"--reports={reports}"),
+            *(f"--inventory={write_health_inventory()}", f"--reports={reports}"),
             *(f"--skip-check={','.join(sorted(_SKIPPED_CHECKS))}", *options),
         ],
         cwd=dirs.PROJECT_ROOT,

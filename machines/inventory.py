@@ -30,12 +30,16 @@ LIMITS: Final = {
     "reboot": 45,
     "reboot_residue": 12,
     "ready_holds": 10,
+    "roll_node": 120,
+    "roll_recovery": 90,
+    "roll_poll": 2,
+    "roll_settle": 6,
 }
 """Time limits in seconds that are shorter than on the real cluster, so that failures appear sooner.
 
 A gate fails if it does not pass within its limit, so no gate becomes easier to pass. The exceptions
-are `outage_watch`, `journal_quiet`, `vip_holds` and `ready_holds`, which set how long the lab is
-observed.
+are `outage_watch`, `journal_quiet`, `vip_holds`, `ready_holds` and `roll_settle`, which set how
+long the lab is observed.
 """
 
 OPERATIONS: Final = {

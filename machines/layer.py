@@ -14,11 +14,16 @@ from machines import dirs, gobuild, topology
 _ARCHITECTURE: Final = {"aarch64": "arm64"}.get(platform.machine(), "amd64")
 GUEST_SOURCE_DIR: Final = Path(__file__).parent / "guest"
 LIBRARY_DIR: Final = Path("usr/local/lib/machines-lab")
+RELEASES_DIR: Final = LIBRARY_DIR / "releases"
+"""The stand-in for RKE2's downloads and images, with a directory of programs for each version."""
+INSTALLER_PATH: Final = LIBRARY_DIR / "install.sh"
 SHARE_DIR: Final = Path("usr/local/share")
 _RKE2_BIN_DIR: Final = Path("var/lib/rancher/rke2/bin")
 
 # The programs that are installed outside `LIBRARY_DIR`. The provider goes where OpenTofu searches.
 _PROGRAM_PATHS: Final = {
+    **{name: RELEASES_DIR / topology.RKE2_VERSION / name for name in gobuild.STATIC_POD_PROGRAMS},
+    "rke2": Path("usr/local/bin/rke2"),
     "kubectl": _RKE2_BIN_DIR / "kubectl",
     gobuild.PROXMOX_PROVIDER: SHARE_DIR
     / f"terraform/plugins/machines-lab.invalid/standin/proxmox/0.0.1/linux_{_ARCHITECTURE}"
@@ -27,7 +32,7 @@ _PROGRAM_PATHS: Final = {
 
 # The path in the machine and the mode of each file in machines/guest/files.
 GUEST_FILES: Final = {
-    "rke2": (Path("usr/local/bin/rke2"), 0o755),
+    "install.sh": (INSTALLER_PATH, 0o644),
     "crictl": (_RKE2_BIN_DIR / "crictl", 0o755),
     "rke2-killall.sh": (Path("usr/local/bin/rke2-killall.sh"), 0o755),
     "in-container": (Path(topology.IN_CONTAINER_SCRIPT).relative_to("/"), 0o755),

@@ -24,6 +24,7 @@ class Stage(StrEnum):
         CEPH: The workers, and then the routing to Ceph.
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
+        UPGRADE: The manual's upgrade playbook, run by Ansible.
         ALL_FAULTS: The default stages with every fault of the runbook's phases.
     """
 
@@ -36,10 +37,13 @@ class Stage(StrEnum):
     CEPH = "ceph"
     HEALTH = "health"
     SSH = "ssh"
+    UPGRADE = "upgrade"
     ALL_FAULTS = "all-faults"
 
 
-STANDALONE_STAGES: Final = frozenset({Stage.PLANS, Stage.TESTINFRA, Stage.HEALTH, Stage.SSH})
+STANDALONE_STAGES: Final = frozenset(
+    {Stage.PLANS, Stage.TESTINFRA, Stage.HEALTH, Stage.SSH, Stage.UPGRADE}
+)
 """The stages that do not need the runbook's gates to have run before."""
 
 DEFAULT_STAGES: Final = frozenset(

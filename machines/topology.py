@@ -15,6 +15,8 @@ from machines.errors import LabError
 
 CLUSTER_NAME: Final = "wetopi-machines"
 RKE2_VERSION: Final = "v1.36.3+rke2r1"
+UPGRADE_VERSION: Final = "v1.36.4+rke2r1"
+"""The target of the `upgrade` stage, which is built from the same sources."""
 ETCD_VERSION: Final = "3.6.14"
 COREDNS_VERSION: Final = "1.13.1"
 CILIUM_VERSION: Final = "1.20.1"

@@ -21,7 +21,7 @@ from . import (
     snapshots,
 )
 from .config import load_config
-from .paths import CONFIG, VERSION
+from .paths import CONFIG
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -38,12 +38,6 @@ def main(arguments: list[str]) -> int:
         return _COMMANDS[name](rest)
     journal.fatal(f"the stand-in for rke2 has no command {name!r}")
     return 1
-
-
-def _print_version(_: Sequence[str]) -> int:
-    """Print the version as `rke2 --version` does, and return 0."""
-    sys.stdout.write(f"rke2 version {VERSION}\n")
-    return 0
 
 
 def _run_agent(_: Sequence[str]) -> int:
@@ -113,7 +107,6 @@ _COMMANDS: Final[dict[str, Callable[[Sequence[str]], int]]] = {
     "run-container": container.exec_container,
     "in-container": in_container.exec_in_container,
     "kill-kubelet": _kill_kubelet,
-    "--version": _print_version,
 }
 
 

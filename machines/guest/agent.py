@@ -28,6 +28,7 @@ def run_agent(config: Config) -> int:
         return 1
     journal.info(f"Starting rke2 agent on {config.node_name} ({config.node_ip})")
     host = str(urlsplit(config.server).hostname)
+    containers.remove_stale_manifests()
     config = _join_cluster(config, config.server)
     kubelet.write_kubelet_config(host, config.cluster_dns)
     containers.write_static_manifest(components.build_kube_proxy_pod(config), config.node_name)

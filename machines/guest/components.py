@@ -5,14 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from .containers import StaticPod
-from .paths import AGENT, CREDENTIALS, ETCD, KUBE_PROXY_KUBECONFIG, PROGRAMS, TLS, VERSION
+from .paths import AGENT, CREDENTIALS, ETCD, KUBE_PROXY_KUBECONFIG, PROGRAMS, RELEASE, TLS, VERSION
 
 if TYPE_CHECKING:
     from .config import Config
 
 _IMAGE_REPOSITORY: Final = "rancher"
+# A release rebuilds etcd's image even if etcd's version stays, so an upgrade replaces its pod too.
+_BUILD: Final = "build20260723" if VERSION == "v1.36.3+rke2r1" else "build20260820"
+_ETCD_IMAGE: Final = f"{_IMAGE_REPOSITORY}/hardened-etcd:v3.6.14-k3s1-{_BUILD}"
 _KUBERNETES_IMAGE: Final = (
-    f"{_IMAGE_REPOSITORY}/hardened-kubernetes:{VERSION.replace('+', '-')}-build"
+    f"{_IMAGE_REPOSITORY}/hardened-kubernetes:{VERSION.replace('+', '-')}-{_BUILD}"
 )
 _SERVICE_ACCOUNT_ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 
@@ -20,11 +23,7 @@ _SERVICE_ACCOUNT_ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 def build_server_pods(config: Config) -> tuple[StaticPod, ...]:
     """Return the static pods of a control plane in the order in which they start."""
     return (
-        StaticPod(
-            "etcd",
-            f"{_IMAGE_REPOSITORY}/hardened-etcd:v3.6.14-k3s1-build",
-            (str(PROGRAMS / "etcd"), f"--config-file={ETCD}/config"),
-        ),
+        StaticPod("etcd", _ETCD_IMAGE, (str(PROGRAMS / "etcd"), f"--config-file={ETCD}/config")),
         StaticPod("kube-apiserver", _KUBERNETES_IMAGE, _build_api_server_argv(config)),
         StaticPod(
             "kube-controller-manager", _KUBERNETES_IMAGE, _build_controller_manager_argv(config)
@@ -40,7 +39,7 @@ def build_kube_proxy_pod(config: Config) -> StaticPod:
         "kube-proxy",
         _KUBERNETES_IMAGE,
         (
-            str(PROGRAMS / "kube-proxy"),
+            str(RELEASE / "kube-proxy"),
             f"--cluster-cidr={config.cluster_cidr}",
             "--conntrack-max-per-core=0",
             "--conntrack-tcp-timeout-close-wait=0s",
@@ -57,7 +56,7 @@ def build_kube_proxy_pod(config: Config) -> StaticPod:
 def _build_api_server_argv(config: Config) -> tuple[str, ...]:
     """Return the command line of kube-apiserver."""
     return (
-        str(PROGRAMS / "kube-apiserver"),
+        str(RELEASE / "kube-apiserver"),
         f"--advertise-address={config.node_ip}",
         "--allow-privileged=true",
         "--anonymous-auth=false",
@@ -99,7 +98,7 @@ def _build_controller_manager_argv(config: Config) -> tuple[str, ...]:
     """Return the command line of kube-controller-manager."""
     kubeconfig = f"{CREDENTIALS}/controller.kubeconfig"
     return (
-        str(PROGRAMS / "kube-controller-manager"),
+        str(RELEASE / "kube-controller-manager"),
         "--allocate-node-cidrs=true",
         f"--authentication-kubeconfig={kubeconfig}",
         f"--authorization-kubeconfig={kubeconfig}",
@@ -120,7 +119,7 @@ def _build_scheduler_argv() -> tuple[str, ...]:
     """Return the command line of kube-scheduler."""
     kubeconfig = f"{CREDENTIALS}/scheduler.kubeconfig"
     return (
-        str(PROGRAMS / "kube-scheduler"),
+        str(RELEASE / "kube-scheduler"),
         f"--authentication-kubeconfig={kubeconfig}",
         f"--authorization-kubeconfig={kubeconfig}",
         "--bind-address=127.0.0.1",

@@ -19,9 +19,10 @@ def exec_container(arguments: Sequence[str]) -> NoReturn:
         KeyError: The component has no manifest.
         OSError: The program does not exist.
     """
-    manifest = (containers.read_static_manifests() | containers.read_scheduled_manifests())[
-        arguments[0]
-    ]
+    static = containers.read_static_manifests()
+    manifest = (static | containers.read_scheduled_manifests())[arguments[0]]
+    if arguments[0] in static:
+        containers.record_static_pod_start(arguments[0], manifest)
     podlog.redirect_output_to_log(manifest)
     if arguments[0] == "kube-proxy":
         _delete_kube_proxy_rules()

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from . import journal
-from .paths import BOUND, MANIFESTS
+from .paths import BOUND, MANIFESTS, STARTED
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -33,7 +33,7 @@ class StaticPod:
     def build_manifest(self, node: str) -> dict[str, Any]:
         """Return the pod's manifest as it is stored in `agent/pod-manifests`."""
         labels = {"component": self.component, "tier": "control-plane"}
-        return {
+        manifest: dict[str, Any] = {
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {
@@ -49,6 +49,8 @@ class StaticPod:
                 ],
             },
         }
+        manifest["metadata"]["uid"] = get_pod_uid(manifest)
+        return manifest
 
 
 def write_static_manifest(pod: StaticPod, node: str) -> None:
@@ -58,15 +60,50 @@ def write_static_manifest(pod: StaticPod, node: str) -> None:
     )
 
 
+def remove_stale_manifests() -> None:
+    """Delete the two manifests that RKE2 deletes at every start. Their containers keep running."""
+    for component in ("kube-apiserver", "kube-proxy"):
+        (MANIFESTS / f"{component}.yaml").unlink(missing_ok=True)
+
+
 def read_static_manifests() -> dict[str, dict[str, Any]]:
     """Return the static pod manifests by component. The `.yaml` files contain JSON."""
-    return {path.stem: json.loads(path.read_text()) for path in sorted(MANIFESTS.glob("*.yaml"))}
+    return _read_manifests(MANIFESTS, "*.yaml")
+
+
+def record_static_pod_start(component: str, manifest: dict[str, Any]) -> None:
+    """Record the manifest from which a static pod's container is being started."""
+    _write_atomically(STARTED / f"{component}.json", json.dumps(manifest))
+
+
+def read_static_sandboxes() -> dict[str, dict[str, Any]]:
+    """Return the manifest that each static pod was started from, or else its current one."""
+    return read_static_manifests() | _read_manifests(STARTED, "*.json")
+
+
+def list_outdated_pods() -> list[str]:
+    """Return the components whose container was started from an earlier manifest."""
+    manifests, sandboxes = read_static_manifests(), read_static_sandboxes()
+    return [name for name, manifest in manifests.items() if sandboxes.get(name) != manifest]
+
+
+def stop_outdated_containers() -> None:
+    """Stop the containers whose manifest has changed, so that they are started from the new one."""
+    for component in list_outdated_pods():
+        journal.info(f"Removing the outdated pod of {component}")
+        _run_systemctl("stop", component)
+        (STARTED / f"{component}.json").unlink(missing_ok=True)
 
 
 def read_scheduled_manifests() -> dict[str, dict[str, Any]]:
     """Return the manifests of the scheduled pods that really run on this node, by component."""
+    return _read_manifests(BOUND, "*.json")
+
+
+def _read_manifests(directory: Path, pattern: str) -> dict[str, dict[str, Any]]:
+    """Return the manifests in the directory's matching files, by component."""
     manifests = {}
-    for path in sorted(BOUND.glob("*.json")):
+    for path in sorted(directory.glob(pattern)):
         with contextlib.suppress(FileNotFoundError):  # It was removed in the meantime.
             manifests[path.stem] = json.loads(path.read_text())
     return manifests
@@ -93,10 +130,11 @@ def get_pod_uid(manifest: dict[str, Any]) -> str:
 
 def start_stopped_containers() -> list[str]:
     """Start each stopped container that has a manifest, and return their component names."""
+    wanted = read_static_manifests() | read_scheduled_manifests()
     dead = [
         component
         for component, state in get_container_states().items()
-        if state in {"inactive", "failed"}
+        if component in wanted and state in {"inactive", "failed"}
     ]
     for component in dead:
         _run_systemctl("reset-failed", component)
@@ -108,7 +146,7 @@ def start_stopped_containers() -> list[str]:
 
 def get_container_states() -> dict[str, str]:
     """Return the ActiveState of the unit of each static or scheduled component."""
-    components = [*read_static_manifests(), *read_scheduled_manifests()]
+    components = [*read_static_sandboxes(), *read_scheduled_manifests()]
     result = subprocess.run(
         [
             "systemctl",

@@ -37,8 +37,8 @@ def run_crictl(arguments: Sequence[str]) -> int:
         return 1
     running = {
         _get_container_id(manifest): manifest
-        for component, manifest in containers.read_static_manifests().items()
-        if states[component] == "active"
+        for component, manifest in containers.read_static_sandboxes().items()
+        if states.get(component) == "active"
     }
     match argv:
         case ["pods", "-o", "json"]:
@@ -90,8 +90,8 @@ def _exec_in_container(
 def _list_pods(states: dict[str, str]) -> int:
     """Print the static pods as `crictl pods -o json` does, and return 0."""
     sandboxes = [
-        _build_pod_sandbox(manifest, running=states[component] == "active")
-        for component, manifest in containers.read_static_manifests().items()
+        _build_pod_sandbox(manifest, running=states.get(component) == "active")
+        for component, manifest in containers.read_static_sandboxes().items()
     ]
     sys.stdout.write(json.dumps({"items": sandboxes}, indent=2) + "\n")
     return 0

@@ -61,8 +61,9 @@ class Node:
                 **annotations,
             },
         }
+        registered: Json = {}
         try:
-            self._api.request("PATCH", self._path, {"metadata": metadata})
+            registered = self._api.request("PATCH", self._path, {"metadata": metadata})
         except ApiError as error:
             if error.status != http.client.NOT_FOUND:
                 raise
@@ -70,7 +71,12 @@ class Node:
             spec = {"providerID": f"rke2://{name}"}
             body = {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
             self._api.request("POST", "/api/v1/nodes", body)
-        self._patch_status(self._build_status())
+        status = self._build_status()
+        # A kubelet reports its conditions as soon as it starts, whereas kwok waits for a minute.
+        conditions = registered.get("status", {}).get("conditions", [])
+        if any(condition["type"] == "Ready" for condition in conditions):
+            status["conditions"] = [{"type": "Ready", "lastHeartbeatTime": _format_current_time()}]
+        self._patch_status(status)
 
     def set_voter_condition(self, *, is_voter: bool) -> None:
         """Set the condition `EtcdIsVoter`, as the server's etcd controller does.
@@ -165,7 +171,7 @@ def _build_mirror_pod(manifest: dict[str, Any], node: str, node_uid: str) -> Jso
     """Return the mirror pod that represents a static pod's manifest in the API."""
     digest = containers.get_pod_uid(manifest)
     metadata = {
-        **manifest["metadata"],
+        **{key: value for key, value in manifest["metadata"].items() if key != "uid"},
         "annotations": {
             "kubernetes.io/config.hash": digest,
             _MIRROR_ANNOTATION: digest,

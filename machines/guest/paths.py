@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Final
 
@@ -25,4 +26,7 @@ KUBELET_PID: Final = RUN / "kubelet.pid"
 CLUSTER_DNS: Final = RUN / "cluster-dns"
 BOUND: Final = RUN / "pods"
 COREDNS: Final = RUN / "coredns"
-VERSION: Final = "v1.36.3+rke2r1"
+STARTED: Final = RUN / "started"
+VERSION: Final = os.environ.get("MACHINES_LAB_RKE2_VERSION", "v1.36.3+rke2r1")
+"""The version of the `rke2` binary that started this process."""
+RELEASE: Final = LIBRARY / "releases" / VERSION

@@ -75,17 +75,21 @@ def _run_control_plane(config: Config) -> int:
         )
         return 1
     kubelet.write_kubelet_config("127.0.0.1", config.cluster_dns)
-    pods = components.build_server_pods(config)
-    containers.write_static_manifest(pods[0], config.node_name)
+    etcd_pod, api_pod, *other_pods = components.build_server_pods(config)
+    containers.remove_stale_manifests()
+    containers.write_static_manifest(etcd_pod, config.node_name)
     with unit.keep_containers_running():
+        unit.wait_until_replaced(etcd_pod.component)
         etcd.promote_to_voter(member, server=config.server, token=config.token)
         journal.info(f"etcd member {member.name} is a voter")
         _ensure_bootstrap_key(config.token)
-        for pod in pods[1:]:
-            containers.write_static_manifest(pod, config.node_name)
+        containers.write_static_manifest(api_pod, config.node_name)
+        unit.wait_until_replaced(api_pod.component)
         while not api.is_ready():
             time.sleep(unit.SYNC_INTERVAL_SECONDS / 4)
         journal.info("Kube API server is now running")
+        for pod in other_pods:
+            containers.write_static_manifest(pod, config.node_name)
         return _register_and_run_node(config, member, api)
 
 

@@ -44,6 +44,12 @@ def retry_until_success(description: str, action: Callable[[], None]) -> None:
             return
 
 
+def wait_until_replaced(component: str) -> None:
+    """Wait until no container from an earlier manifest of the static pod is running."""
+    while component in containers.list_outdated_pods():
+        time.sleep(SYNC_INTERVAL_SECONDS / 4)
+
+
 def run_sync_loop(
     kubelet: subprocess.Popen[bytes], sync: Callable[[], None], full_sync: Callable[[], None]
 ) -> int:
@@ -64,7 +70,7 @@ def run_sync_loop(
 
 @contextlib.contextmanager
 def keep_containers_running() -> Iterator[None]:
-    """Restart any stopped container that has a manifest, for the duration of the block."""
+    """Keep a container running for each current manifest, for the duration of the block."""
     stopping = threading.Event()
     threading.Thread(target=_restart_containers_loop, args=(stopping,), daemon=True).start()
     try:
@@ -74,8 +80,9 @@ def keep_containers_running() -> Iterator[None]:
 
 
 def _restart_containers_loop(stop_event: threading.Event) -> None:
-    """Restart stopped containers at regular intervals until the event is set."""
+    """Restart stopped and outdated containers at regular intervals until the event is set."""
     while True:
+        containers.stop_outdated_containers()
         containers.start_stopped_containers()
         if stop_event.wait(SYNC_INTERVAL_SECONDS):
             return

@@ -61,6 +61,7 @@ def create_control_plane_files(root, monkeypatch):
         "CREDENTIALS": data / "server/cred",
         "PROGRAMS": root / "bin",
         "MANIFESTS": root / "pod-manifests",
+        "STARTED": root / "started",
         "LOGS": root / "pods",
     }
     for module in _MODULES:

@@ -52,6 +52,13 @@ def test_the_version_is_rke2_s():
     assert "gitVersion=v1.36.3+rke2r1" in _BY_NAME["kubernetes"].ldflags
 
 
+def test_the_upgrade_s_programs_are_not_part_of_the_ordinary_build():
+    for define in (gobuild.define_kubernetes_module, gobuild.define_rke2_module):
+        assert define(topology.RKE2_VERSION) in MODULES
+        newer = define(topology.UPGRADE_VERSION)
+        assert newer.get_output_dir() not in [module.get_output_dir() for module in MODULES]
+
+
 def test_changed_flags_change_the_cache_key():
     module = MODULES[0]
     other = dataclasses.replace(module, ldflags="-s")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import socket
 
@@ -30,6 +31,7 @@ def node_dirs(tmp_path, monkeypatch):
     monkeypatch.setattr(etcd, "ETCD", tmp_path / "server/db/etcd")
     monkeypatch.setattr(etcd, "_RETRY_INTERVAL_SECONDS", 0)
     monkeypatch.setattr(containers, "MANIFESTS", tmp_path / "pod-manifests")
+    monkeypatch.setattr(containers, "STARTED", tmp_path / "started")
     return tmp_path
 
 
@@ -228,6 +230,29 @@ def test_only_dead_containers_are_started(node_dirs, monkeypatch):
     monkeypatch.setattr(containers.subprocess, "run", systemctl)
     assert containers.start_stopped_containers() == ["kube-apiserver"]
     assert started == ["rke2-container@kube-apiserver.service"]
+
+
+@pytest.mark.usefixtures("node_dirs")
+def test_a_restart_replaces_only_the_pods_whose_manifest_changed(monkeypatch):
+    etcd_pod, api_pod, *_ = pods = components.build_server_pods(_CONFIG)
+    for pod in pods:
+        containers.write_static_manifest(pod, "rke-cp02")
+        containers.record_static_pod_start(pod.component, pod.build_manifest("rke-cp02"))
+    running = containers.read_static_sandboxes()
+    commands = []
+    monkeypatch.setattr(containers, "_run_systemctl", lambda *argv: commands.append(argv))
+
+    containers.remove_stale_manifests()
+    containers.write_static_manifest(etcd_pod, "rke-cp02")
+    containers.stop_outdated_containers()
+    assert running.keys() - containers.read_static_manifests() == {"kube-apiserver", "kube-proxy"}
+    assert commands == []
+
+    containers.write_static_manifest(dataclasses.replace(api_pod, image="newer"), "rke-cp02")
+    assert containers.read_static_sandboxes() == running
+    containers.stop_outdated_containers()
+    assert commands == [("stop", "kube-apiserver")]
+    assert containers.list_outdated_pods() == []
 
 
 @pytest.fixture

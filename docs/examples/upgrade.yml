@@ -1,0 +1,302 @@
+# Upgrades an RKE2 cluster one node at a time, with the gates of rke2-acceptance between the nodes.
+# It needs only ansible-core, and rke2-acceptance on the workstation. See docs/upgrades.md.
+#
+#   ansible-playbook -i hosts.ini upgrade.yml -e rke2_version=v1.36.4+rke2r1 -e rke2_inventory=cluster.yaml
+#
+# Ansible's inventory must have the groups rke2_servers and rke2_agents.
+# Run the same command again to continue after a failure. Nodes that have passed are left alone.
+---
+- name: Check that the upgrade may start
+  hosts: rke2_servers:rke2_agents
+  gather_facts: false
+  any_errors_fatal: true
+  run_once: true
+  # The rke2_* variables are your settings. Set them in Ansible's inventory or with -e.
+  vars: &settings
+    acceptance_command: "{{ rke2_acceptance_command | default('rke2-acceptance') }}"
+    acceptance_options: "{{ ['--inventory=' ~ rke2_inventory] + rke2_acceptance_options | default([]) }}"
+    installer_url: "{{ rke2_installer_url | default('https://get.rke2.io') }}"
+    snapshot_host: "{{ rke2_snapshot_host | default(groups.rke2_servers | first) }}"
+    snapshot_directory: "{{ [working_directory, rke2_snapshot_directory | default('~/rke2-snapshots') | expanduser] | path_join }}"
+    kubectl_host: "{{ rke2_kubectl_host | default(groups.rke2_servers | last) }}"
+    kubectl:
+      - "{{ hostvars[kubectl_host].rke2_data_dir | default('/var/lib/rancher/rke2') }}/bin/kubectl"
+      - --kubeconfig=/etc/rancher/rke2/rke2.yaml
+    snapshot_command:
+      - "{{ hostvars[snapshot_host].rke2_prefix | default('/usr/local') }}/bin/rke2"
+      - etcd-snapshot
+    # Ansible would run local commands in the playbook's directory, where relative paths differ.
+    working_directory: "{{ lookup('ansible.builtin.env', 'PWD') | default(playbook_dir, true) }}"
+    node_name: "{{ rke2_node_name | default(inventory_hostname) }}"
+    unit: "{{ 'rke2-server' if inventory_hostname in groups.rke2_servers else 'rke2-agent' }}"
+    roll: "{{ status.stdout | from_json }}"
+  tasks:
+    - name: Require the version and the inventory
+      ansible.builtin.assert:
+        that:
+          - rke2_version | default('') is match('v[0-9]+[.][0-9]+[.][0-9]+[+]rke2r[0-9]+$')
+          - rke2_inventory is defined
+        fail_msg: Pass -e rke2_version=VERSION, such as v1.36.4+rke2r1, and -e rke2_inventory=FILE.
+        quiet: true
+
+    - &read_status
+      name: Read the state of the roll
+      ansible.builtin.command:
+        argv: "{{ [acceptance_command, 'upgrade', 'status', '--json'] + acceptance_options }}"
+        chdir: "{{ working_directory }}"
+      delegate_to: localhost
+      vars:
+        ansible_become: false
+      check_mode: false
+      changed_when: false
+      failed_when: false
+      register: status
+
+    - &require_status
+      name: Stop if the state cannot be read
+      ansible.builtin.assert:
+        that: status.stdout | default('') is match('[{]')
+        fail_msg: "{{ status.stdout_lines | default([]) + status.stderr_lines | default([]) or status.msg }}"
+        quiet: true
+
+    - name: Decide whether anything is left to do
+      ansible.builtin.set_fact:
+        is_complete: "{{ roll.outcome | default('') == 'completed' and roll.target == rke2_version }}"
+        has_started: "{{ roll.open and roll.nodes.values() | reject('eq', 'pending') | list | length > 0 }}"
+
+    - name: Show the state of the upgrade
+      ansible.builtin.debug:
+        msg: >-
+          {% if is_complete %}The upgrade to {{ rke2_version }} is complete.
+          {%- elif roll.open %}Roll {{ roll.id }} is open. Remaining nodes: {{ roll.remaining | join(', ') or 'none' }}.
+          {%- else %}No roll is open, so the upgrade to {{ rke2_version }} starts with a snapshot.{% endif %}
+
+    - name: End here with --check, or if the upgrade is complete
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode or is_complete
+
+    # Once a node has changed, only the first snapshot is still of the old version.
+    - name: Take a snapshot and copy it to this workstation
+      when: not has_started
+      vars:
+        snapshot_name: pre-upgrade
+      block: &take_snapshot
+        - name: Save an etcd snapshot
+          ansible.builtin.command:
+            argv: "{{ snapshot_command + ['save', '--name', snapshot_name] }}"
+          delegate_to: "{{ snapshot_host }}"
+          become: true
+          register: saved
+          changed_when: true
+          # RKE2 can exit 0 without having saved anything.
+          failed_when: saved.rc != 0 or saved.stderr is not search('Snapshot \S+ saved')
+
+        - name: List the snapshots
+          ansible.builtin.command:
+            argv: "{{ snapshot_command + ['ls', '-o', 'json'] }}"
+          delegate_to: "{{ snapshot_host }}"
+          become: true
+          register: listing
+          changed_when: false
+
+        - name: Create a private directory for the copy
+          ansible.builtin.file:
+            path: "{{ snapshot_directory }}"
+            state: directory
+            mode: "0700"
+          delegate_to: localhost
+          vars:
+            ansible_become: false
+
+        - name: Copy the snapshot
+          ansible.builtin.fetch:
+            src: >-
+              {{ (listing.stdout | from_json)['items'] | map(attribute='spec')
+                 | selectattr('snapshotName', 'in', saved_names) | map(attribute='location')
+                 | select('match', 'file://') | first | replace('file://', '') }}
+            dest: "{{ snapshot_directory }}/"
+            flat: true
+          delegate_to: "{{ snapshot_host }}"
+          become: true
+          vars:
+            saved_names: "{{ saved.stderr | regex_findall('Snapshot ([^ ]+) saved') }}"
+
+    - name: Run `upgrade before`
+      ansible.builtin.command:
+        argv: >-
+          {{ [acceptance_command, 'upgrade', 'before', '--to=' ~ rke2_version, '--snapshot-copy=' ~ snapshot_directory]
+             + (['--drain'] if rke2_drain | default(roll.open and roll.drains) | bool else [])
+             + rke2_accept | default([]) | map('regex_replace', '^', '--accept=') | list
+             + acceptance_options }}
+        chdir: "{{ working_directory }}"
+      <<: &run_gates
+        delegate_to: localhost
+        vars:
+          ansible_become: false
+        changed_when: false
+        failed_when: false
+        register: gates
+
+    # A failed command would print its output as one long line of JSON.
+    - &require_gates
+      name: Show the gates, and stop unless they passed
+      ansible.builtin.assert:
+        that: gates.rc == 0
+        success_msg: &output "{{ gates.stdout_lines | default([]) + gates.stderr_lines | default([]) or gates.msg }}"
+        fail_msg: *output
+
+    - *read_status
+    - *require_status
+
+    - name: Find the host of each node
+      ansible.builtin.set_fact:
+        hosts_by_node: "{{ hosts_by_node | default({}) | combine({hostvars[item].rke2_node_name | default(item): item}) }}"
+      loop: "{{ groups.rke2_servers + groups.rke2_agents | default([]) }}"
+
+    - name: Require a host for each remaining node
+      ansible.builtin.assert:
+        that: roll.remaining is subset(hosts_by_node | list)
+        fail_msg: >-
+          No host in rke2_servers or rke2_agents is {{ roll.remaining | difference(hosts_by_node | list) | join(', ') }}.
+          Add it to Ansible's inventory, or set rke2_node_name on a host whose name differs from its node's.
+        quiet: true
+
+    - name: Queue the remaining nodes in the order of the roll
+      ansible.builtin.add_host:
+        name: "{{ hosts_by_node[item] }}"
+        groups: rke2_remaining
+      loop: "{{ ([roll.reserved] if roll.reserved else []) + roll.remaining | reject('eq', roll.reserved) | list }}"
+      changed_when: false
+
+- name: Upgrade one node
+  hosts: rke2_remaining
+  serial: 1
+  gather_facts: false
+  any_errors_fatal: true
+  vars: *settings
+  tasks:
+    # Starting rke2-server on an agent, because the host is in the wrong group, would make it a server.
+    - name: Require that the host has this role
+      ansible.builtin.shell: systemctl is-enabled --quiet {{ unit }} || systemctl is-active --quiet {{ unit }}
+      changed_when: false
+
+    - name: Download the installer
+      ansible.builtin.get_url:
+        url: "{{ installer_url }}"
+        checksum: "{{ rke2_installer_checksum | default(omit) }}"
+        dest: /run/rke2-install.sh
+        mode: "0700"
+        force: true
+      become: true
+
+    # A node whose gates failed is continued. One that is only reserved may belong to a run that is
+    # still working on it, so you must name it in rke2_resume.
+    - name: Run `upgrade next`
+      ansible.builtin.command:
+        argv: >-
+          {{ [acceptance_command, 'upgrade', 'next', node_name]
+             + (['--resume'] if roll.nodes[node_name] == 'failed' or rke2_resume | default('') == node_name else [])
+             + acceptance_options }}
+        chdir: "{{ working_directory }}"
+      <<: *run_gates
+
+    - name: Explain how to continue a reserved node
+      ansible.builtin.debug:
+        msg: If no other run is working on {{ node_name }}, run this playbook again with -e rke2_resume={{ node_name }}.
+      when: gates.rc != 0 and roll.nodes[node_name] == 'reserved' and rke2_resume | default('') != node_name
+
+    - *require_gates
+
+    - name: Drain the node
+      ansible.builtin.command:
+        argv: >-
+          {{ kubectl + ['drain', node_name]
+             + rke2_drain_options | default(['--ignore-daemonsets', '--delete-emptydir-data', '--timeout=10m']) }}
+      delegate_to: "{{ kubectl_host }}"
+      become: true
+      changed_when: true
+      when: roll.drains
+
+    - name: Install the new version
+      ansible.builtin.command: sh /run/rke2-install.sh
+      environment: >-
+        {{ {'INSTALL_RKE2_VERSION': rke2_version, 'INSTALL_RKE2_TYPE': unit | replace('rke2-', '')}
+           | combine({'INSTALL_RKE2_TAR_PREFIX': rke2_prefix} if rke2_prefix is defined else {})
+           | combine(rke2_installer_environment | default({})) }}
+      become: true
+      changed_when: true
+
+    # RKE2's unit may take forever to start, so the gates do the waiting and say what is wrong.
+    - name: Restart RKE2
+      ansible.builtin.systemd_service:
+        name: "{{ unit }}"
+        state: restarted
+        no_block: true
+      become: true
+
+    - name: Wait for RKE2 before the node accepts pods again
+      ansible.builtin.command: systemctl is-active {{ unit }}
+      register: started
+      until: started.rc == 0
+      retries: 360
+      delay: 5
+      changed_when: false
+      ignore_errors: true
+      when: roll.drains
+
+    - name: Uncordon the node
+      ansible.builtin.command:
+        argv: "{{ kubectl + ['uncordon', node_name] }}"
+      delegate_to: "{{ kubectl_host }}"
+      become: true
+      register: uncordoned
+      until: uncordoned.rc == 0
+      retries: 24
+      delay: 5
+      changed_when: true
+      ignore_errors: true
+      when: roll.drains and started.rc == 0
+
+    - name: Run `upgrade node`
+      ansible.builtin.command:
+        argv: "{{ [acceptance_command, 'upgrade', 'node', node_name] + acceptance_options }}"
+        chdir: "{{ working_directory }}"
+      <<: *run_gates
+
+    - *require_gates
+
+- name: Check that everything is back
+  hosts: rke2_servers:rke2_agents
+  gather_facts: false
+  any_errors_fatal: true
+  run_once: true
+  vars: *settings
+  tasks:
+    - name: End here with --check, or if the upgrade was already complete
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode or is_complete
+
+    - *read_status
+    - *require_status
+
+    - name: Show the nodes that --limit left out
+      ansible.builtin.debug:
+        msg: "Roll {{ roll.id }} stays open. Remaining nodes: {{ roll.remaining | join(', ') }}."
+      when: roll.remaining | length > 0
+
+    - name: End here if nodes remain
+      ansible.builtin.meta: end_play
+      when: roll.remaining | length > 0
+
+    - name: Take a snapshot of the new version and copy it to this workstation
+      vars:
+        snapshot_name: post-upgrade
+      block: *take_snapshot
+
+    - name: Run `upgrade after`
+      ansible.builtin.command:
+        argv: "{{ [acceptance_command, 'upgrade', 'after'] + acceptance_options }}"
+        chdir: "{{ working_directory }}"
+      <<: *run_gates
+
+    - *require_gates

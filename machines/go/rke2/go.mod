@@ -1,0 +1,3 @@
+module rke2-acceptance.invalid/rke2
+
+go 1.26.0

@@ -51,6 +51,7 @@ bench: .venv/.bench ## compare round trips, time and memory with testinfra and A
 	@.ci/step 'a health run' $(python) -m bench.health
 	@.ci/step 'a health run on 50,000 pods' $(python) -m bench.health_pods
 	@.ci/step 'discovery' $(python) -m bench.discovery
+	@.ci/step 'upgrade node' $(python) -m bench.upgrade
 	@.ci/step 'cold start' $(python) -m bench.cold_start
 
 docs: .venv/.stamp ## generate the pages of gates, limits, alerts and the API, and the inventory's schema, from the code

@@ -83,8 +83,8 @@ def _verify_fault_stops_play(workstation: Workstation) -> None:
     second.check_output("ln", "-s", f"/{_OLD_RELEASE}/kube-apiserver", program)
     untouched = _observe_nodes([_THIRD, *topology.WORKERS])
     output = workstation.run_playbook("fault", _ANSIBLE_FAILED_STATUS)
-    failure = output.rpartition("fatal:")[2]
-    if not all(text in failure for text in ("node.static-pods", topology.RKE2_VERSION)):
+    failure = output.rpartition("TASK [Show the gates]")[2]
+    if not all(text in failure for text in ("STOP  node.api", topology.RKE2_VERSION)):
         raise UnexpectedResultError(
             f"the play did not stop at the old API server\n{format_tail(output, 60)}"
         )

@@ -59,9 +59,15 @@
         fail_msg: "{{ status.stdout_lines | default([]) + status.stderr_lines | default([]) or status.msg }}"
         quiet: true
 
+    - name: Require that no roll to another version is open
+      ansible.builtin.assert:
+        that: not roll.open or roll.target == rke2_version
+        fail_msg: Roll {{ roll.id }} to {{ roll.target }} is open. Finish it, or close it with `upgrade abandon`.
+        quiet: true
+
     - name: Decide whether anything is left to do
       ansible.builtin.set_fact:
-        is_complete: "{{ roll.outcome | default('') == 'completed' and roll.target == rke2_version }}"
+        is_complete: "{{ roll.outcome == 'completed' and roll.target == rke2_version }}"
         has_started: "{{ roll.open and roll.nodes.values() | reject('eq', 'pending') | list | length > 0 }}"
 
     - name: Show the state of the upgrade
@@ -121,7 +127,9 @@
           vars:
             saved_names: "{{ saved.stderr | regex_findall('Snapshot ([^ ]+) saved') }}"
 
+    # An unfinished node would fail these gates, so it is continued first.
     - name: Run `upgrade before`
+      when: not roll.reserved
       ansible.builtin.command:
         argv: >-
           {{ [acceptance_command, 'upgrade', 'before', '--to=' ~ rke2_version, '--snapshot-copy=' ~ snapshot_directory]
@@ -140,10 +148,16 @@
     # A failed command would print its output as one long line of JSON.
     - &require_gates
       name: Show the gates, and stop unless they passed
-      ansible.builtin.assert:
-        that: gates.rc == 0
-        success_msg: &output "{{ gates.stdout_lines | default([]) + gates.stderr_lines | default([]) or gates.msg }}"
-        fail_msg: *output
+      when: gates is not skipped
+      block:
+        - name: Show the gates
+          ansible.builtin.debug:
+            msg: "{{ gates.stdout_lines | default([]) + gates.stderr_lines | default([]) or gates.msg }}"
+
+        - name: Stop unless the gates passed
+          ansible.builtin.fail:
+            msg: The gates above did not pass. Follow their advice, and then run this playbook again.
+          when: gates.rc != 0
 
     - *read_status
     - *require_status
@@ -165,7 +179,7 @@
       ansible.builtin.add_host:
         name: "{{ hosts_by_node[item] }}"
         groups: rke2_remaining
-      loop: "{{ ([roll.reserved] if roll.reserved else []) + roll.remaining | reject('eq', roll.reserved) | list }}"
+      loop: "{{ (([roll.reserved] if roll.reserved else []) + roll.remaining) | unique }}"
       changed_when: false
 
 - name: Upgrade one node

@@ -1,0 +1,83 @@
+"""Tests of the manual's upgrade playbook and its page that need no machines."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from machines import dirs
+from machines.upgrade_playbook import PLAYBOOK
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import ROLL
+
+PAGE = (dirs.PROJECT_ROOT / "docs" / "upgrades.md").read_text("utf-8")
+TEXT = PLAYBOOK.read_text("utf-8")
+
+
+def list_modules(tasks):
+    for task in tasks:
+        yield from list_modules(task.get("block", ()))
+        yield from (key for key in task if "." in key)
+
+
+def test_the_playbook_changes_one_node_at_a_time_and_needs_only_ansible_core():
+    plays = yaml.safe_load(TEXT)
+    assert [play.get("serial") for play in plays] == [None, 1, None]
+    assert all(play["any_errors_fatal"] for play in plays)
+    modules = {module for play in plays for module in list_modules(play["tasks"])}
+    assert {module.rpartition(".")[0] for module in modules} == {"ansible.builtin"}
+
+
+def test_the_page_explains_every_setting_of_the_playbook():
+    settings = set(re.findall(r"\brke2_[a-z_]+", TEXT)) - {"rke2_remaining"}
+    assert settings == set(re.findall(r"\brke2_[a-z_]+", PAGE))
+
+
+def test_the_page_lists_every_gate_of_an_upgrade_and_whether_it_can_be_accepted():
+    listed = {}
+    for row in PAGE.partition("\n## The gates")[2].partition("\n## ")[0].splitlines():
+        if step := re.match(r"\| `(\w+)\.", row):
+            for name, star in re.findall(r"\.([\w-]+)`(\*?)", row.split(" | ")[0]):
+                listed[f"{step[1]}.{name}"] = bool(star)
+    assert listed == {
+        declared.gate.id: declared.acceptable
+        for declared in ROLL.list_gates()
+        if RollKind.UPGRADE in declared.kinds
+    }
+
+
+@pytest.mark.external
+def test_check_mode_reads_the_roll_and_connects_to_no_node(tmp_path):
+    # Any task on a node would fail, because its SSH client is `false`.
+    hosts = "[rke2_servers]\nrke-cp01 ansible_ssh_executable=/bin/false\n"
+    (tmp_path / "hosts.ini").write_text(hosts)
+    variables = {
+        "rke2_version": "v1.36.4+rke2r1",
+        "rke2_inventory": "unused.yaml",
+        "rke2_acceptance_options": ["--lab", "--reports=reports"],
+    }
+    programs = Path(sys.executable).parent
+    result = subprocess.run(
+        ["ansible-playbook", "-i", "hosts.ini", "--check", PLAYBOOK, "-e", json.dumps(variables)],
+        cwd=tmp_path,
+        env=os.environ
+        | {
+            "PATH": f"{programs}:{os.environ['PATH']}",
+            "PWD": str(tmp_path),
+            "ANSIBLE_HOME": str(tmp_path / "ansible"),
+            "LC_ALL": "C.UTF-8",
+        },
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "No roll is open" in result.stdout
+    assert (tmp_path / "reports").is_dir()

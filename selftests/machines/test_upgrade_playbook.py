@@ -13,7 +13,7 @@ import yaml
 from machines import dirs
 from machines.upgrade_playbook import PLAYBOOK
 from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.session.rolls.procedure import ROLL
+from rke2_acceptance.session.rolls.procedure import load_procedure
 
 PAGE = (dirs.PROJECT_ROOT / "docs" / "upgrades.md").read_text("utf-8")
 TEXT = PLAYBOOK.read_text("utf-8")
@@ -46,8 +46,7 @@ def test_the_page_lists_every_gate_of_an_upgrade_and_whether_it_can_be_accepted(
                 listed[f"{step[1]}.{name}"] = bool(star)
     assert listed == {
         declared.gate.id: declared.acceptable
-        for declared in ROLL.list_gates()
-        if RollKind.UPGRADE in declared.kinds
+        for declared in load_procedure().list_gates(RollKind.UPGRADE)
     }
 
 

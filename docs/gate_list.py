@@ -1,4 +1,4 @@
-"""Generates docs/gates.md from the tables of gates and the tests of a roll; run it with `make docs`."""
+"""Generates docs/gates.md from the definitions of the gates; run it with `make docs`."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -20,8 +20,8 @@ _PAGE_HEADER = """\
 # The gates
 
 `make docs` generates this page from `rke2_acceptance/runbook/` and `tests/roll/`. The gates of the
-bring-up runbook come first, and those of [upgrades and maintenance](#upgrades-and-maintenance) last.
-The report of a failed gate quotes its STOP clause.
+bring-up runbook come first, and those of [upgrades and maintenance](#upgrades-and-maintenance)
+last. The report of a failed gate quotes its STOP clause.
 
 A gate is read-only unless it has one of these marks:
 
@@ -63,12 +63,13 @@ Without the part `runbook-site`, only phases C, D2 and W remain, with titles tha
 _ROLL_HEADER = """
 ## Upgrades and maintenance
 
-These gates only read, and run as a [whole step](command-line.md#steps-of-an-upgrade-or-of-maintenance).
+These gates only read, and run as a
+[whole step](command-line.md#steps-of-an-upgrade-or-of-maintenance).
 `rke2-acceptance explain node.etcd` says what a failure of a gate means. `--accept` can name a gate
 that is marked **acceptable**. A gate without kinds belongs to upgrades and to all maintenance.
 
-Each step begins with the gate `STEP.state`: the roll can be read, it was opened on this cluster, and
-its rules allow the step. `STEP.record` appears only if the decision could not be stored.
+Each step begins with the gate `STEP.state`: the roll can be read, it was opened on this cluster,
+and its rules allow the step. `STEP.record` appears only if the decision could not be stored.
 """
 
 

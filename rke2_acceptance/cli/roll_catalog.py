@@ -96,9 +96,10 @@ def _list_rows(
     yield "requires", "the step's other gates" if declared.last else ", ".join(gate.depends_on)
     yield "needs parts", ", ".join(sorted(gate.requires))
     yield "on failure", gate.stop
-    yield "accept", f"--accept='{gate.id}: REASON'" if declared.acceptable else "not as a whole"
+    yield "accept", f"--accept='{gate.id}: REASON'" if declared.acceptable else ""
 
 
 def _explain_left_out(declared: DeclaredGate[RollCheck], cluster: Cluster | None) -> str | None:
     """Return which part the cluster lacks for the gate, or None if it lacks none."""
-    return cluster and explain_missing_parts(declared.gate.requires, filter(cluster.has, Part))
+    present = filter(cluster.has, Part) if cluster else Part
+    return explain_missing_parts(declared.gate.requires, present)

@@ -233,7 +233,7 @@ class DrillManager:
     def create_watch(self, gate_id: str) -> AvailabilityMonitor:
         """Return a new availability monitor for this gate's drill."""
         run, client, attempt = self.run, self.run.client, self.run.current
-        node = attempt and (attempt.node.name if attempt.node else attempt.host)
+        node = (attempt.node.name if attempt.node else attempt.host) if attempt else None
 
         def create_sampler(sink: RecordSink, on_change: RecordSink) -> Sampler:
             self._move_tunnels_off_target()

@@ -136,7 +136,8 @@ def _start_run(
     """Log the start of the run, and print its header. Without a roll, its state is unreadable."""
     config, request = session.config, session.config.stash[ROLL_REQUEST]
     ledger, client = target.open_ledger(config), config.stash[CLIENT]
-    ledger.label_lines(procedure=roll.kind if roll else request.command, instance=roll and roll.id)
+    procedure, instance = (roll.kind.value, roll.id) if roll else (request.command, None)
+    ledger.label_lines(procedure=procedure, instance=instance)
     words = [
         request.command,
         request.action,

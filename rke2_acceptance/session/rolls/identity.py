@@ -48,7 +48,7 @@ def require_same_cluster(
     Without `must_be_known`, the batch's result is used, and an identity that cannot be read is no
     error yet, so that the gates can say what is wrong with the cluster.
     """
-    run, identity, errors = runner.run, None, []
+    run, identity, errors = runner.run, None, list[str]()
     query = Identity(run.cluster, run.client).cluster_id
     for witness in list_witnesses(run.cluster, roll, node):
         try:

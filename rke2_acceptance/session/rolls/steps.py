@@ -51,7 +51,7 @@ def run_before(runner: RollRunner, roll: Roll) -> StepResult:
     """Check that the roll may start, and open it if it has no events yet, or else resume it."""
 
     def record_pass(context: RollContext) -> None:
-        data = {"accepted": dict(runner.accepted), "facts": context.saved}
+        data: dict[str, Any] = {"accepted": dict(runner.accepted), "facts": context.saved}
         if roll.events:
             runner.record(EventType.BEFORE_PASSED, decided_on=roll, **data)
             return

@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import subprocess
+import sys
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
@@ -10,7 +12,8 @@ import pytest
 from rke2_acceptance.cli.rolls import to_pytest_arguments
 from rke2_acceptance.rolls.events import RollEvent
 from rke2_acceptance.rolls.state import replay_events
-from selftests.session.suite import WETOPI, begin, log_lines
+from selftests.project.tree import ROOT
+from selftests.session.suite import WETOPI, begin, environment, log_lines
 
 BEFORE = "upgrade before --to=v1.36.4+rke2r1"
 RESTART = "maintenance before restart rke-cp01 rke-cp02"
@@ -39,12 +42,12 @@ class Operator:
         assert ended.status == status, ended.screen
         return ended.text
 
-    def skip_to(self, *events):
+    def skip_to(self, *events, data=()):
         """Add events such as `reserved rke-cp01` as another run would, without a process."""
         for text in events:
             kind, node = text.split()
             number = len(self.roll.events) + 1
-            event = self.roll.events[0].to_json() | {"type": kind, "node": node, "data": {}}
+            event = self.roll.events[0].to_json() | {"type": kind, "node": node, "data": dict(data)}
             content = json.dumps({"number": number, "event": event | {"run": f"run-{number}"}})
             (self.state / "roll" / f"{number:08}.json").write_text(content + "\n")
 
@@ -138,6 +141,34 @@ def test_only_one_of_two_pipelines_gets_the_node(upgrade):
     assert "rke-cp01" not in loser.screen.splitlines()
     assert "another run changed the roll" in loser.text
     assert upgrade.events == ["opened", "reserved rke-cp01"]
+
+
+@pytest.mark.thorough
+def test_next_writes_only_the_name_to_stdout(upgrade):
+    def run_next():
+        settings = {"root": str(upgrade.root), "identity": "1", "first": ""}
+        arguments = ["-p", "selftests.rolls.engine.fake_cluster", "-m", "upgrade_next"]
+        arguments += [f"--inventory={WETOPI}", f"--reports={upgrade.reports}"]
+        process = subprocess.run(
+            [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *arguments],
+            cwd=ROOT,
+            env=environment(FAKE_CLUSTER=json.dumps(settings)),
+            capture_output=True,
+            text=True,
+            check=True,
+        )
+        return process.stdout
+
+    assert run_next() == "rke-cp01\n"
+    pass_all(upgrade)
+    assert run_next() == ""
+
+
+def test_a_playbook_goes_on_after_watch_has_completed_the_roll(upgrade):
+    pass_all(upgrade)
+    upgrade.skip_to("completed rke-cp01", data={"by_watch": True})
+    assert "has completed the roll" in upgrade.run("upgrade after")
+    upgrade.run("upgrade next rke-cp01", status=4)
 
 
 def test_another_workstation_continues_the_roll(upgrade):

@@ -26,7 +26,7 @@ def set_up_steady_state(world: World) -> None:
         host.files.add_file("/proc/vmstat", b"pgfault 88211034\noom_kill 0\n")
         for directory in ("/var/lib/kubelet", "/var/log"):
             host.files.add_directory(directory)
-    _add_scheduled_snapshots(world)
+    add_scheduled_snapshots(world)
     _add_leader_leases(world)
     aggregated = ["v1beta1.metrics.k8s.io"] if world.layout.has(Part.METRICS_SERVER) else []
     for name in ("v1.", "v1.apps", *aggregated):
@@ -85,7 +85,7 @@ def _add_leader_leases(world: World) -> None:
     world.objects.read_hooks["Lease"] = renew
 
 
-def _add_scheduled_snapshots(world: World) -> None:
+def add_scheduled_snapshots(world: World) -> None:
     """Add a recent scheduled snapshot to each etcd node, and its copy if the layout keeps any."""
     created_at = world.now().replace(minute=0, second=0, microsecond=0)
     created_at -= timedelta(hours=created_at.hour % 12)

@@ -3,15 +3,18 @@
 import shlex
 from typing import Any
 
+from rke2_acceptance.lab.components.health.steady_state import add_scheduled_snapshots
 from rke2_acceptance.lab.components.maintenance import certificates, rebuild, removal
 from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.rolls import operator, persistence
 from rke2_acceptance.lab.components.rolls.control import require_node
+from rke2_acceptance.lab.components.rolls.history import Action
 from rke2_acceptance.lab.components.rolls.registry import (
     StepRequest,
     before_change,
     control_line,
     node_change,
+    replayable,
     step_hook,
 )
 from rke2_acceptance.lab.model.host import Host
@@ -89,6 +92,20 @@ async def _prepare_for_next(world: World, roll: Roll, _request: StepRequest) -> 
         await _rotate_key(world, world.hosts[name], roll)
     elif roll.kind is RollKind.REPLACE and roll.nodes[name].status is not NodeStatus.PASSED:
         await _remove_and_rebuild(world, world.hosts[name], roll)
+
+
+@step_hook("after")
+async def _prepare_for_after(world: World, roll: Roll, _request: StepRequest) -> None:
+    """Give a new server its first snapshot, without which health reports it."""
+    if roll.kind is RollKind.REPLACE:
+        add_scheduled_snapshots(world)
+        world.rolls.history.record("first-snapshot")
+
+
+@replayable("first-snapshot")
+def _replay_first_snapshot(world: World, _action: Action) -> None:
+    """Give every server its scheduled snapshot."""
+    add_scheduled_snapshots(world)
 
 
 @control_line("rotate-certificates")

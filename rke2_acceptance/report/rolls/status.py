@@ -29,7 +29,7 @@ _NODE_CHANGES: Final = {
     RollKind.REBOOT: "reboot {}",
     RollKind.CERTIFICATES: "rotate the certificates of {}",
     RollKind.ENCRYPTION_KEY: "restart RKE2 on {}, once the keys have been rotated",
-    RollKind.REPLACE: "replace {}",
+    RollKind.REPLACE: "start RKE2 on {}",
 }
 
 
@@ -65,10 +65,12 @@ def get_roll_advice(roll: Roll, target_options: Sequence[str]) -> Advice | None:
         return advise("node", name, first=f"wait for {name} to recover, or repair it")
     for name in roll.list_nodes(NodeStatus.RESERVED):
         change = _NODE_CHANGES[roll.kind].format(name)
+        # A node that is being replaced was drained before it was reserved.
+        drains = roll.drains and roll.kind is not RollKind.REPLACE
         return advise(
             "node",
             name,
-            first=f"drain {name}, {change}, and uncordon it" if roll.drains else change,
+            first=f"drain {name}, {change}, and uncordon it" if drains else change,
         )
     if roll.before_passed_at is None:
         subject = f"--to={roll.target}" if roll.kind is RollKind.UPGRADE else roll.kind.value

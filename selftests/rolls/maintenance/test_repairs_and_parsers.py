@@ -1,0 +1,64 @@
+"""Which health findings a maintenance excuses, and the parsers of its checks."""
+
+from contextlib import suppress
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from rke2_acceptance.applylog.health.results import Finding, Urgency
+from rke2_acceptance.components.nodes.rke2_config import parse_all_settings
+from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.roll_checks.maintenance.certificates import compute_digest
+from rke2_acceptance.roll_checks.maintenance.configuration import parse_node_arguments
+from rke2_acceptance.roll_checks.maintenance.repairs import is_repaired
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.state import NodeProgress, Roll
+
+
+def finding(code, subject, *nodes, urgency=Urgency.DEGRADED):
+    causes = tuple(f"node {name}" for name in nodes)
+    return Finding(code, subject, "a problem", urgency=urgency, symptom_of=causes)
+
+
+@pytest.mark.parametrize(
+    ("kind", "problem", "expected"),
+    [
+        ("certificates", finding("H1.expiry", "a", urgency=Urgency.NODE_DOWN), True),
+        ("certificates", finding("H1.expiry", "b"), False),
+        ("certificates", finding("H3.expiry", "a"), False),
+        ("upgrade", finding("H1.expiry", "a"), False),
+        ("restart", finding("H15.binary", "a"), False),
+        ("restart", finding("H29.encryption", "a"), False),
+        ("encryption-key", finding("H29.encryption", "encryption"), True),
+        ("replace", finding("H16.not-ready", "a"), True),
+        ("replace", finding("H16.not-ready", "b"), False),
+        ("replace", finding("H30.unavailable", "shop/web", "a"), True),
+        ("replace", finding("H30.unavailable", "shop/web", "a", "b"), False),
+        ("replace", finding("H10.member", "b", "b", "a"), True),
+        ("replace", finding("H10.member", "b", "b", "a", "c"), False),
+        ("replace", finding("H8.no-leader", "a", urgency=Urgency.CLUSTER_DOWN), False),
+    ],
+)
+def test_a_roll_over_one_node_excuses_only_what_it_repairs(kind, problem, expected):
+    roll = Roll("test", RollKind(kind), None, {"a": NodeProgress()})
+    assert is_repaired(problem, roll) is expected
+
+
+def test_settings_and_arguments_have_the_same_form():
+    configured = parse_all_settings("selinux: true\nretention: 5\nkubelet-arg: [--v=2, 'a=1,b=2']")
+    running = parse_node_arguments(
+        '["agent","--selinux","true","--retention","5",'
+        '"--kubelet-arg","--v=2","--kubelet-arg","a=1,b=2"]'
+    )
+    assert {key: list(values) for key, values in configured.items()} == running
+
+
+@settings(max_examples=60, derandomize=True, deadline=None)
+@given(st.lists(st.sampled_from([*'[]{}",:- \n&*a1', "--a", "-----BEGIN CERTIFICATE-----"])))
+def test_the_parsers_raise_only_parse_errors(parts):
+    text = "".join(parts)
+    assert compute_digest(text) == ""
+    for parse in (parse_all_settings, parse_node_arguments):
+        with suppress(ParseError):
+            assert isinstance(parse(text), dict)

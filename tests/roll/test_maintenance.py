@@ -32,8 +32,8 @@ def test_node_states(roll: RollContext) -> None:
     if roll.is_opening and roll.state.kind is RollKind.REPLACE:
         roll.note(replacement.describe_removal(roll))
     elif roll.is_opening and roll.state.kind is RollKind.ENCRYPTION_KEY:
-        advice = encryption_key.format_rotation(roll.cluster)
-        roll.note(f"Before `next`, rotate the key if you have not done so yet: {advice}")
+        roll.note("Before `next`, rotate the key on one server, unless you have already done so:")
+        roll.note(encryption_key.format_rotation(roll.cluster))
 
 
 @before.gate(

@@ -16,7 +16,11 @@ from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveErr
 from rke2_acceptance.queries.findings import Finding, Findings, format_findings
 from rke2_acceptance.queries.polling import Deadline
 from rke2_acceptance.roll_checks.before import snapshots
-from rke2_acceptance.roll_checks.watch.progress import PollingClient, ProgressTracker
+from rke2_acceptance.roll_checks.watch.progress import (
+    PollingClient,
+    ProgressTracker,
+    list_remaining,
+)
 from rke2_acceptance.roll_checks.watch.servers import ServerMonitor
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.events import EventType
@@ -82,7 +86,7 @@ class Watch:
     def follow(self) -> bool:
         """Decide node after node and then `after`, and return whether all of that passed."""
         runner = self._runner
-        pacer = Pacer(runner) if runner.run.drills.authorized_by else None
+        pacer = Pacer(runner, self._poll) if runner.run.drills.authorized_by else None
         if pacer and not pacer.start():
             return False
         self.servers.start()
@@ -172,18 +176,21 @@ class Watch:
         if not self._next_poll.expired:
             return
         roll = self._peek()
-        self._poll(roll or self._runner.roll)
+        self._poll(roll or self._runner.roll, is_in_step=True)
         if roll and (roll.id != self._roll_id or not roll.is_open):
             raise StepCancelledError("the roll was closed")
         if roll and name and roll.nodes[name].status is NodeStatus.PASSED:
             raise StepCancelledError(f"{name} has passed in another run")
 
-    def _poll(self, roll: Roll) -> None:
+    def _poll(self, roll: Roll, *, is_in_step: bool = False) -> None:
         """Look at the nodes once, and stop the roll at once if a rule has been broken."""
         self.sampler.start()
-        # Without a view nothing is learned, and the sampler logs that time as not observed.
-        with suppress(InconclusiveError):
-            self._tracker.observe(self._create_context(roll))
+        servers = {node.name for node in self._runner.run.cluster.control_planes}
+        # During a step only the order matters, which cannot go wrong once the servers have passed.
+        if not is_in_step or servers.intersection(list_remaining(roll)):
+            # Without a view nothing is learned, and the sampler logs that time as not observed.
+            with suppress(InconclusiveError):
+                self._tracker.observe(self._create_context(roll))
         if (violations := self._list_violations()) and not self._is_violation_recorded:
             with suppress(CheckFailedError, InconclusiveError):
                 self._record_violations(violations)

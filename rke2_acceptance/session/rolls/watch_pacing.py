@@ -21,6 +21,7 @@ from rke2_acceptance.queries.requests import KUBERNETES
 from rke2_acceptance.roll_checks import plans
 from rke2_acceptance.roll_checks.watch.job import JobFollower
 from rke2_acceptance.roll_checks.watch.lock import lock_for_roll, require_own_lock
+from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
 from rke2_acceptance.session.arguments.options import Terminal
@@ -52,10 +53,13 @@ def plan_pacing(cluster: Cluster, client: PlanningClient, roll: Roll) -> None:
 
 
 class Pacer:
-    """Takes nodes through `next`, the controller's job and `node`."""
+    """Takes nodes through `next`, the controller's job and `node`.
 
-    def __init__(self, runner: RollRunner) -> None:
-        run = runner.run
+    `record_violations` looks at the nodes, and adds an event to the roll if a rule was broken.
+    """
+
+    def __init__(self, runner: RollRunner, record_violations: Callable[[Roll], None]) -> None:
+        run, self._record_violations = runner.run, record_violations
         self._runner, self._run, self._limits = runner, run, run.cluster.limits
         self._plans = plans.Plans(run.cluster, run.client)
         self._roll_id = runner.roll.id
@@ -120,6 +124,7 @@ class Pacer:
             # The gates of `next` can take minutes, in which any of this may have changed.
             require_no_findings(self._create_context(name).evaluate(*_RELEASE_CHECKS))
             self._require_may_release()
+            self._record_violations(self._runner.roll)
             self._require_reserved(name)
             scope = frozenset({f"watch.release[{name}]"})
             fields = replace(self._authorization, scope=scope).to_log_fields()
@@ -170,7 +175,13 @@ class Pacer:
             words = f"watch --authorize={plans.format_word(authorization.name)} --window=2h"
             hint = f"the roll stays open; to go on: {self._runner.request.format_command(words)}"
             raise NotRunError(Verdict.UNAUTHORIZED, Finding(observed, hint=hint))
-        steps.require_no_flags(self._runner, self._runner.roll)
+        roll = self._runner.roll
+        # `next --resume` lets a reserved node go on, but one that has no label has not begun.
+        if not roll.list_nodes(NodeStatus.FAILED) and roll.before_passed_at is None:
+            hint = self._runner.request.format_command(rules.format_before_arguments(roll))
+            observed = "the roll is stopped until `before` passes again"
+            raise CheckFailedError(Finding(observed, hint=hint))
+        steps.require_no_flags(self._runner, roll)
         require_own_lock(self._run.drills.locks)
 
     def _require_reserved(self, name: str) -> None:
@@ -180,7 +191,7 @@ class Pacer:
         expected = (EventType.RESERVED, name, self._run.ledger.run)
         if last is None or (last.type, last.node, last.run) != expected:
             hint = self._runner.request.format_command("status")
-            observed = f"another run changed the roll after {name} was reserved"
+            observed = f"the roll was stopped or changed after {name} was reserved"
             raise CheckFailedError(Finding(observed, hint=hint))
 
     def _list_released(self) -> list[str]:

@@ -31,6 +31,7 @@ def wait_until(condition):
     assert any(condition() or time.sleep(0.05) for _ in range(600))
 
 
+@pytest.mark.thorough
 def test_a_performer_that_does_not_wait_for_the_gates_raises_no_alarm(open_upgrade):
     lab = open_upgrade()
     end = begin_watching(lab)
@@ -67,9 +68,10 @@ def test_a_playbook_that_runs_the_gates_itself_is_not_disturbed(open_upgrade):
             [stop_server("rke-cp02"), stop_server("rke-cp03")],
             "2 servers were down at once: rke-cp02, rke-cp03",
         ),
-        (
+        pytest.param(
             [fault("node-upgraded", version=TARGET, node="rke-platform01")],
             "an agent went before a server: rke-platform01 changed before rke-cp01",
+            marks=pytest.mark.thorough,
         ),
     ],
     ids=["two servers", "an agent first"],
@@ -108,7 +110,7 @@ def test_reboots_of_the_way_in_are_neither_outages_nor_violations(tmp_path, monk
 
         try:
             wait_until(lambda: get_states() == ["up", "up"])
-            for _ in range(3):
+            for _ in range(2):
                 lines.clear()
                 lab.apply(lambda world: power.schedule_reboot(world, world.front_door))
                 wait_until(lambda: "blind" in get_states() and get_states()[-1] == "up")

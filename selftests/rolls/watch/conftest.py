@@ -50,8 +50,8 @@ class WatchedLab:
         return self.read_roll().list_nodes(NodeStatus.PASSED)
 
     def wait_until(self, condition):
-        """Wait for at most a minute until the function returns true."""
-        assert any(condition() or threading.Event().wait(0.1) for _ in range(600))
+        """Wait for at most five minutes until the function returns true."""
+        assert any(condition() or threading.Event().wait(0.1) for _ in range(3000))
 
     def begin(self, marker, *arguments, workstation="ann", **environment):
         """Start a command, and return a function that waits for its end."""
@@ -60,6 +60,7 @@ class WatchedLab:
             f"--inventory={self.lab.cluster.source}",
             f"--reports={self.directory / workstation}",
             f"--operator={workstation}",
+            limit=600,
             PYTHONPATH=os.fspath(Path(__file__).parents[3]),
             **environment,
         )

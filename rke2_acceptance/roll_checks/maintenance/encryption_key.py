@@ -35,8 +35,14 @@ if TYPE_CHECKING:
     from rke2_acceptance.roll_checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
 
-_KEY_FACT: Final = "encryption_key"
-"""The fact with the name of the active key: the old one in `before`, and the new one in `node`."""
+# The fact that identifies the old key in `before`, and the new one in `node`. A fact whose name
+# contains "key" would be redacted before it is stored.
+_ROTATED_AT: Final = "rotated_at"
+
+
+def _get_rotation_time(status: EncryptionStatus) -> str:
+    """Return the time with which the active key's name ends. The first key has none."""
+    return status.active.partition("key-")[2][:40]
 
 
 def _query_status(cluster: Cluster, node: Node) -> Query[EncryptionStatus]:
@@ -52,8 +58,9 @@ def _query_statuses(cluster: Cluster) -> dict[str, Query[EncryptionStatus | Unkn
 
 def _has_rotated(status: EncryptionStatus, roll: Roll) -> bool:
     """Return whether the server has a newer key than at the start, or is switching to one."""
-    old_key = roll.facts.get(_KEY_FACT, status.active)
-    return status.active != old_key or status.stage not in STABLE_ROTATION_STAGES
+    rotated_at = _get_rotation_time(status)
+    is_new = rotated_at != roll.facts.get(_ROTATED_AT, rotated_at)
+    return is_new or status.stage not in STABLE_ROTATION_STAGES
 
 
 def find_rotated_server(cluster: Cluster, client: Client, roll: Roll) -> str | None:
@@ -74,13 +81,12 @@ def find_rotated_server(cluster: Cluster, client: Client, roll: Roll) -> str | N
 
 
 def check_rotation_possible(roll: RollContext) -> Query[Findings]:
-    """Return findings unless every API server encrypts Secrets, and save the current key's name."""
+    """Return findings unless every API server encrypts Secrets, and save which key is in use."""
     cluster = roll.cluster
     statuses = yield {node: _query_status(cluster, node) for node in cluster.api_servers}
     if roll.is_opening:
-        # A key's name ends with its time, so this is the old key even if `rotate-keys` has run.
-        keys = [status.active for status in statuses.values()]
-        roll.saved[_KEY_FACT] = min(keys, key=lambda key: key.partition("key-")[2])
+        # This is the old key even if `rotate-keys` has already run on one of several servers.
+        roll.saved[_ROTATED_AT] = min(map(_get_rotation_time, statuses.values()))
     return tuple(
         Finding(
             f"its rotation stage is {excerpt(status.stage)}"
@@ -138,16 +144,18 @@ def check_may_restart(roll: RollContext) -> Query[Findings]:
 def check_new_key_loaded(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the server has the same new key as those that passed before it."""
     cluster, node = roll.cluster, roll.node
-    if (old_key := roll.state.facts.get(_KEY_FACT)) is None:
-        raise InconclusiveError(Finding("the roll has not saved the name of the old key"))
+    if (old_key := roll.state.facts.get(_ROTATED_AT)) is None:
+        raise InconclusiveError(Finding("the roll has not saved which key was the old one"))
     status = yield _query_status(cluster, node)
-    roll.saved[_KEY_FACT] = status.active
+    new_key = roll.saved[_ROTATED_AT] = _get_rotation_time(status)
     passed = roll.state.list_nodes(NodeStatus.PASSED)
     events = (roll.state.nodes[name].latest for name in passed)
-    other_keys = {event.data.get("facts", {}).get(_KEY_FACT) for event in events if event} - {None}
-    if status.active == old_key or not status.enabled:
+    other_keys = {event.data.get("facts", {}).get(_ROTATED_AT) for event in events if event} - {
+        None
+    }
+    if new_key == old_key or not status.enabled:
         observed = "it does not have the new key, so it cannot read the re-encrypted Secrets"
-    elif status.stage != "reencrypt_finished" or other_keys - {status.active}:
+    elif status.stage != "reencrypt_finished" or other_keys - {new_key}:
         observed = "its key or its rotation stage is not that of the finished rotation"
     else:
         return ()

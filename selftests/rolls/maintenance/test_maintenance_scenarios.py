@@ -46,3 +46,17 @@ def test_a_scenario_is_stopped_at_its_gate(path, tmp_path):
     assert {name for name, other in verdicts.items() if other == "FAIL"} <= {gate}, result.screen
     assert result.status == (0 if verdict == "PASS" else 1)
     assert CAUSES[path.stem] in result.text, result.screen
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("kind", ["encryption-key", "replace"])
+def test_a_good_roll_passes_in_separate_processes(kind, tmp_path):
+    def run(step, *options):
+        result = suite("--lab", f"--reports={tmp_path}", "-m", f"maintenance_{step}", *options)
+        assert result.status == 0, result.screen
+
+    run("before", f"--kind={kind}", *([NODE] if kind == "replace" else []))
+    for name in ["rke-cp01"] if kind == "replace" else ["rke-cp01", "rke-cp02", "rke-cp03"]:
+        run("next", f"--node={name}")
+        run("node", f"--node={name}")
+    run("after")

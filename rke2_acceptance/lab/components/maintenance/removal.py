@@ -93,6 +93,7 @@ def register_node(world: World, host: Host, now: datetime) -> None:
     """Create a new Node for a removed node, and start its static pods and DaemonSet pods."""
     store, generation = world.objects, str(world.maintenance.rebuild_counts[host.name])
     members = world.etcd[0].list_members_on(host.name) if world.etcd else []
+    world.controllers.forget_node(world, host.name)
     for item in world.maintenance.removed_objects.pop(host.name):
         if item["kind"] == "Node":
             node = build_node(

@@ -73,6 +73,13 @@ class NodeControllers:
                     )
                     self._schedule_update(world, wait, ("kubelet", cluster.key, host.name))
 
+    def forget_node(self, world: World, name: str) -> None:
+        """Forget what was reported about a node, because it has registered a new, Ready Node."""
+        self.rebooted_hosts.discard(name)
+        for cluster in world.etcd:
+            self._reported_kubelet_up[cluster.key, name] = True
+            self._previous_ready_conditions.pop((cluster.key, name), None)
+
     def _track_kubelet_state(self, world: World, host: Host) -> None:
         """Record the time at which the host's kubelet stops or resumes reporting."""
         if self._kubelet_up.get(host.name) == host.is_kubelet_reporting:

@@ -10,6 +10,7 @@ import pytest
 from rke2_acceptance.applylog.health.results import Finding
 from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.lab.cluster.nodes import mark_node_unreachable
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.session.rolls.health import _find_acceptance
 from selftests.health.harness import fault
@@ -21,7 +22,7 @@ EVERYTHING = {check.id: "in a hurry" for check in CHECKS}
 def find_problem(lab, step="before"):
     """Return the message of the step's health gate, or an empty string if it passes."""
     gate = f"{step}.health"
-    result = lab.run_step(step, gates=[gate])
+    result = lab.run_step(step, gates=[gate], limits={"roll_node": 600.0})
     assert gate in result.verdicts
     return result.failures.get(gate, "")
 
@@ -95,7 +96,10 @@ def test_what_a_roll_repairs_does_not_block_it_but_must_be_gone_afterwards(lab):
 
 @pytest.mark.thorough
 def test_a_dead_node_blocks_every_roll_but_its_replacement(lab):
-    lab.apply(fault("host-down", host="rke-platform02"))
+    lab.apply(
+        fault("host-down", host="rke-platform02"),
+        lambda world: mark_node_unreachable(world, world.objects, "rke-platform02"),
+    )
     accepted = accept_as_printed(find_problem(lab))
     assert accepted
     lab.create_roll(accepted=accepted)

@@ -56,13 +56,13 @@ def check_access(roll: RollContext) -> Query[Findings]:
     findings, carriers = [], {}
     for name in roll.state.nodes:
         roles = {
-            "runs this suite": name in own_nodes,
+            "runs the suite": name in own_nodes,
             "is the suite's jump host": _list_hosts_behind(roll, name),
             "keeps the lock": name == roll.cluster.admin_host,
         }
         if carried := [role for role, applies in roles.items() if applies]:
             carriers[name] = carried
-            roll.note(f"{name} {' and '.join(carried)}.")
+            roll.note(f"The suite depends on {name}, which {' and '.join(carried)}.")
         if name in own_nodes and kind in {RollKind.REBOOT, RollKind.REPLACE}:
             finding = Finding(
                 f"the suite runs on {name}, so it refuses to {kind} that node",

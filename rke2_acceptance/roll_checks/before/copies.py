@@ -144,7 +144,8 @@ def _build_route_command(cluster: Cluster, route: Sequence[Login]) -> list[str]:
         # `ssh -J` cannot give a jump host options of its own.
         *command, destination = _build_route_command(cluster, hops)
         proxy = shlex.join(command).replace("%", "%%")
-        words += ["-o", f"ProxyCommand={proxy} -W '[%h]:%p' {shlex.quote(destination)}"]
+        forward = "'[%h]:%p'" if ":" in (login.address or "") else "%h:%p"
+        words += ["-o", f"ProxyCommand={proxy} -W {forward} {shlex.quote(destination)}"]
     elif hops:
         words += ["-J", ",".join(_format_destination(hop, with_port=True) for hop in hops)]
     words += ["-p", str(login.port)] if login.port not in {None, 22} else []

@@ -1,5 +1,7 @@
 """A roll needs disk space, drains that can finish, and a suite that survives it."""
 
+from dataclasses import replace
+
 from rke2_acceptance.roll_checks.before import access
 from rke2_acceptance.rolls.events import EventType, RollKind
 from selftests.health.harness import fault, merge
@@ -70,9 +72,20 @@ def test_the_suite_does_not_reboot_or_replace_its_own_host(start_lab, tmp_path, 
     assert context.evaluate(access.check_access) == ()
     assert context.facts["carriers"] == {
         "api-1": ["is the suite's jump host", "keeps the lock"],
-        "agent-2": ["runs this suite"],
+        "agent-2": ["runs the suite"],
     }
     for kind in (RollKind.REBOOT, RollKind.REPLACE):
         for node, failures in ("agent-1", []), ("agent-2", ["before.access"]):
             lab.create_roll(kind, nodes=[node])
             assert list(lab.run_step("before", gates=["before.access"]).failures) == failures
+
+
+def test_the_outage_of_the_only_server_is_announced(start_lab):
+    lab, notes = start_lab("edge"), []
+    for accepted in ({}, {"next.outage": "announced"}):
+        lab.create_roll(accepted=accepted)
+        access.announce_outages(replace(lab.build_context(), note=notes.append))
+    announced, acknowledged = notes
+    assert "will be down while edge-server restarts" in announced
+    assert "--accept='next.outage: REASON'" in announced
+    assert "--accept" not in acknowledged

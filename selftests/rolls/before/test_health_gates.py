@@ -3,16 +3,18 @@
 import re
 import shlex
 from dataclasses import replace
-from datetime import date
+from datetime import UTC, date, datetime
 
 import pytest
 
 from rke2_acceptance.applylog.health.results import Finding
+from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.lab.cluster.nodes import mark_node_unreachable
 from rke2_acceptance.rolls.events import EventType, RollKind
-from rke2_acceptance.session.rolls.health import _find_acceptance
+from rke2_acceptance.session.rolls.health import _find_acceptance, require_no_new_failures
 from selftests.health.harness import fault
 from selftests.rolls.harness import TARGET
 
@@ -45,6 +47,7 @@ def test_a_failure_is_accepted_by_id_name_or_code(name, is_accepted):
     assert reason == ("known" if is_accepted else None)
 
 
+@pytest.mark.thorough
 def test_an_accepted_failure_passes_both_steps_but_a_new_one_fails_after(lab):
     lab.apply(fault("server-disabled", node="rke-cp02"))
     accepted = accept_as_printed(find_problem(lab))
@@ -61,7 +64,7 @@ def test_an_accepted_failure_passes_both_steps_but_a_new_one_fails_after(lab):
     "changes",
     [
         [fault("etcd-alarm")],
-        [fault("etcd-quorum-lost")],
+        pytest.param([fault("etcd-quorum-lost")], marks=pytest.mark.thorough),
         pytest.param([fault("etcd-alarm", alarm="CORRUPT")], marks=pytest.mark.thorough),
         pytest.param(
             [fault("host-down", host=host) for host in ("rke-cp02", "rke-cp03")],
@@ -79,6 +82,7 @@ def test_alarms_and_lost_quorum_are_neither_accepted_nor_waived(lab, changes):
     assert "--accept" not in message
 
 
+@pytest.mark.thorough
 def test_only_an_upgrade_may_start_on_mixed_versions(lab):
     lab.apply(fault("node-upgraded", version=TARGET, node="rke-cp01"))
     assert find_problem(lab) == ""
@@ -117,7 +121,20 @@ def test_a_resumed_before_excuses_the_reserved_node(lab):
     assert find_problem(lab) == ""
 
 
-def test_the_latch_of_a_failed_undo_cannot_be_accepted(lab):
+@pytest.mark.thorough
+def test_an_open_undo_cannot_be_accepted(lab):
     lab.create_roll(accepted=EVERYTHING)
     lab.apply(fault("latch-set"))
     assert "set the latch" in find_problem(lab)
+    undo = GateRecord("W-1.undo", None, Verdict.FAIL, "still cordoned", datetime.now(UTC), 0.0)
+    lab.run.ledger.append(LineKind.GATE, identity=None, **undo.to_fields())
+    assert "the undo W-1.undo is still open" in find_problem(lab)
+
+
+@pytest.mark.thorough
+def test_the_old_version_in_the_inventory_is_only_a_note(lab):
+    lab.cluster = replace(lab.cluster, versions=lab.cluster.versions | {"rke2": "v1.36.3+rke2r1"})
+    lab.apply(fault("node-upgraded", version=TARGET))
+    notes = []
+    require_no_new_failures(replace(lab.build_context(), note=notes.append), lab.run)
+    assert f"`versions: rke2` to {TARGET}" in notes[0]

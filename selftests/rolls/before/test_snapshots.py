@@ -88,6 +88,7 @@ def test_the_age_is_measured_by_the_clock_of_the_node(lab):
     assert "no longer exists" in run_next().failures["next.snapshot"]
 
 
+@pytest.mark.thorough
 def test_without_a_bastion_the_copy_is_on_another_node(start_lab):
     lab = start_lab("load-balancer")
     name = save(lab, "server-1")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
@@ -116,8 +117,18 @@ class RollContext:
                 warnings = [*self.facts.get("remarks", ()), f"accepted ({reason}): {brief}"]
                 self.facts["remarks"] = list(dict.fromkeys(warnings))
             else:
-                remaining.append(finding)
+                remaining.append(self._offer_acceptance(finding) if self.acceptable else finding)
         return tuple(remaining)
+
+    def _offer_acceptance(self, finding: str) -> str:
+        """Return the finding with the option that would accept it as the last step of its hint."""
+        if not isinstance(finding, Finding) or "--accept" in finding.hint:
+            return finding
+        is_one_object = finding.where and " " not in finding.where
+        name = f"{self.gate_id}={finding.where}" if is_one_object else self.gate_id
+        step = f"to accept it for this roll, add --accept={shlex.quote(f'{name}: REASON')}"
+        hint = type(finding.hint)("\n".join(filter(None, (finding.hint, step))))
+        return type(finding)(finding, hint=hint)
 
     def _find_acceptance(self, where: str) -> str | None:
         """Return the reason with which a finding about these objects was accepted, if it was."""

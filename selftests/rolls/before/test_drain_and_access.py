@@ -22,6 +22,7 @@ def test_a_budget_that_forbids_the_drain_stops_before_and_its_node(lab):
     ((gate, message),) = lab.run_step("before", gates=DRAIN_GATES).failures.items()
     assert gate == "before.budgets"
     assert "default/web-stays allows zero disruptions" in message
+    assert "--accept='before.budgets=default/web-stays: REASON'" in message
     assert "nothing-may-go" not in message
     for node, verdict in ("rke-platform01", "FAIL"), ("rke-platform02", "PASS"):
         result = lab.run_step("next", node, gates=["next.budgets"])

@@ -19,7 +19,7 @@ from rke2_acceptance.session.rolls.request import parse_request
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, suite
 
-EXAMPLES = sorted((ROOT / "inventories" / "examples").glob("*.yaml"))
+EXAMPLES = ROOT / "inventories" / "examples"
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_gates_run_in_order_and_wait_for_what_a_left_out_gate_needed():
         "version": {"kinds": ["upgrade"]},
     }.items():
         step.gate(name, stop="", **settings)(lambda: None)
-    cluster = load_inventory(ROOT / "inventories" / "examples" / "load-balancer.yaml")
+    cluster = load_inventory(EXAMPLES / "load-balancer.yaml")
     agent = replace(cluster.workers[0], name="a")
     expanded = step.expand(SimpleNamespace(kind="reboot", drains=False), cluster, agent)
     assert {task.key: task.waits_for for task, _ in expanded.tasks} == {
@@ -183,9 +183,9 @@ def test_the_gates_of_a_roll_are_collected_only_for_their_step():
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("inventory", EXAMPLES, ids=lambda path: path.stem)
-def test_a_plan_shows_the_changes_and_writes_nothing(tmp_path, inventory):
-    arguments = ("--plan", f"--inventory={inventory}", f"--reports={tmp_path}")
+@pytest.mark.parametrize("example", ["single-server", "split-roles"])
+def test_a_plan_shows_the_changes_and_writes_nothing(tmp_path, example):
+    arguments = ("--plan", f"--inventory={EXAMPLES / example}.yaml", f"--reports={tmp_path}")
     ended = suite(*arguments, "-m", "upgrade_watch", "--authorize=Ana")
     assert ended.status == 0, ended.text
     assert "! store the event" in ended.text

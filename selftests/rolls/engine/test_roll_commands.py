@@ -112,6 +112,7 @@ def test_a_server_that_fails_after_the_others_have_passed_blocks_after(upgrade):
     upgrade.run("upgrade after")
 
 
+@pytest.mark.thorough
 def test_one_roll_is_open_and_before_resumes_it_with_its_baseline(upgrade):
     roll_id = upgrade.roll.id
     assert "One roll is open" in upgrade.run("upgrade before --to=v1.36.5+rke2r1", status=4)
@@ -164,6 +165,7 @@ def test_next_writes_only_the_name_to_stdout(upgrade):
     assert run_next() == ""
 
 
+@pytest.mark.thorough
 def test_a_playbook_goes_on_after_watch_has_completed_the_roll(upgrade):
     pass_all(upgrade)
     upgrade.skip_to("completed rke-cp01", data={"by_watch": True})
@@ -199,6 +201,7 @@ def test_node_waits_for_a_bastion_that_reboots_before_the_pass_is_stored(upgrade
 BREAK_LOG = "run.ledger.path.unlink(); run.ledger.path.mkdir()"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("line", "settings", "status", "expected"),
     [
@@ -218,6 +221,7 @@ def test_a_step_that_was_not_decided_changes_nothing(upgrade, line, settings, st
     assert upgrade.events == ["opened"]
 
 
+@pytest.mark.thorough
 def test_a_stop_file_or_a_lock_stops_the_roll_but_its_own_lock_does_not(upgrade):
     (upgrade.state / "STOP").write_text("wait for me")
     assert "wait for me" in upgrade.run("upgrade next", status=1)
@@ -229,6 +233,7 @@ def test_a_stop_file_or_a_lock_stops_the_roll_but_its_own_lock_does_not(upgrade)
     upgrade.run("upgrade next")
 
 
+@pytest.mark.thorough
 def test_an_inventory_with_other_nodes_is_refused(upgrade):
     inventory = upgrade.root / "renamed.yaml"
     inventory.write_text(Path(WETOPI).read_text().replace("rke-platform03", "rke-platform09"))
@@ -236,6 +241,7 @@ def test_an_inventory_with_other_nodes_is_refused(upgrade):
     assert "lacks rke-platform03 and adds rke-platform09" in text
 
 
+@pytest.mark.thorough
 def test_an_acceptance_covers_only_its_object_and_stays_visible(operator):
     accept = "--accept=before.first=ns/a: it is like that by design"
     operator.run(RESTART, accept, first="fail(roll, 'ns/a', 'ns/b')", status=1)

@@ -99,7 +99,7 @@ def parse_ready_heartbeat(text: str) -> datetime:
 
 def check_api_server(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the node's API server is the target, is ready and reads Secrets."""
-    return find_first_cause(roll, [check_api_version, check_api_ready, _check_secret_readable])
+    return find_first_cause(roll, [check_api_version, check_api_ready, check_secret_readable])
 
 
 def check_api_ready(roll: RollContext) -> Query[Findings]:
@@ -111,7 +111,7 @@ def check_api_ready(roll: RollContext) -> Query[Findings]:
     return () if readyz.ready else (Finding(observed, where=node.name, hint=format_log_hint(node)),)
 
 
-def _check_secret_readable(roll: RollContext) -> Query[Findings]:
+def check_secret_readable(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the node's own API server, if it has one, can decrypt a Secret."""
     if not (node := roll.node).runs_api_server:
         return ()

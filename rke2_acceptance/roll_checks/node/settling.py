@@ -21,31 +21,39 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.roll_checks.context import RollCheck, RollContext
 
-_RUNNING_CHECKS: Final[tuple[RollCheck, ...]] = (
+_HEALTH_CHECKS: Final[tuple[RollCheck, ...]] = (
     # On a busy cluster, every member lags now and then.
     partial(etcd.check_voter, allow_lag=True),
     recovery.check_service,
     recovery.check_kubelet,
     versions.check_static_pods,
-    recovery.check_api_server,
+    recovery.check_api_ready,
+    recovery.check_secret_readable,
 )
-CORE_CHECKS: Final[tuple[RollCheck, ...]] = (versions.check_rke2_version, *_RUNNING_CHECKS)
+_POD_CHECKS: Final[tuple[RollCheck, ...]] = (
+    recovery.check_daemon_set_pods,
+    recovery.check_uncordoned,
+)
+CORE_CHECKS: Final[tuple[RollCheck, ...]] = (
+    versions.check_rke2_version,
+    *_HEALTH_CHECKS,
+    versions.check_api_version,
+)
 """The checks that RKE2 itself works on a node, with causes before their symptoms."""
 _MAX_ATTEMPTS: Final = 3
 
 
 def check_node(roll: RollContext) -> Query[Findings]:
     """Return the first reason why the node would not pass the other gates of the step."""
-    return find_first_cause(roll, [versions.check_rke2_version, _check_running_node])
+    return find_first_cause(roll, (*CORE_CHECKS, *_POD_CHECKS))
 
 
 def _check_running_node(roll: RollContext) -> Query[Findings]:
-    """Check the node, except for the version of RKE2's process, which only a restart can change.
+    """Check the node, except for the versions that only a restart can change.
 
-    That keeps a sample within the number of commands that one SSH connection runs at once.
+    Restarts are detected separately, and this keeps a sample within `parallel_commands`.
     """
-    checks = (*_RUNNING_CHECKS, recovery.check_daemon_set_pods, recovery.check_uncordoned)
-    return find_first_cause(roll, checks)
+    return find_first_cause(roll, (*_HEALTH_CHECKS, *_POD_CHECKS))
 
 
 class _RestartDetector:

@@ -77,7 +77,7 @@ def test_etcd_version(roll: RollContext) -> None:
     stop="Without a recent snapshot there is no way back. Take one, and run `before` again.",
     requires=[Part.ETCD],
     only_if=SNAPSHOT_IS_DUE,
-    checks=[snapshots.check_snapshot_before],
+    checks=[snapshots.check_snapshot_before, snapshots.plan_verification],
 )
 def test_snapshot(roll: RollContext) -> None:
     """A recent on-demand snapshot is intact."""
@@ -91,7 +91,7 @@ def test_snapshot(roll: RollContext) -> None:
     only_if=SNAPSHOT_IS_DUE,
     depends_on=["before.snapshot"],
     acceptable=True,
-    checks=[snapshots.check_snapshot_copy],
+    checks=[snapshots.check_snapshot_copy, snapshots.plan_copy],
 )
 def test_snapshot_copy(roll: RollContext) -> None:
     """The snapshot has an identical off-node copy."""
@@ -187,7 +187,7 @@ def test_budgets_for_node(roll: RollContext) -> None:
     stop="Restoring an earlier snapshot would undo this roll. Take one, and run `after` again.",
     requires=[Part.ETCD],
     only_if=SERVERS_CHANGE,
-    checks=[snapshots.check_snapshot_after],
+    checks=[snapshots.check_snapshot_after, snapshots.plan_verification],
 )
 def test_snapshot_after(roll: RollContext) -> None:
     """An intact snapshot was taken after the last node."""

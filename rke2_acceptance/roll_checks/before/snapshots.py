@@ -12,12 +12,13 @@ from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.components.restore.server_setup import TOKEN_PATH
 from rke2_acceptance.components.restore.snapshot import files
 from rke2_acceptance.components.restore.snapshot.snapshots import Snapshots
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.health.api_findings import format_duration
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
 from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
 from rke2_acceptance.queries.host.files import parse_sha256sum
-from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.queries.query import DryRunClient, or_unknown
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown, parse_stdout
 from rke2_acceptance.roll_checks.before import copies
@@ -132,6 +133,22 @@ def check_snapshot_after(roll: RollContext) -> Query[Findings]:
         hint=Fix(_format_save_command(roll, "post")),
     )
     return combine_findings(() if unknown else [finding], unknown)
+
+
+def plan_verification(roll: RollContext) -> Query[Findings]:
+    """Show `--plan` the requests that verify a snapshot, whose name is known only at run time."""
+    if isinstance(roll.client, DryRunClient):
+        node, path = _list_sources(roll)[0].name, f"/{make_placeholder('snapshot')}"
+        yield _verify(roll, LocalSnapshot(node, path, datetime.now(UTC), 0, None), "")
+    return ()
+
+
+def plan_copy(roll: RollContext) -> Query[Findings]:
+    """Show `--plan` the requests that look for the copy of a snapshot."""
+    if isinstance(roll.client, DryRunClient):
+        node, path = _list_sources(roll)[0].name, f"/{make_placeholder('snapshot')}"
+        yield copies.find_copy(roll, files.SnapshotFile(node, path, "", 0, 0, "", "", ""), None)
+    return ()
 
 
 def _get_finish_time(roll: Roll) -> float:

@@ -6,7 +6,7 @@ import re
 import shlex
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -52,5 +52,6 @@ def add_target_options(text: str, target: Sequence[str]) -> str:
     def complete(match: re.Match[str]) -> str:
         return match[0] if parse_target_options(match[0]) else f"{match[0]} {shlex.join(target)}"
 
-    pattern = rf"(?<![\w/.-]){re.escape(COMMAND.gates)}{_OPTION}+"
+    roll_command = rf"{COMMAND_NAME} (?:upgrade|maintenance) (?:status|abandon){_OPTION}*"
+    pattern = rf"(?<![\w/.-])(?:{roll_command}|{re.escape(COMMAND.gates)}{_OPTION}+)"
     return re.sub(pattern, complete, text) if target else text

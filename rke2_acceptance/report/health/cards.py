@@ -11,6 +11,7 @@ from rke2_acceptance.report import advice
 from rke2_acceptance.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.report.findings import unique_nonempty
 from rke2_acceptance.report.health.causes import Problem, group_by_cause
+from rke2_acceptance.report.target_options import add_target_options
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -35,7 +36,7 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
     by_check = {record.gate: record for record in records if has_health_cards(record)}
     findings = [finding for record in by_check.values() for finding in get_findings(record)]
     format_command = advice.make_command_formatter(log)
-    cards = []
+    target, cards = advice.get_last_target_options(log), []
     for problem in group_by_cause(findings):
         main = problem.main
         checks = unique_nonempty(
@@ -43,6 +44,8 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         )
         selection = [f"--check={','.join(checks)}"] if len(checks) <= _MAX_NAMED_CHECKS else []
         rows = _build_rows(problem, checks)
+        for label in ("diagnose", "fix"):
+            rows[label] = [add_target_options(row, target) for row in rows[label]]
         if main.level is not Level.WARN:
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command("-m", "health", *selection)]

@@ -15,7 +15,7 @@ _MIN_PAUSE: Final = timedelta(minutes=45)
 """This is longer than one node may take by default."""
 _PAUSE_SHARE, _MAX_SHARE_OF_PAUSES = 0.08, 0.4
 _MIN_BAR_PERCENT: Final = 0.4
-_TICK_PERCENTS: Final = (0, 25, 50, 75, 100)
+_TICK_PERCENTS: Final = (0, 33, 67, 100)
 
 
 class Bar(NamedTuple):

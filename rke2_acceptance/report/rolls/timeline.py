@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.describe import format_authorization, format_duration, format_value
+from rke2_acceptance.applylog.describe import format_duration, format_value
 from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.rolls import CONNECTIONS
 from rke2_acceptance.report.rolls.axis import Bar, TimeAxis
@@ -155,8 +155,12 @@ class RollTimeline:
             for event in self._roll.events
         ]
         for line in self._logged.authorizations:
-            name, text = str(line.fields.get("name")), format_authorization(line.fields)
-            actions.append((parse_timestamp(line.at), name, text, line.run))
+            name, scope, until = (
+                format_value(line.fields.get(key)) for key in ("name", "scope", "until")
+            )
+            actions.append(
+                (parse_timestamp(line.at), name, f"authorized {scope} until {until}", line.run)
+            )
         return sorted(actions, key=lambda action: action[0])
 
     def list_violations(self) -> list[RollEvent]:

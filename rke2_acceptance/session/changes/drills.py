@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import platform
-import shlex
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -26,7 +25,6 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding, format_findings
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.report.target_options import parse_target_options
 from rke2_acceptance.rolls.store import RollStore
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.countdown import count_down, format_announcement
@@ -138,8 +136,7 @@ class DrillManager:
         except InconclusiveError as reason:
             raise NotRunError(Verdict.BLOCKED, str(reason)) from None
         if roll and roll.is_open:
-            words = [COMMAND_NAME, roll.kind.command, "status"]
-            command = shlex.join([*words, *parse_target_options(self.run.command)])
+            command = f"{COMMAND_NAME} {roll.kind.command} status"
             finding = Finding(
                 f"no drill may run while the {roll.kind} roll {excerpt(roll.id)} is open",
                 hint=f"finish or abandon it first; to see where it stands: {command}",

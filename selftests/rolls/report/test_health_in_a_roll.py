@@ -89,6 +89,7 @@ def test_a_check_that_measured_nothing_else_stays_unknown():
     assert apply_roll(unreachable, roll, {VALUES: [{"subject": SECOND}]}).level is Level.WARN
 
 
+@pytest.mark.thorough
 def test_only_the_old_version_and_the_target_are_excused(lab):
     roll = build_roll(RESERVED)
     installed = reply(SECOND, "--version", f"rke2 version {TARGET} (a)\n")

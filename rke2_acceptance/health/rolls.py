@@ -29,12 +29,13 @@ if TYPE_CHECKING:
 
 _MAX_ID_LENGTH: Final = 63
 # A restart does not explain a full disk or an expiring certificate, even on the same node.
+# H24.configuration is included because keepalived's check script fails while RKE2 is stopped.
 _CAUSED_BY_RESTART: Final = frozenset(
     "H8.member H10.stopped H10.member H12.unsynchronized H13.stopped H13.restarts H15.static-pod "  # noqa: SIM905
     "H15.rollout H16.not-ready H16.heartbeat H16.cordoned H16.condition H16.flapping H17.not-ready "
     "H17.crash-loop H17.restarts H17.terminating H17.static-pod H20.attachment H20.driver "
     "H24.stopped H25.error H25.warning H25.node H25.pod-network H25.hubble-port H30.unavailable "
-    "H34.unreachable H35.not-ready".split()
+    "H24.configuration H34.unreachable H35.not-ready".split()
 )
 _CAUSED_BY_REPLACEMENT: Final = frozenset({"H15.inventory", "H16.missing", "H37.node-gone"})
 _REPORTED_BY_PEER: Final = frozenset({"H8.member", "H10.member"})

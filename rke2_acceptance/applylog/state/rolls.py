@@ -139,7 +139,7 @@ class RollHistory:
         if not isinstance(roll_id := line.fields.get("instance"), str):
             return
         roll, run.roll_id = self._get_or_add(roll_id), roll_id
-        roll.graph = self._graphs_by_run.pop(line.run, None) or roll.graph
+        roll.graph = self._graphs_by_run.pop(line.run, []) or roll.graph
         if record := parse_gate_record(line):
             roll.records[record.key] = replace(record, evidence=())
         elif line.kind is LineKind.SAMPLE:

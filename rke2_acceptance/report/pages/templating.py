@@ -152,7 +152,8 @@ def render_log_page(
     step = advice.get_next_step(statuses, log)
     if (open_roll := log.rolls.find_open()) and not advice.get_drill_advice(log):
         roll_advice = get_roll_advice(open_roll, advice.get_last_target_options(log))
-        step = roll_advice and ", then ".join([*roll_advice.preparation, f"`{roll_advice.step}`"])
+        assert roll_advice is not None
+        step = ", then ".join([*roll_advice.preparation, f"`{roll_advice.step}`"])
     return _render_page(
         "log.html",
         log,

@@ -222,7 +222,7 @@ def check_plans_wait_for_release(roll: RollContext) -> Query[Findings]:
 def check_no_other_node_can_start(roll: RollContext) -> Query[Findings]:
     """Return a finding for each Plan that has work to do on a node whose turn it is not."""
     plans, nodes = yield from _read_plans_and_nodes(roll)
-    findings = []
+    findings: list[str] = []
     for plan in plans:
         others = (node for node in nodes.nodes if node.name != roll.node.name)
         due = [node.name for node in others if plan.selects(node) and not plan.is_done_with(node)]

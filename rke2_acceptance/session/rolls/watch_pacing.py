@@ -43,13 +43,22 @@ T = TypeVar("T")
 
 def plan_pacing(cluster: Cluster, client: PlanningClient, roll: Roll) -> None:
     """Add the lock and the two changes of each node to the plan."""
-    DrillLocks(cluster, client, {"run": "<run>"}).lock()
+    locks = DrillLocks(cluster, client, {"run": "<run>"})
+    client.announce_change("take the lock", cluster.admin_host)
+    locks.lock()
     observer = plans.Plans(cluster, client)
+    observer.labelled_nodes()
+    observer.all_plans()
     for name in roll.nodes:
-        for title, value in ((f"set {RELEASE_LABEL} on", roll.id), ("remove it from", None)):
+        for title, value in (
+            ("set the release label on", roll.id),
+            ("remove the label from", None),
+        ):
             client.announce_change(f"{title} {name}", f"PATCH /api/v1/nodes/{name}")
             observer.set_label.refresh(name, value)
     client.add_note("system-upgrade-controller restarts RKE2 on each labelled node", outage=True)
+    client.announce_change("release the lock", cluster.admin_host)
+    locks.force_unlock()
 
 
 class Pacer:

@@ -80,6 +80,7 @@ def test_a_restart_must_not_activate_another_version(tmp_path):
         assert "the kubelet reports `v1.37.0+rke2r1`" in failures["node.same-version"]
 
 
+@pytest.mark.thorough
 def test_a_restart_is_not_a_reboot(tmp_path):
     with open_maintenance(tmp_path, "reboot", [AGENT]) as roll:
         roll.reserve(AGENT)

@@ -26,6 +26,7 @@ def test_a_dead_first_server_is_replaced(tmp_path):
         roll.require_pass("after")
 
 
+@pytest.mark.thorough
 def test_a_node_that_was_not_rebuilt_is_neither_released_nor_passed(tmp_path):
     with open_maintenance(tmp_path, "replace", [FIRST]) as roll:
         failures = roll.find_failures("next", FIRST)
@@ -86,6 +87,7 @@ def test_leftovers_and_a_new_host_key_keep_a_rebuilt_server_from_starting(tmp_pa
         assert "only if rke-cp01 was rebuilt" in failures["next.wiped"]
 
 
+@pytest.mark.thorough
 def test_a_server_that_founded_a_new_cluster_is_caught_and_can_be_rebuilt_again(tmp_path):
     with open_maintenance(tmp_path, "replace", [FIRST]) as roll:
         roll.reserve(FIRST)

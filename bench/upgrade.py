@@ -88,13 +88,13 @@ def _measure_node(lab: BenchLab, relay: RelayProcess, name: str, rounds: int) ->
     return Cost(min(count for count, _ in costs), min(seconds for _, seconds in costs))
 
 
-def _run_step(lab: BenchLab, *words: str) -> None:
+def _run_step(lab: BenchLab, *arguments: str) -> None:
     """Run a step of the upgrade in a new process, and exit with its output unless it passes."""
     target = [f"--inventory={lab.inventory}", f"--reports={lab.folder / 'reports'}"]
-    command = [*_COMMAND, "upgrade", *words, *target]
+    command = [*_COMMAND, "upgrade", *arguments, *target]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     if result.returncode:
-        raise SystemExit(f"upgrade {' '.join(words)} failed:\n{result.stdout}{result.stderr}")
+        raise SystemExit(f"upgrade {' '.join(arguments)} failed:\n{result.stdout}{result.stderr}")
 
 
 if __name__ == "__main__":

@@ -54,10 +54,15 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
     Raises:
         UsageError: The step is missing or unknown.
     """
-    words, options = split_positional(arguments)
-    if command == "maintenance" and words[1:] and words[1] in ACTIONS and words[0] not in ACTIONS:
-        options.append(f"--kind={words.pop(0)}")
-    action, *names = words or [""]
+    positional, options = split_positional(arguments)
+    if (
+        command == "maintenance"
+        and positional[1:]
+        and positional[1] in ACTIONS
+        and positional[0] not in ACTIONS
+    ):
+        options.append(f"--kind={positional.pop(0)}")
+    action, *names = positional or [""]
     if action not in ACTIONS:
         similar = f"before {action}" if action in _KINDS else find_similar(action, ACTIONS)
         raise UsageError(
@@ -80,21 +85,21 @@ def _print_help(command: str, action: str | None) -> int:
     """Print the help of one step or of all steps, and return the exit status 0."""
     arguments = _ARGUMENTS | {"before": _BEFORE_ARGUMENTS[command]}
     steps = {name: f"{name} {arguments.get(name, '')}".strip() for name in ACTIONS}
-    shown = [action] if action else list(ACTIONS)
+    actions = [action] if action else list(ACTIONS)
     hidden = {"--kind", "--node", *(["--to"] if command == "maintenance" else [])}
     names = [
         name
         for name in ROLL_OPTIONS
-        if name not in hidden and set(shown) & set(list_actions_of_option(name))
+        if name not in hidden and set(actions) & set(list_actions_of_option(name))
     ]
     options = select_options(*names, "--inventory", "--lab", "--reports", "--operator", "--plan")
-    if "watch" in shown:
+    if "watch" in actions:
         options["--authorize"] = {
             "metavar": "NAME",
             "help": "watch: the person who lets the suite release nodes to a Plan",
         }
         options["--window"] = {"metavar": "4h", "help": "watch: how long the authorization lasts"}
-    rows = (f"  {steps[name]:<24}{ACTIONS[name]}" for name in shown)
+    rows = (f"  {steps[name]:<24}{ACTIONS[name]}" for name in actions)
     description = "\n".join([_INTRODUCTIONS[command], "", *rows, "", _EXIT_STATUS])
     usage = f"{command} {steps[action] if action else 'STEP'} [OPTIONS]"
     return print_help(usage, description, options)

@@ -217,6 +217,6 @@ def _format_roll(roll: Roll) -> str:
     return f"the {roll.kind} roll {sanitize(roll.id, _MAX_ID_LENGTH)}"
 
 
-def _format_command(roll: Roll, words: str) -> str:
+def _format_command(roll: Roll, step: str) -> str:
     """Return a command of the roll's subcommand."""
-    return f"{COMMAND_NAME} {roll.kind.command} {words}"
+    return f"{COMMAND_NAME} {roll.kind.command} {step}"

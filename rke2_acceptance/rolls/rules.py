@@ -121,15 +121,15 @@ def _describe_transition(roll: Roll, name: str, format_command: FormatCommand) -
     """Return a finding that says who is changing the node, or why it failed, and how to go on."""
     progress, word = roll.nodes[name], shlex.quote(name)
     assert progress.latest is not None
-    check, again = format_command(f"node {word}"), format_command(f"next {word} --resume")
+    check, resume = format_command(f"node {word}"), format_command(f"next {word} --resume")
     if progress.status is NodeStatus.FAILED:
         observed = f"{name} did not pass its gates ({_format_origin(progress.latest)})"
-        hint = f"repair it, and then run: {check}\nto change it again, first run: {again}"
+        hint = f"repair it, and then run: {check}\nto change it again, first run: {resume}"
     else:
         observed = f"{name} is reserved ({_format_origin(progress.latest)})"
         hint = (
             f"once it has been changed, run: {check}\n"
-            f"if nobody is working on it any more, take it over with: {again}"
+            f"if nobody is working on it any more, take it over with: {resume}"
         )
     return Finding(observed, details=_list_reason(progress.latest), hint=hint)
 

@@ -55,8 +55,8 @@ def format_selector(roll: Roll) -> str:
 def get_roll_advice(roll: Roll, target_options: Sequence[str]) -> Advice | None:
     """Return the command that continues the roll, or None if the roll is closed."""
 
-    def advise(*words: str, first: str = "") -> Advice:
-        command = shlex.join([COMMAND_NAME, roll.kind.command, *words, *target_options])
+    def advise(*arguments: str, first: str = "") -> Advice:
+        command = shlex.join([COMMAND_NAME, roll.kind.command, *arguments, *target_options])
         return Advice(to_single_line(command), [to_single_line(first)] if first else [])
 
     if not roll.is_open:
@@ -131,7 +131,9 @@ def format_roll_json(roll: Roll | None) -> str:
     """
     nodes = {name: progress.status.value for name, progress in roll.nodes.items()} if roll else {}
     is_open = roll is not None and roll.is_open
-    held = roll.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED) if roll and is_open else []
+    in_progress = (
+        roll.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED) if roll and is_open else []
+    )
     document = {
         "open": is_open,
         "outcome": roll.events[-1].type.value if roll and not is_open else None,
@@ -142,6 +144,6 @@ def format_roll_json(roll: Roll | None) -> str:
         "selector": roll and format_selector(roll),
         "nodes": nodes,
         "remaining": [name for name, status in nodes.items() if status != NodeStatus.PASSED],
-        "reserved": next(iter(held), None),
+        "reserved": next(iter(in_progress), None),
     }
     return json.dumps(document, indent=2)

@@ -116,10 +116,10 @@ def check_labels_and_taints(roll: RollContext) -> Query[Findings]:
             ("has the new taint", new_taints, "taint", "-"),
             ("has lost the taint", lost_taints, "taint", ""),
         ):
-            if words := [sanitize(item, 400) for item in items]:
-                command = ["kubectl", verb, "node", name, *(word + suffix for word in words)]
+            if entries := [sanitize(item, 400) for item in items]:
+                command = ["kubectl", verb, "node", name, *(item + suffix for item in entries)]
                 hint = Fix(shlex.join(command if suffix else [*command, "--overwrite"]))
-                observed = f"{name} {change}{'s' if words[1:] else ''} {', '.join(words)}"
+                observed = f"{name} {change}{'s' if entries[1:] else ''} {', '.join(entries)}"
                 findings.append(Finding(observed, where=name, hint=hint))
     return tuple(findings)
 
@@ -127,17 +127,19 @@ def check_labels_and_taints(roll: RollContext) -> Query[Findings]:
 def check_encryption_hashes(roll: RollContext) -> Query[Findings]:
     """Return a finding unless all servers have the same encryption configuration."""
     state = yield localize(roll.cluster, roll.query(Encryption).cluster_status.subquery())
-    known = {name: item for name, item in state.statuses.items() if not isinstance(item, Unknown)}
+    statuses = {
+        name: item for name, item in state.statuses.items() if not isinstance(item, Unknown)
+    }
     details = [
         f"{name} reports {excerpt(status.hash_error)}"
-        for name, status in known.items()
+        for name, status in statuses.items()
         if status.enabled and not status.hashes_match
     ]
     hashes = {name: state.get_config_hash(name) or "" for name in state.statuses}
     if len(set(hashes.values())) > 1:
         details = [f"{CONFIG_HASH_ANNOTATION} of {n} is {excerpt(v)}" for n, v in hashes.items()]
-    elif len({(status.stage, status.active) for status in known.values()}) > 1:
-        details = [f"{name} reports {status}" for name, status in known.items()]
+    elif len({(status.stage, status.active) for status in statuses.values()}) > 1:
+        details = [f"{name} reports {status}" for name, status in statuses.items()]
     finding = Finding(
         "the servers' encryption hashes do not match",
         details=details,

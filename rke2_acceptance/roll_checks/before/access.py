@@ -39,11 +39,15 @@ def find_own_nodes(roll: RollContext) -> Query[list[str]]:
         if isinstance(identity, MachineIdentity)
     }
     try:
-        own = MACHINE_ID_FILE.read_text(encoding="ascii", errors="replace").strip()
+        local_id = MACHINE_ID_FILE.read_text(encoding="ascii", errors="replace").strip()
     except OSError:
         # Every node has a readable machine ID, but macOS and many containers have none.
         return []
-    return [node.name for node in roll.cluster.nodes if own and machine_ids.get(node.name) == own]
+    return [
+        node.name
+        for node in roll.cluster.nodes
+        if local_id and machine_ids.get(node.name) == local_id
+    ]
 
 
 def check_access(roll: RollContext) -> Query[Findings]:

@@ -79,7 +79,7 @@ def find_copy(
     findings = [finding for copy in found for finding in check_copy_matches(original, copy)]
     unknown = [result.reason for result in results if isinstance(result, Unknown)]
     if not findings and (not unknown or len(unknown) < len(hosts)):
-        searched = [f"there is no {place}" for place in places]
+        searched = [f"there is no {location}" for location in places]
         observed = "the snapshot has no off-node copy"
         findings = [Finding(observed, details=[*searched, "RKE2 lists no upload of it to S3"])]
     return None, combine_findings((Finding(item, hint=Fix(hint)) for item in findings), unknown)
@@ -139,26 +139,26 @@ def _build_ssh_command(cluster: Cluster, host: str) -> list[str]:
 def _build_route_command(cluster: Cluster, route: Sequence[Login]) -> list[str]:
     """Return an `ssh` command for the last login of a route, which jumps through the others."""
     *hops, login = route
-    words = ["ssh"]
+    argv = ["ssh"]
     if any(_list_ssh_options(cluster, hop) for hop in hops):
         # `ssh -J` cannot give a jump host options of its own.
         *command, destination = _build_route_command(cluster, hops)
         proxy = shlex.join(command).replace("%", "%%")
         forward = "'[%h]:%p'" if ":" in (login.address or "") else "%h:%p"
-        words += ["-o", f"ProxyCommand={proxy} -W {forward} {shlex.quote(destination)}"]
+        argv += ["-o", f"ProxyCommand={proxy} -W {forward} {shlex.quote(destination)}"]
     elif hops:
-        words += ["-J", ",".join(_format_destination(hop, with_port=True) for hop in hops)]
-    words += ["-p", str(login.port)] if login.port not in {None, 22} else []
-    return [*words, *_list_ssh_options(cluster, login), _format_destination(login)]
+        argv += ["-J", ",".join(_format_destination(hop, with_port=True) for hop in hops)]
+    argv += ["-p", str(login.port)] if login.port not in {None, 22} else []
+    return [*argv, *_list_ssh_options(cluster, login), _format_destination(login)]
 
 
 def _list_ssh_options(cluster: Cluster, login: Login) -> list[str]:
     """Return the options for the login's files, and for an alias at another address."""
-    words = ["-F", str(cluster.ssh_config)] if cluster.ssh_config and login.alias else []
-    words += ["-i", str(login.key)] if login.key else []
+    options = ["-F", str(cluster.ssh_config)] if cluster.ssh_config and login.alias else []
+    options += ["-i", str(login.key)] if login.key else []
     if login.known_hosts and login.known_hosts.parts[-2:] != (".ssh", "known_hosts"):
-        words += ["-o", f"UserKnownHostsFile={login.known_hosts}"]
-    return words + (["-o", f"HostName={login.address}"] if login.alias and login.address else [])
+        options += ["-o", f"UserKnownHostsFile={login.known_hosts}"]
+    return options + (["-o", f"HostName={login.address}"] if login.alias and login.address else [])
 
 
 def _format_destination(login: Login, *, with_port: bool = False) -> str:

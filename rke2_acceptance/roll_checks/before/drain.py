@@ -94,7 +94,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
             moving[name].append(pod)
     findings = []
     for name, evicted in moving.items():
-        elsewhere = {other: dict(room) for other, room in free.items() if other != name}
+        elsewhere = {other: dict(resources) for other, resources in free.items() if other != name}
         if problems := list(_place_pods(evicted, nodes, elsewhere)):
             finding = Finding(
                 f"there is no room elsewhere for {format_count(len(problems), 'pod')} of {name}",
@@ -124,10 +124,10 @@ def _place_pods(
             yield f"{_format_name(pod.metadata)}: {problem}"
 
 
-def _subtract_requests(room: dict[str, float], pod: PodObject) -> None:
+def _subtract_requests(available: dict[str, float], pod: PodObject) -> None:
     """Reduce a node's free resources by what the pod requests."""
-    for key in room:
-        room[key] -= pod.get_request(key)
+    for key in available:
+        available[key] -= pod.get_request(key)
 
 
 def _format_name(name: Budget | Reference) -> str:

@@ -60,10 +60,10 @@ def _query_settings(roll: RollContext) -> Query[ConfigValues]:
 def parse_node_arguments(text: str) -> dict[str, list[str]]:
     """Return the values of each flag in the annotation of RKE2's arguments."""
     flags: dict[str, list[str]] = {}
-    words = iter(as_json(list[str])(text))
-    for word in words:
+    arguments = iter(as_json(list[str])(text))
+    for word in arguments:
         # RKE2 gives every flag from a file a value, which may itself start with dashes.
-        if word.startswith("--") and (value := next(words, None)) is not None:
+        if word.startswith("--") and (value := next(arguments, None)) is not None:
             flags.setdefault(word[2:], []).append(value)
     return flags
 
@@ -134,7 +134,7 @@ def _check_server_url(roll: RollContext, url: str) -> Iterator[Finding]:
 def _check_server_settings(roll: RollContext, settings: ConfigValues) -> Iterator[Finding]:
     """Yield a finding for each range, the domain and each role that differs from the inventory."""
     node, network = roll.node, roll.cluster.network
-    defaults_and_expected = {
+    defaults_and_expected: dict[str, tuple[str, list[object]]] = {
         "cluster-cidr": ("10.42.0.0/16", [network.pods, network.pods_v6]),
         "service-cidr": ("10.43.0.0/16", [network.services, network.services_v6]),
         "cluster-domain": ("cluster.local", [network.domain]),

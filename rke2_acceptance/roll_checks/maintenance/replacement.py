@@ -190,12 +190,12 @@ def _format_wipe(roll: RollContext) -> str:
     ]
     if node.runs_api_server and cluster.has(Part.KEEPALIVED):
         commands.insert(0, "sudo systemctl stop keepalived")
-    again = "start keepalived, " if commands[2:] else ""
+    restart = "start keepalived, " if commands[2:] else ""
     return "\n".join(
         [
             *(format_advice(cluster, node, command) for command in commands),
             "change nothing on the other nodes, which still have the cluster's data",
-            f"wipe {node.name}, configure it with `server`, {again}and repeat the step `next`",
+            f"wipe {node.name}, configure it with `server`, {restart}and repeat the step `next`",
         ]
     )
 

@@ -1,4 +1,4 @@
-"""Checks that etcd and the API keep working while a node is away."""
+"""Checks that etcd and the API keep working while a node is down."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def may_be_broken(roll: RollContext) -> bool:
 
 
 def explain_outage(cluster: Cluster, node: Node) -> str | None:
-    """Return why the API is down while the node is away, or None if it stays up."""
+    """Return why the API is lost while the node is down, or None if it stays up."""
     if node.runs_etcd and len(cluster.etcd_nodes) == 2:
         return "etcd has two members and needs both for quorum"
     if node.runs_etcd and len(cluster.etcd_nodes) == 1:
@@ -41,7 +41,7 @@ def explain_outage(cluster: Cluster, node: Node) -> str | None:
 
 
 def check_no_outage(roll: RollContext) -> Query[Findings]:
-    """Return a finding, for the operator to accept, if the API is down while the node is away."""
+    """Return a finding, for the operator to accept, if the API is lost while the node is down."""
     yield None
     if (reason := explain_outage(roll.cluster, roll.node)) is None:
         return ()

@@ -124,11 +124,11 @@ def check_voter(roll: RollContext, *, allow_lag: bool = False) -> Query[Findings
     if not (node := roll.node).runs_etcd:
         return ()
     members: list[MemberState] = yield query_members(roll)
-    own = [member for member in members if member.node == node.name]
-    if len(own) != 1:
-        observed = f"{node.name} has {len(own) or 'no'} members in the cluster's etcd"
+    node_members = [member for member in members if member.node == node.name]
+    if len(node_members) != 1:
+        observed = f"{node.name} has {len(node_members) or 'no'} members in the cluster's etcd"
         return (build_etcd_finding(observed, node.name, "expected 1"),)
-    problem = own[0].find_problem(allow_lag=allow_lag)
+    problem = node_members[0].find_problem(allow_lag=allow_lag)
     return (problem,) if problem else tuple(check_leader_and_alarms(members))
 
 

@@ -122,8 +122,8 @@ def _connect(config: pytest.Config, live: LiveLine) -> SharedState:
     config.add_cleanup(client.close)
     replaced = request.node if request.kind is RollKind.REPLACE else None
     # The node that is being changed may carry the state, or the way to it.
-    patience = cluster.limits.roll_node if request.action in {"node", "watch"} else 0.0
-    return SharedState(RollStore(cluster, client, replaced), live, patience)
+    timeout = cluster.limits.roll_node if request.action in {"node", "watch"} else 0.0
+    return SharedState(RollStore(cluster, client, replaced), live, timeout)
 
 
 def _start_run(
@@ -138,12 +138,12 @@ def _start_run(
     ledger, client = target.open_ledger(config), config.stash[CLIENT]
     procedure, instance = (roll.kind.value, roll.id) if roll else (request.command, None)
     ledger.label_lines(procedure=procedure, instance=instance)
-    words = [
+    arguments = [
         request.command,
         request.action,
         *(request.nodes if request.action != "before" else ()),
     ]
-    subject = " ".join(words) + (f" | roll {roll.id}" if roll else "")
+    subject = " ".join(arguments) + (f" | roll {roll.id}" if roll else "")
     signals = config.stash[SIGNAL_HANDLER]
     with signals.defer_signals("opening the log, stopping after it"):
         graph = ROLL.to_json(roll.kind) if roll else []

@@ -53,8 +53,8 @@ def require_health_before(roll: RollContext, run: RunState) -> None:
     state = roll.state
     failures = _run_health_checks(roll, run, excuse_roll=not roll.is_opening)
     unaccepted = _drop_accepted(roll, failures, state.accepted)
-    known = [finding.id for finding in failures if finding not in unaccepted]
-    roll.saved["health"] = {"failures": known, "acceptances": list(state.accepted)}
+    accepted_ids = [finding.id for finding in failures if finding not in unaccepted]
+    roll.saved["health"] = {"failures": accepted_ids, "acceptances": list(state.accepted)}
     blocking = [
         finding
         for finding in unaccepted

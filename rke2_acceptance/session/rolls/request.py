@@ -74,10 +74,10 @@ class RollRequest:
         """Return the name that `next` or `node` was given, if any."""
         return next(iter(self.nodes), None)
 
-    def format_command(self, words: str, command: str = "") -> str:
-        """Return the whole command for words such as `node NAME`, with this run's cluster."""
+    def format_command(self, step: str, command: str = "") -> str:
+        """Return the whole command for a step such as `node NAME`, with this run's cluster."""
         options = shlex.join(parse_target_options(shlex.join(sys.argv[1:])))
-        return f"{COMMAND_NAME} {command or self.command} {words} {options}".rstrip()
+        return f"{COMMAND_NAME} {command or self.command} {step} {options}".rstrip()
 
     def require_known_nodes(self, cluster: Cluster) -> None:
         """Raise `UsageError` with a suggestion if the inventory lacks one of the nodes."""
@@ -116,10 +116,12 @@ def _check_selection(config: pytest.Config, action: str) -> Iterator[str]:
     """Yield a message for each option that would run part of the step, or something besides it."""
     partial = [name for dest, name in _PARTIAL_SELECTIONS.items() if config.getoption(dest, None)]
     if config.args_source is pytest.Config.ArgsSource.ARGS:
-        whole = {SUITE_DIR, ROLL_TESTS.parent, ROLL_TESTS}
+        complete_paths = {SUITE_DIR, ROLL_TESTS.parent, ROLL_TESTS}
         directory = config.invocation_params.dir
         partial += [
-            _quote(word) for word in config.args if Path(directory, word).resolve() not in whole
+            _quote(word)
+            for word in config.args
+            if Path(directory, word).resolve() not in complete_paths
         ]
     for word in partial:
         yield f"a step runs only as a whole and on its own, so leave out {word}"

@@ -120,8 +120,8 @@ def test_an_upload_to_s3_counts_if_its_size_matches(lab, size, failures):
     name = save(lab, "rke-cp01")
     directory = lab.lab.world.hosts["rke-cp01"].snapshots_dir
     entries = [
-        {"name": name, "nodename": "rke-cp01", "location": f"{place}/{name}", "size": length}
-        for place, length in ((f"file://{directory}", len(CONTENT)), ("s3://backups", size))
+        {"name": name, "nodename": "rke-cp01", "location": f"{location}/{name}", "size": length}
+        for location, length in ((f"file://{directory}", len(CONTENT)), ("s3://backups", size))
     ]
     lab.apply(reply("rke-cp01", "etcd-snapshot ls", json.dumps(entries)))
     assert list(check(lab).failures) == failures

@@ -32,8 +32,8 @@ EXAMPLES = ROOT / "inventories" / "examples"
     ],
 )
 def test_commands_become_a_marker_and_options(line, expected):
-    command, *words = line.split()
-    assert to_pytest_arguments(command, words) == ["-m", *expected.split()]
+    command, *arguments = line.split()
+    assert to_pytest_arguments(command, arguments) == ["-m", *expected.split()]
 
 
 @pytest.mark.parametrize(
@@ -47,9 +47,9 @@ def test_commands_become_a_marker_and_options(line, expected):
     ],
 )
 def test_a_wrong_step_is_refused(line, expected):
-    command, *words = line.split()
+    command, *arguments = line.split()
     with pytest.raises(UsageError, match=expected.replace("?", r"\?")):
-        to_pytest_arguments(command, words)
+        to_pytest_arguments(command, arguments)
 
 
 def build_config(given):

@@ -27,12 +27,12 @@ class Operator:
         self.state = root / "wetopi-ops01" / ".rke2-acceptance" / "wetopi"
 
     def begin(self, line, *more, first="", identity="1", reports=None, inventory=WETOPI):
-        command, *words = line.split()
+        command, *arguments = line.split()
         settings = {"root": str(self.root), "identity": identity, "first": first}
         return begin(
             *("-p", "selftests.rolls.engine.fake_cluster", f"--inventory={inventory}"),
             f"--reports={reports or self.reports}",
-            *to_pytest_arguments(command, [*words, *more]),
+            *to_pytest_arguments(command, [*arguments, *more]),
             FAKE_CLUSTER=json.dumps(settings),
             limit=60,
         )

@@ -50,7 +50,7 @@ def test_a_rebuilt_server_starts_only_with_the_settings_of_this_cluster(tmp_path
         assert "`server: https://10.72.0.20:9345`" in failures["next.join-settings"]
 
         password = get_join_secret(roll.lab.lab.world)
-        for key, wrong, right, expected in (
+        for key, wrong, correct, expected in (
             ("server", "https://10.72.0.21:9345", "https://10.72.0.22:9345", "the node itself"),
             ("server", "https://10.72.0.20:6443", "https://10.72.0.20:9345", "not the URL of a"),
             ("cluster-domain", "other.local", None, "`cluster-domain` is `other.local`"),
@@ -62,7 +62,7 @@ def test_a_rebuilt_server_starts_only_with_the_settings_of_this_cluster(tmp_path
             (message,) = roll.find_failures("next", FIRST, *gates).values()
             assert expected in message
             assert password not in message
-            roll.apply(set_setting(key, right))
+            roll.apply(set_setting(key, correct))
             assert roll.find_failures("next", FIRST, *gates) == {}
 
         roll.apply(

@@ -80,7 +80,7 @@ class RollLog:
         self.lines.append(line)
         return self
 
-    def start(self, step, *words):
+    def start(self, step, *arguments):
         self.run = f"run-{len(self.lines)}"
         return self.add(
             LineKind.RUN_START,
@@ -89,7 +89,7 @@ class RollLog:
             roll_step=step,
             graph=GRAPH,
             operator=self.operator,
-            command=" ".join(["rke2-acceptance upgrade", step, *words, "--lab"]),
+            command=" ".join(["rke2-acceptance upgrade", step, *arguments, "--lab"]),
         )
 
     def gate(self, gate, node=None, verdict="PASS", summary="as expected"):

@@ -32,10 +32,10 @@ def format_result(log):
 
 def test_each_event_is_logged_once_and_survives_the_checkpoint(tmp_path):
     roll = build_roll(("reserved", FIRST), ("node-passed", FIRST))
-    for known in (2, 2, 3):
+    for event_count in (2, 2, 3):
         ledger = Ledger.open(tmp_path, "lab")
         ledger.label_lines(procedure="upgrade", instance=roll.id)
-        ledger.append_roll_events(roll.events[:known])
+        ledger.append_roll_events(roll.events[:event_count])
     assert [len(line.fields["roll_events"]) for line in ledger.lines()] == [2, 1]
     assert {line.fields["instance"] for line in ledger.lines()} == {roll.id}
     ledger.save_checkpoint()

@@ -38,7 +38,12 @@ async def _renew_expiring_certificates(world: World, host: Host, _roll: Roll) ->
 
 
 @node_change(RollKind.CERTIFICATES)
-async def rotate_certificates(world: World, host: Host, _roll: Roll | None = None) -> None:
+async def _rotate_certificates_in_roll(world: World, host: Host, _roll: Roll) -> None:
+    """Rotate the certificates of the node whose turn it is."""
+    await rotate_certificates(world, host)
+
+
+async def rotate_certificates(world: World, host: Host) -> None:
     """Stop RKE2, rotate the node's certificates, and start it again."""
     if world.rolls.skipped_restarts.isdisjoint(("", host.name)):
         await operator.run_as_root(world, host, f"systemctl stop {layers.get_rke2_unit(host)}")

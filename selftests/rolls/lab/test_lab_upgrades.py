@@ -188,7 +188,7 @@ def test_only_one_of_two_running_labs_creates_a_file_of_the_roll(tmp_path):
         # The second lab has read the directory, and is still waiting, when the first one links.
         write = f"mkdir -p {directory} && echo {{0}} > {directory}/{{0}}.new"
         late = asyncio.create_task(
-            second.run("wetopi-ops01", f"{write} && sleep 0.05 && {link}".format("b"))
+            second.run("wetopi-ops01", f"{write} && sleep 1 && {link}".format("b"))
         )
         await asyncio.sleep(0.01)
         await first.run_checked("wetopi-ops01", f"{write} && {link}".format("a"))

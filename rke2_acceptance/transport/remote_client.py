@@ -227,6 +227,14 @@ class RemoteClient:
             result = replace(result, stdout=placeholder.encode())
         self._evidence.setdefault((result.request, result.at), result)
 
+    def drop_repeated_evidence(self) -> None:
+        """Keep only the first and the latest result of each request, as the log does."""
+        keys = list(self._evidence)
+        first, latest = dict(reversed(keys)), dict(keys)
+        for request, at in keys:
+            if at not in {first[request], latest[request]}:
+                del self._evidence[request, at]
+
     def pop_evidence(self) -> list[Result]:
         """Return and clear the results used since the last call, in order of first use."""
         used, self._evidence = self._evidence, {}

@@ -286,6 +286,8 @@ class RollRunner:
         def pause(description: str, elapsed: float, timeout: float) -> None:
             # Later gates must not judge results from before the wait, such as a node's old Ready.
             self._is_batch_current = False
+            # A gate may poll large lists for half an hour.
+            self.run.client.drop_repeated_evidence()
             self.screen.flush_rows()
             self.run.live.show_wait(description, elapsed, timeout)
             self.on_wait()

@@ -52,6 +52,8 @@ class CardStatus(StrEnum):
     BLOCKED = "BLOCKED"
     INCOMPLETE = "INCOMPLETE"
     """The run ended before all selected gates had a verdict."""
+    PAUSED = "PAUSED"
+    """The authorization of `watch` expired. The roll is intact and can be continued."""
     UNAUTHORIZED = "UNAUTHORIZED"
     WARN = "WARN"
     GREEN = "GREEN"

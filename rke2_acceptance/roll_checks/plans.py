@@ -99,8 +99,8 @@ class Plan:
     @property
     def roll_ids(self) -> set[str]:
         """Return the rolls whose label it waits for. Without one, it needs no release."""
-        ours = (e for e in self.selector if (e.key, e.operator) == (RELEASE_LABEL, "In"))
-        return {value for expression in ours for value in expression.values}
+        matching = (e for e in self.selector if (e.key, e.operator) == (RELEASE_LABEL, "In"))
+        return {value for expression in matching for value in expression.values}
 
     def covers(self, node: RegisteredNode) -> bool:
         """Return whether it is meant for the node, whatever the node's release label says."""

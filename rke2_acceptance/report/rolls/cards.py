@@ -14,6 +14,7 @@ from rke2_acceptance.report.cards import (
     build_advice_rows,
     build_problem_cards,
 )
+from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.report.rolls import status
 from rke2_acceptance.report.target_options import parse_target_options
 from rke2_acceptance.rolls.events import EventType, RollKind
@@ -50,7 +51,16 @@ def build_roll_problem_cards(
             card.rows.pop("next", None)
         card.follow_up = {"re-run": [run.command]} if run.command else {}
         card.footer = _STOP_INSTRUCTIONS.get(run.step, "Do not start another node.")
-    return cards
+    unauthorized = [record for record in latest.values() if record.verdict is Verdict.UNAUTHORIZED]
+    return cards or [_build_paused_card(record) for record in unauthorized]
+
+
+def _build_paused_card(record: GateRecord) -> Card:
+    """Return the card of a `watch` whose authorization expired, with the command to continue."""
+    finding = get_record_findings(record)[0]
+    footer = "Nothing has failed, and the roll stays open."
+    rows = {"next": [finding.hint]}
+    return Card(CardStatus.PAUSED, "", format_finding_headline(finding), rows, footer)
 
 
 def build_roll_success_card(run: RollRun, log: LogState, pass_summary: str) -> Card:

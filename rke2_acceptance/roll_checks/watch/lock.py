@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.liveness import may_run_be_alive
-from rke2_acceptance.drills.locks import DrillRefusedError
+from rke2_acceptance.drills.locks import DrillRefusedError, describe_lock_owner
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import CheckFailedError
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -35,8 +36,10 @@ def lock_for_roll(locks: DrillLocks, roll_id: str, log_folder: Path) -> str | No
         locks.lock()
     except DrillRefusedError:
         holder = locks.read_lock_owner()
-        if holder.get("roll") != roll_id or not _is_known_dead(holder):
+        if holder.get("roll") != roll_id:
             raise
+        if not _is_known_dead(holder):
+            raise DrillRefusedError(_describe_other_watch(holder)) from None
         locks.take_over(str(holder["run"]))
         return f"took over the lock of the run {sanitize(str(holder['run']), 80)}, which has died"
     return None
@@ -47,6 +50,21 @@ def require_own_lock(locks: DrillLocks) -> None:
     if locks.read_lock_owner().get("run") != locks.owner["run"]:
         locks.locked = False
         raise CheckFailedError(Finding("this run no longer holds the lock, so it releases nothing"))
+
+
+def _describe_other_watch(holder: Mapping[str, Any]) -> Finding:
+    """Return a finding that names the other `watch` of this roll, and says how to replace it."""
+    lock = describe_lock_owner(dict(holder))
+    operator, host = (sanitize(str(holder.get(key)), 80) for key in ("operator", "host"))
+    return Finding(
+        f"a `watch` by {operator} on {host} holds the lock of this roll, and may still be running",
+        details=lock.details,
+        hint=Fix(
+            "if that run is dead or cut off, release its lock; it then releases no further node:\n"
+            f'{COMMAND.gates} --release-lock="NAME: reason"'
+        ),
+        code=lock.code,
+    )
 
 
 def _is_known_dead(holder: Mapping[str, Any]) -> bool:

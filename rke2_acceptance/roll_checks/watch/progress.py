@@ -116,9 +116,9 @@ class ProgressTracker:
                 node.name: or_unknown(check_node_changed(replace(roll, current_node=node)))
                 for node in nodes
             }
-            known = {name: r for name, r in results.items() if not isinstance(r, Unknown)}
-            self.changed |= {name for name, findings in known.items() if not findings}
-            unchanged |= {name for name, findings in known.items() if findings}
+            for name, findings in results.items():
+                if not isinstance(findings, Unknown):
+                    (unchanged if findings else self.changed).add(name)
         return unchanged
 
 

@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.drills.availability.continuous import ContinuousSampler
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_first_names, sanitize
-from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.queries.findings import Finding, Findings, format_findings
 from rke2_acceptance.queries.polling import Deadline
 from rke2_acceptance.roll_checks.before import snapshots
@@ -78,6 +78,7 @@ class Watch:
         self._tracker = ProgressTracker()
         self._next_poll = Deadline.after(0)
         self._is_violation_recorded = False
+        self._retried: set[str] = set()
         self.servers = ServerMonitor(run.cluster, run.client.bastion)
         self.sampler = ContinuousSampler(
             run.client, partial(run.write_log, LineKind.SAMPLE, gate="watch")
@@ -95,30 +96,52 @@ class Watch:
             if self._list_violations():
                 return self._check_order()
             if (name := rules.find_next_node(roll)) is None:
-                return self._finish()
+                if (is_complete := self._finish()) or not self._prepare_retry("after"):
+                    return is_complete
+                continue
             if pacer:
                 runner.on_wait = partial(self._poll_during_step, None)
                 has_passed = pacer.upgrade(name, is_at_target=name in self._tracker.at_target)
             else:
                 has_passed = self._follow_next_node()
-            if not has_passed:
+            if not has_passed and not self._prepare_retry(name):
                 # A broken rule is often the reason why the node failed.
                 return bool(self._list_violations()) and self._check_order()
         return self._check_order()
 
+    def _prepare_retry(self, subject: str) -> bool:
+        """Return whether to repeat a step that was only inconclusive, and forget its verdicts.
+
+        The way in may reboot during a gate that does not wait. Each subject is repeated only once.
+        """
+        runner = self._runner
+        problems = [record for record in runner.run.records if record.verdict is not Verdict.PASS]
+        if (
+            {record.verdict for record in problems} - {Verdict.BLOCKED} != {Verdict.UNKNOWN}
+            or runner.roll.list_nodes(NodeStatus.FAILED)
+            or subject in self._retried
+        ):
+            return False
+        self._retried.add(subject)
+        runner.run.add_note(f"{problems[0].key} was inconclusive, so its step is repeated once")
+        runner.screen.flush_rows()
+        for record in problems:
+            runner.forget(record.gate, record.node)
+        return True
+
     def _follow_next_node(self) -> bool:
         """Wait until a node has been changed, run its gates, and return whether to go on."""
-        runner, known = self._runner, self._runner.roll
-        expected = rules.find_next_node(known)
+        runner, roll = self._runner, self._runner.roll
+        expected = rules.find_next_node(roll)
         assert expected is not None
 
         def find_node() -> str | None:
-            return self._tracker.find_node_to_check(self._create_context(known))
+            return self._tracker.find_node_to_check(self._create_context(roll))
 
         if not self._wait_for(find_node, f"{expected} or another node is changed"):
             waited = f"no node has been changed for {self._limits.roll_idle:g} s (roll_idle)"
             runner.run.add_note(f"{waited}, so {expected} is checked as it is")
-        if self._list_violations() or self._read_roll().events != known.events:
+        if self._list_violations() or self._read_roll().events != roll.events:
             return True
         name = find_node() or expected
         runner.on_wait = partial(self._poll_during_step, name)

@@ -1,7 +1,7 @@
 """Releases one node at a time to system-upgrade-controller, for `watch --authorize`.
 
 A node gets the label only while it is reserved, and keeps it until the controller is done with it.
-Each step can be told from the roll's state and the label, so a new run continues a killed one.
+The roll's state and the label show how far a node has come, so a new run continues a killed one.
 """
 
 from __future__ import annotations
@@ -179,10 +179,10 @@ class Pacer:
         if datetime.now(UTC) >= authorization.expires_at:
             observed = (
                 f"the authorization by {authorization.name} expired at "
-                f"{authorization.expires_at:%H:%M:%S}Z, so no further node is released"
+                f"{authorization.expires_at:%H:%M:%S}Z, so releases are paused"
             )
-            words = f"watch --authorize={plans.format_word(authorization.name)} --window=2h"
-            hint = f"the roll stays open; to go on: {self._runner.request.format_command(words)}"
+            arguments = f"watch --authorize={plans.format_word(authorization.name)} --window=2h"
+            hint = self._runner.request.format_command(arguments)
             raise NotRunError(Verdict.UNAUTHORIZED, Finding(observed, hint=hint))
         roll = self._runner.roll
         # `next --resume` lets a reserved node go on, but one that has no label has not begun.

@@ -1,10 +1,12 @@
 """A pytest plugin that sends SIGKILL to its own run after it has made KILL_AFTER changes.
 
 A change is an event of the roll or a write to the API. Between two of them the cluster looks the
-same to the next run, so this covers every point at which a run can die.
+same to the next run, so this covers every point at which a run can die. WORKSTATION gives the
+run another host name.
 """
 
 import os
+import platform
 import signal
 
 from rke2_acceptance.queries.requests import KubeChange
@@ -12,6 +14,8 @@ from rke2_acceptance.transport.remote_client import RemoteClient
 
 
 def pytest_configure():
+    if name := os.environ.get("WORKSTATION"):
+        platform.node = lambda: name
     send, changes = RemoteClient._send_one, []
 
     def send_and_die(self, request, interruptions):

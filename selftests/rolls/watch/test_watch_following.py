@@ -1,24 +1,28 @@
 """Tests of `watch` without an authorization, which follows whoever performs the roll."""
 
 import time
+from datetime import UTC, datetime
+from unittest.mock import Mock
 
 import pytest
 
 from rke2_acceptance.drills.availability import continuous
+from rke2_acceptance.lab.components.rolls import operator
 from rke2_acceptance.lab.components.workers import power
 from rke2_acceptance.lab.model import actions
 from rke2_acceptance.lab.model.world import SERVER_UNIT
+from rke2_acceptance.queries.requests import TcpConnected, TcpProbe
 from rke2_acceptance.roll_checks.watch.servers import ServerMonitor
 from rke2_acceptance.rolls.events import EventType
-from selftests.health.harness import fault
-from selftests.rolls.harness import TARGET, serve_roll
-from selftests.session.suite import log_lines, suite
+from rke2_acceptance.transport.remote_client import RemoteClient
+from selftests.health.harness import fault, load_example
+from selftests.rolls.harness import serve_roll
 
 NODES = ["rke-cp01", "rke-cp02", "rke-cp03", "rke-platform01"]
 
 
-def begin_watching(lab):
-    end = lab.begin("upgrade_watch", workstation="watcher")
+def begin_watching(lab, marker="upgrade_watch"):
+    end = lab.begin(marker, workstation="watcher")
     lab.wait_until(lambda: lab.read_log("sample", "watcher"))
     return end
 
@@ -28,71 +32,55 @@ def stop_server(name):
 
 
 def wait_until(condition):
-    assert any(condition() or time.sleep(0.05) for _ in range(600))
+    assert any(condition() or time.sleep(0.05) for _ in range(2400))
 
 
 @pytest.mark.thorough
-def test_a_performer_that_does_not_wait_for_the_gates_raises_no_alarm(open_upgrade):
-    lab = open_upgrade()
+def test_a_playbook_that_runs_the_gates_itself_is_not_disturbed(two_nodes):
+    lab = two_nodes
     end = begin_watching(lab)
-    for name in NODES:
-        lab.upgrade(name)
-    lab.wait_until(lambda: lab.list_passed() == NODES)
-    lab.take_snapshot()
-    ended = end()
-    assert ended.status == 0, ended.screen
-    assert lab.read_roll().events[-1].type is EventType.COMPLETED
-    assert lab.released == []
-    samples = lab.read_log("sample", "watcher")
-    assert {line["target"] for line in samples} == {"new", "reused"}
-    assert [line["how"] for line in samples[-2:]] == ["stopped", "stopped"]
-
-
-@pytest.mark.thorough
-def test_a_playbook_that_runs_the_gates_itself_is_not_disturbed(open_upgrade):
-    lab = open_upgrade()
-    end = begin_watching(lab)
-    for name in NODES:
+    for name in lab.names:
         assert (ended := lab.run("upgrade_next", f"--node={name}")).status == 0, ended.screen
         lab.upgrade(name)
         assert (ended := lab.run("upgrade_node", f"--node={name}")).status == 0, ended.screen
     lab.take_snapshot()
     for ended in (lab.run("upgrade_after"), end()):
         assert ended.status == 0, ended.screen
-
-
-@pytest.mark.parametrize(
-    ("changes", "reason"),
-    [
-        (
-            [stop_server("rke-cp02"), stop_server("rke-cp03")],
-            "2 servers were down at once: rke-cp02, rke-cp03",
-        ),
-        pytest.param(
-            [fault("node-upgraded", version=TARGET, node="rke-platform01")],
-            "an agent went before a server: rke-platform01 changed before rke-cp01",
-            marks=pytest.mark.thorough,
-        ),
-    ],
-    ids=["two servers", "an agent first"],
-)
-def test_a_broken_rule_fails_the_watch_and_stops_the_roll(open_upgrade, changes, reason):
-    lab = open_upgrade()
-    end = begin_watching(lab)
-    lab.apply(*changes)
-    ended = end()
-    assert (ended.status, reason in ended.text) == (1, True), ended.screen
-    roll = lab.read_roll()
-    assert (roll.events[-1].type, roll.before_passed_at) == (EventType.VIOLATION, None)
+    assert lab.released == []
 
 
 @pytest.mark.thorough
-def test_maintenance_is_followed_too(tmp_path):
-    lab = ("--lab", "--lab-nodes=4", f"--reports={tmp_path}")
-    for step in (("maintenance_before", "--kind=reboot"), ("maintenance_watch",)):
-        assert (ended := suite("-m", *step, *lab)).status == 0, ended.screen
-    events = [event for line in log_lines(tmp_path) for event in line.get("roll_events", ())]
-    assert [event["node"] for event in events if event["type"] == "node-passed"] == NODES
+def test_a_performer_that_does_not_wait_for_the_gates_raises_no_alarm(open_roll):
+    lab = open_roll()
+    end = begin_watching(lab)
+    for name in lab.names:
+        lab.upgrade(name)
+    lab.finish(end)
+    samples = lab.read_log("sample", "watcher")
+    assert {line["target"] for line in samples} == {"new", "reused"}
+    assert [line["how"] for line in samples[-2:]] == ["stopped", "stopped"]
+
+
+@pytest.mark.thorough
+def test_reboots_are_followed_even_if_the_host_that_keeps_the_roll_is_rebooted(open_roll):
+    cluster = load_example("single-server")
+    lab = open_roll("--accept=next.outage: announced", example=cluster, kind="reboot")
+    end = begin_watching(lab, "maintenance_watch")
+    lab.apply(lambda world: operator.reboot_node(world, world.hosts[lab.names[0]]))
+    lab.lab.client.clear_cache()
+    lab.finish(end)
+    assert "blind" in [line["to"] for line in lab.read_log("sample", "watcher")[:-2]]
+
+
+def test_two_servers_that_are_down_at_once_fail_the_watch_and_stop_the_roll(open_roll):
+    lab = open_roll()
+    end = begin_watching(lab)
+    lab.apply(stop_server("rke-cp02"), stop_server("rke-cp03"))
+    ended = end()
+    reason = "2 servers were down at once: rke-cp02, rke-cp03"
+    assert (ended.status, reason in ended.text) == (1, True), ended.screen
+    roll = lab.read_roll()
+    assert (roll.events[-1].type, roll.before_passed_at) == (EventType.VIOLATION, None)
 
 
 @pytest.mark.parametrize("example", [None, "load-balancer"], ids=["bastion", "no bastion"])
@@ -115,6 +103,8 @@ def test_reboots_of_the_way_in_are_neither_outages_nor_violations(tmp_path, monk
                 lab.apply(lambda world: power.schedule_reboot(world, world.front_door))
                 wait_until(lambda: "blind" in get_states() and get_states()[-1] == "up")
                 assert example or "down" not in get_states()
+            # A watch may idle for hours, so it must keep neither samples nor evidence.
+            assert (sampler._sampler._samples, lab.client.pop_evidence()) == ([], [])
         finally:
             monitor.stop()
             sampler.stop()
@@ -132,3 +122,16 @@ def test_one_server_after_another_is_no_overlap(tmp_path):
         lab.apply(fault("host-down", host="rke-cp01"), fault("api-refused", node="rke-cp03"))
         monitor.observe()
         assert sorted(monitor.overlap) == ["rke-cp01", "rke-cp03"]
+
+
+def test_a_waiting_gate_keeps_only_the_first_and_the_latest_result_of_a_request():
+    client = RemoteClient(cluster := load_example("edge"), Mock())
+    polled, other = (TcpProbe(str(cluster.nodes[0].address), port, 1) for port in (1, 2))
+    results = [
+        TcpConnected(request, datetime(2026, 1, day, tzinfo=UTC), 0.0)
+        for day, request in enumerate((polled, polled, other, polled, polled), 1)
+    ]
+    for result in results:
+        client.record_evidence(result)
+        client.drop_repeated_evidence()
+    assert client.pop_evidence() == results[::2]

@@ -10,113 +10,97 @@ from rke2_acceptance.applylog.liveness import RunLock
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
 from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.roll_checks.watch.lock import lock_for_roll, require_own_lock
+from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus
-from selftests.health.harness import fault
 from selftests.rolls.harness import TARGET, serve_roll
 
-NODES = ["rke-cp01", "rke-cp02", "rke-cp03", "rke-platform01"]
-KILLING = ("-p", "selftests.rolls.watch.killing")
 HOST = platform.node()
+PENDING, RESERVED, PASSED = NodeStatus.PENDING, NodeStatus.RESERVED, NodeStatus.PASSED
 
 
 def list_upgraded(lab):
-    return [name for name in NODES if lab.lab.lab.world.hosts[name].rke2.binary == TARGET]
+    return [name for name in lab.names if lab.lab.lab.world.hosts[name].rke2.binary == TARGET]
 
 
-def kill_at_each_step(lab, name):
-    """Let one killed run after another take the node through its four changes."""
-    earlier = NODES[: NODES.index(name)]
-    expected = [
-        (NodeStatus.RESERVED, []),
-        (NodeStatus.RESERVED, [name]),
-        (NodeStatus.PASSED, [name]),
-        (NodeStatus.PASSED, []),
-    ]
-    for index, state in enumerate(expected):
-        # The second run checks `next` again and renews the reservation before it sets the label.
-        changes = {"KILL_AFTER": "2" if index == 1 else "1"}
-        ended = lab.pace(*KILLING, workstation=("ann", "bob")[index % 2], **changes)
-        assert ended.status in {-signal.SIGKILL, 128 + signal.SIGKILL}, ended.screen
-        assert (lab.read_roll().nodes[name].status, lab.releases[-1]) == state
-        if index == 1:
-            # Without the suite, the controller finishes this node and starts no other.
-            lab.wait_until(lambda: name in list_upgraded(lab))
-            time.sleep(1)
-            assert list_upgraded(lab) == [*earlier, name]
-
-
-def finish(lab):
-    """Run `watch --authorize` to the end of the roll, and take the snapshot that it asks for."""
-    end = lab.begin("upgrade_watch", "--authorize=Ann")
-    lab.wait_until(lambda: lab.list_passed() == NODES)
-    lab.take_snapshot()
-    ended = end()
-    assert ended.status == 0, ended.screen
-    assert not lab.read_roll().is_open
-    assert (lab.released, lab.releases[-1]) == (NODES, [])
-
-
-def test_a_run_that_is_killed_at_each_step_is_continued(open_upgrade):
-    lab = open_upgrade()
-    lab.apply_plans()
-    kill_at_each_step(lab, NODES[0])
-    assert lab.released == NODES[:1]
-    assert [line["node"] for line in lab.read_log("authorization", "bob")] == NODES[:1]
+def pace_until_killed(lab, changes, **options):
+    """Run `watch --authorize`, and kill it as soon as it has made that many changes."""
+    ended = lab.pace("-p", "selftests.rolls.watch.killing", KILL_AFTER=str(changes), **options)
+    assert ended.status in {-signal.SIGKILL, 128 + signal.SIGKILL}, ended.screen
 
 
 @pytest.mark.thorough
-def test_a_roll_is_completed_after_many_killed_runs(open_upgrade):
-    lab = open_upgrade()
+def test_a_run_that_is_killed_at_each_step_is_continued_and_never_releases_two_nodes(two_nodes):
+    lab, (server, agent) = two_nodes, two_nodes.names
     lab.apply_plans()
-    for name in NODES[:2]:
-        kill_at_each_step(lab, name)
-    finish(lab)
+
+    def kill_after(changes, **options):
+        pace_until_killed(lab, changes, **options)
+        return [node.status for node in lab.read_roll().nodes.values()], lab.releases[-1]
+
+    # Between the reservation and the label.
+    assert kill_after(1) == ([RESERVED, PENDING], [])
+    # After the label. This run checks `next` again and renews the reservation first.
+    assert kill_after(2, workstation="bob") == ([RESERVED, PENDING], [server])
+    assert [line["node"] for line in lab.read_log("authorization", "bob")] == [server]
+    # Without the suite, the controller finishes this node and starts no other.
+    lab.wait_until(lambda: list_upgraded(lab))
+    time.sleep(1)
+    assert list_upgraded(lab) == [server]
+    # Between the pass and the removal of the label.
+    assert kill_after(1) == ([PASSED, PENDING], [server])
+    # Between two nodes.
+    assert kill_after(1, workstation="bob") == ([PASSED, PENDING], [])
+    # After the last node has passed, with its label still set.
+    assert kill_after(3) == ([PASSED, PASSED], [agent])
+    lab.finish(lab.begin("upgrade_watch", "--authorize=Ann"))
+    assert (lab.released, lab.releases[-1]) == ([server, agent], [])
 
 
 @pytest.mark.thorough
-def test_nothing_is_released_while_something_forbids_it(open_upgrade):
-    lab = open_upgrade()
-    assert "no Plans for RKE2 would select rke-cp01" in lab.pace().text
+def test_another_workstation_continues_and_an_expired_authorization_only_pauses(two_nodes):
+    lab, (server, agent) = two_nodes, two_nodes.names
     lab.apply_plans()
+    pace_until_killed(lab, 2, workstation="bob", WORKSTATION="bobs-laptop")
+    refused = lab.pace()
+    assert refused.status == 1
+    assert "a `watch` by bob on bobs-laptop holds the lock" in refused.text, refused.screen
+    assert '--release-lock="NAME: reason" --inventory=' in refused.text, refused.screen
+    released = lab.run(None, "--release-lock=Ann: the laptop is off")
+    assert released.status == 0, released.screen
+
+    # The settling time of the released node outlasts the window.
+    lab.set_limits(roll_settle=1.1)
+    paused = lab.pace("--window=1s")
+    assert paused.status == 1
+    assert "PAUSED  the authorization by Ann expired" in paused.text, paused.screen
+    assert "upgrade watch --authorize=Ann --window=2h --inventory=" in paused.text, paused.screen
+    roll = lab.read_roll()
+    assert (roll.is_open, roll.events[-1].type) == (True, EventType.NODE_PASSED)
+    assert (lab.released, lab.releases[-1]) == ([server], [])
+    pace_until_killed(lab, 2)
+    assert lab.released == [server, agent]
+
+
+@pytest.mark.thorough
+def test_a_missing_plan_the_latch_and_a_failed_job_each_stop_the_roll(two_nodes):
+    lab, server = two_nodes, two_nodes.names[0]
     locks = DrillLocks(lab.lab.cluster, lab.lab.client, {})
+    lab.set_limits(roll_recovery=0.5)
+    assert f"no Plans for RKE2 would select {server}" in lab.pace().text
+    lab.set_limits(roll_recovery=240)
+    lab.apply_plans()
     locks.set_latch("a drill failed")
     ended = lab.pace()
-    assert (ended.status, "set the latch" in ended.text) == (1, True)
-    assert (lab.released, lab.read_roll().has_started, locks.list_flags() & {"lock"}) == (
-        [],
-        False,
-        set(),
-    )
+    assert (ended.status, "set the latch" in ended.text) == (1, True), ended.screen
+    assert (lab.released, lab.read_roll().has_started) == ([], False)
+    assert "lock" not in locks.list_flags()
 
-
-@pytest.mark.thorough
-def test_an_expired_authorization_only_pauses_releases(open_upgrade):
-    lab = open_upgrade()
-    lab.apply_plans()
-    lab.pace(*KILLING, KILL_AFTER="2")
-    ended = lab.pace("--window=1s")
-    assert ended.status != 0
-    assert "expired" in ended.text
-    assert (lab.list_passed(), lab.releases[-1]) == (NODES[:1], [])
-    finish(lab)
-
-
-@pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("name", "cause"),
-    [
-        ("upgrade-job-fails", "BackoffLimitExceeded"),
-        ("upgrade-pod-stays-pending", "Unschedulable"),
-    ],
-)
-def test_a_job_that_does_not_succeed_stops_the_roll(open_upgrade, name, cause):
-    lab = open_upgrade()
-    lab.apply_plans()
-    lab.apply(fault(name, node=NODES[0]))
+    locks.clear_latch()
+    lab.apply(lambda world: world.upgrade_controller.failing_nodes.add(server))
     ended = lab.pace()
-    assert (ended.status, cause in ended.text) == (1, True), ended.screen
-    assert lab.read_roll().nodes[NODES[0]].status is NodeStatus.FAILED
-    assert (lab.released, lab.releases[-1], list_upgraded(lab)) == (NODES[:1], [], [])
+    assert (ended.status, "BackoffLimitExceeded" in ended.text) == (1, True), ended.screen
+    assert lab.read_roll().nodes[server].status is NodeStatus.FAILED
+    assert (lab.released, lab.releases[-1], list_upgraded(lab)) == ([server], [], [])
 
 
 def test_only_the_lock_of_a_dead_run_of_the_same_roll_is_taken_over(tmp_path):

@@ -6,7 +6,7 @@ Lost quorum, a second node and a node that has failed its gates are never excuse
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from msgspec.structs import replace
 
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.components.etcd.status import NodeStatusView
-    from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Limits
 
 _MAX_ID_LENGTH: Final = 63
@@ -44,6 +43,21 @@ _CHART_CODES: Final = frozenset(
 )
 _SERVER_ERROR_CODES: Final = frozenset({"H34.client-errors", "H35.client-errors", "H35.errors"})
 _CHART_INSTALLER_PREFIX: Final = "kube-system/helm-install-rke2-"
+
+
+class _Context(Protocol):
+    """The part of `HealthContext` that this module reads. That class imports this module."""
+
+    @property
+    def cluster(self) -> Cluster: ...
+    @property
+    def limits(self) -> Limits: ...
+    @property
+    def now(self) -> datetime: ...
+    @property
+    def facts(self) -> dict[str, Any]: ...
+    @property
+    def roll(self) -> Roll | None: ...
 
 
 class OpenRoll(Observer):
@@ -70,7 +84,7 @@ def excuse(finding: Finding, roll: Roll, reason: str) -> Finding:
     )
 
 
-def apply_roll(finding: Finding, ctx: HealthContext) -> Finding:
+def apply_roll(finding: Finding, ctx: _Context) -> Finding:
     """Excuse the finding if the current node, RKE2's charts or a key rotation explain it."""
     roll = ctx.roll
     if roll is None or finding.urgency is Urgency.CLUSTER_DOWN or finding.waived:
@@ -120,7 +134,7 @@ def _is_caused_by_restart(finding: Finding, name: str) -> bool:
     return finding.code in _CAUSED_BY_RESTART
 
 
-def _excuse_unchecked_node(finding: Finding, ctx: HealthContext, roll: Roll, name: str) -> Finding:
+def _excuse_unchecked_node(finding: Finding, ctx: _Context, roll: Roll, name: str) -> Finding:
     """Excuse that the node could not be checked, if the check has measured something else.
 
     A check that could not run at all must not pass, so then only the notification is held back.
@@ -133,7 +147,7 @@ def _excuse_unchecked_node(finding: Finding, ctx: HealthContext, roll: Roll, nam
     return excused if has_run else replace(finding, notify=False, details=excused.details)
 
 
-def _are_charts_waiting(roll: Roll, ctx: HealthContext) -> bool:
+def _are_charts_waiting(roll: Roll, ctx: _Context) -> bool:
     """Return whether an upgrade has reached a server, and the last one is not long done."""
     servers = [
         roll.nodes[node.name] for node in ctx.cluster.control_planes if node.name in roll.nodes
@@ -162,7 +176,7 @@ def list_expected_versions(roll: Roll, name: str) -> set[str]:
     }
 
 
-def check_roll_age(ctx: HealthContext) -> Iterator[Finding]:
+def check_roll_age(ctx: _Context) -> Iterator[Finding]:
     """Warn about a roll that has been open for so long that it excuses no mixed nodes any more."""
     roll, limit = ctx.roll, ctx.limits.roll_mixed_versions
     if roll and not _is_within(opened := roll.events[0].at, ctx.now, limit):

@@ -49,15 +49,24 @@ class _Context(Protocol):
     """The part of `HealthContext` that this module reads. That class imports this module."""
 
     @property
-    def cluster(self) -> Cluster: ...
+    def cluster(self) -> Cluster:
+        """Return the inventory."""
+
     @property
-    def limits(self) -> Limits: ...
+    def limits(self) -> Limits:
+        """Return the thresholds and timeouts."""
+
     @property
-    def now(self) -> datetime: ...
+    def now(self) -> datetime:
+        """Return when the cluster was queried."""
+
     @property
-    def facts(self) -> dict[str, Any]: ...
+    def facts(self) -> dict[str, Any]:
+        """Return what the check has recorded."""
+
     @property
-    def roll(self) -> Roll | None: ...
+    def roll(self) -> Roll | None:
+        """Return the open roll."""
 
 
 class OpenRoll(Observer):

@@ -71,7 +71,7 @@ class Watch:
 
     def __init__(self, runner: RollRunner) -> None:
         run = runner.run
-        self._runner, self._roll_id, self._limits = runner, runner.roll.id, run.cluster.limits
+        self._runner, self._roll_id, self.limits = runner, runner.roll.id, run.cluster.limits
         self._client = PollingClient(run.client)
         # A second store, because reading through the runner's would change what a step decides on.
         self._store = RollStore(run.cluster, self._client)
@@ -96,6 +96,10 @@ class Watch:
             if self._list_violations():
                 return self._check_order()
             if (name := rules.find_next_node(roll)) is None:
+                self._wait_for_snapshot()
+                # Another run may have checked a node again, which does not end the wait.
+                if self._read_roll().events != roll.events:
+                    continue
                 if (is_complete := self._finish()) or not self._prepare_retry("after"):
                     return is_complete
                 continue
@@ -139,7 +143,7 @@ class Watch:
             return self._tracker.find_node_to_check(self._create_context(roll))
 
         if not self._wait_for(find_node, f"{expected} or another node is changed"):
-            waited = f"no node has been changed for {self._limits.roll_idle:g} s (roll_idle)"
+            waited = f"no node has been changed for {self.limits.roll_idle:g} s (roll_idle)"
             runner.run.add_note(f"{waited}, so {expected} is checked as it is")
         if self._list_violations() or self._read_roll().events != roll.events:
             return True
@@ -148,8 +152,8 @@ class Watch:
         result = steps.run_node(runner, name)
         return bool(result) or result.outcome is steps.Outcome.CANCELLED
 
-    def _finish(self) -> bool:
-        """Wait for the snapshot that `after` needs, and run that step unless someone else has."""
+    def _wait_for_snapshot(self) -> None:
+        """Wait until the snapshot that `after` needs exists, or until the roll moves on."""
         runner, roll, is_announced = self._runner, self._runner.roll, False
 
         def has_snapshot() -> bool:
@@ -164,6 +168,10 @@ class Watch:
         cluster = runner.run.cluster
         if cluster.has(Part.ETCD) and snapshots.changes_a_server(roll, cluster):
             self._wait_for(has_snapshot, "a new snapshot exists")
+
+    def _finish(self) -> bool:
+        """Run `after` unless someone else has, and return whether the roll is complete."""
+        runner = self._runner
         if not self._check_order():
             return False
         runner.on_wait = partial(self._poll_during_step, None)
@@ -176,7 +184,7 @@ class Watch:
 
     def _wait_for(self, condition: Callable[[], object], description: str) -> bool:
         """Poll until the condition holds or the roll moves on, and return False on a timeout."""
-        runner, deadline = self._runner, Deadline.after(self._limits.roll_idle)
+        runner, deadline = self._runner, Deadline.after(self.limits.roll_idle)
         runner.screen.flush_rows()
         try:
             while not deadline.expired:
@@ -185,7 +193,7 @@ class Watch:
                     if condition():
                         return True
                 runner.run.live.show_wait(description, deadline.elapsed, deadline.limit)
-                time.sleep(self._limits.roll_poll)
+                time.sleep(self.limits.roll_poll)
                 roll = self._peek()
                 self._poll(roll or runner.roll)
                 if self._list_violations() or (roll and roll.events != runner.roll.events):
@@ -217,7 +225,7 @@ class Watch:
         if (violations := self._list_violations()) and not self._is_violation_recorded:
             with suppress(CheckFailedError, InconclusiveError):
                 self._record_violations(violations)
-        self._next_poll = Deadline.after(self._limits.roll_poll)
+        self._next_poll = Deadline.after(self.limits.roll_poll)
 
     def _list_violations(self) -> Findings:
         """Return a finding for each rule that this run has seen broken."""

@@ -42,7 +42,11 @@ def test_a_playbook_that_runs_the_gates_itself_is_not_disturbed(two_nodes):
     for name in lab.names:
         assert (ended := lab.run("upgrade_next", f"--node={name}")).status == 0, ended.screen
         lab.upgrade(name)
+        if name == lab.names[-1]:
+            # The playbook then passes the node again while `watch` waits for the snapshot.
+            lab.wait_until(lambda: lab.list_passed() == lab.names)
         assert (ended := lab.run("upgrade_node", f"--node={name}")).status == 0, ended.screen
+    time.sleep(2)
     lab.take_snapshot()
     for ended in (lab.run("upgrade_after"), end()):
         assert ended.status == 0, ended.screen

@@ -25,6 +25,8 @@
     snapshot_command:
       - "{{ hostvars[snapshot_host].rke2_prefix | default('/usr/local') }}/bin/rke2"
       - etcd-snapshot
+    snapshot_options: >-
+      {{ ['--data-dir', hostvars[snapshot_host].rke2_data_dir] if hostvars[snapshot_host].rke2_data_dir is defined else [] }}
     # Ansible would run local commands in the playbook's directory, where relative paths differ.
     working_directory: "{{ lookup('ansible.builtin.env', 'PWD') | default(playbook_dir, true) }}"
     node_name: "{{ rke2_node_name | default(inventory_hostname) }}"
@@ -89,7 +91,7 @@
       block: &take_snapshot
         - name: Save an etcd snapshot
           ansible.builtin.command:
-            argv: "{{ snapshot_command + ['save', '--name', snapshot_name] }}"
+            argv: "{{ snapshot_command + ['save', '--name', snapshot_name] + snapshot_options }}"
           delegate_to: "{{ snapshot_host }}"
           become: true
           register: saved
@@ -99,7 +101,7 @@
 
         - name: List the snapshots
           ansible.builtin.command:
-            argv: "{{ snapshot_command + ['ls', '-o', 'json'] }}"
+            argv: "{{ snapshot_command + ['ls', '-o', 'json'] + snapshot_options }}"
           delegate_to: "{{ snapshot_host }}"
           become: true
           register: listing
@@ -152,7 +154,7 @@
       block:
         - name: Show the gates
           ansible.builtin.debug:
-            msg: "{{ gates.stdout_lines | default([]) + gates.stderr_lines | default([]) or gates.msg }}"
+            msg: "{{ gates.stderr_lines | default([]) + gates.stdout_lines | default([]) or gates.msg }}"
 
         - name: Stop unless the gates passed
           ansible.builtin.fail:

@@ -127,11 +127,12 @@ def _print_snapshot_list(output_format: str) -> None:
 
 def _parse_options(arguments: Sequence[str], defaults: dict[str, str]) -> dict[str, str]:
     """Return the defaults overridden by the flags, or raise `FatalError` for a bad flag."""
-    options = dict(defaults)
+    # The stand-in has only one data directory, so that flag is accepted and ignored.
+    options = {"--data-dir": "", **defaults}
     remaining = list(arguments)
     while remaining:
         name, equals, value = remaining.pop(0).partition("=")
-        if name not in defaults:
+        if name not in options:
             raise client.FatalError(f"flag provided but not defined: {name}")
         if not equals and not remaining:
             raise client.FatalError(f"flag needs an argument: {name}")

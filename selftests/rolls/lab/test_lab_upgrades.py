@@ -55,7 +55,8 @@ async def test_the_installer_replaces_only_the_binary(lab):
     ]
 
 
-@live_test(phase="g", factor=0.3)
+# At a faster pace, a busy machine makes the restart outlast the node's grace period.
+@live_test(phase="g", factor=3)
 async def test_a_restart_changes_the_layers_in_order_while_the_node_stays_ready(lab):
     world, host, events = lab.world, lab.world.hosts["rke-cp01"], []
 

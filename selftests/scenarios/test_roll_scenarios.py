@@ -1,5 +1,6 @@
 """Each scenario of an upgrade is stopped at its gate, with its cause, by the real commands."""
 
+import fcntl
 import json
 import re
 import shutil
@@ -58,20 +59,30 @@ def run_step(reports, step, *options):
 
 
 @pytest.fixture(scope="module")
-def prepare(tmp_path_factory):
+def prepare(request, tmp_path_factory):
     """Provide a function that copies the reports of a good upgrade, as they are ahead of a step."""
     steps = [("before", TARGET)]
     steps += [(step, f"--node={name}") for name in NODES for step in ("next", "node")]
     positions = {"before": 0, "watch": 1, "node": 2, "next": 3, "after": len(steps)}
-    stages = [tmp_path_factory.mktemp("stage")]
+    # The stages are expensive, so the workers of xdist share them.
+    base = tmp_path_factory.getbasetemp()
+    stages = (base.parent if hasattr(request.config, "workerinput") else base) / "roll-stages"
+    (stages / "0").mkdir(mode=0o700, parents=True, exist_ok=True)
+
+    def build_stage(number):
+        with (stages / f"{number}.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not (stages / str(number)).exists():
+                stage = tmp_path_factory.mktemp("stage") / "reports"
+                shutil.copytree(stages / str(number - 1), stage)
+                result, _ = run_step(stage, *steps[number - 1])
+                assert result.status == 0, result.screen
+                stage.rename(stages / str(number))
 
     def copy_stage(step, reports):
-        while len(stages) <= positions[step]:
-            stage = shutil.copytree(stages[-1], tmp_path_factory.mktemp("stage") / "reports")
-            result, _ = run_step(stage, *steps[len(stages) - 1])
-            assert result.status == 0, result.screen
-            stages.append(stage)
-        return shutil.copytree(stages[positions[step]], reports)
+        for number in range(1, positions[step] + 1):
+            build_stage(number)
+        return shutil.copytree(stages / str(positions[step]), reports)
 
     return copy_stage
 

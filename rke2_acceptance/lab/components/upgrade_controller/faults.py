@@ -113,10 +113,7 @@ def plan_has_wrong_version(world: World, version: str = "v1.37.0+rke2r1") -> Non
 @fault("release-label-left", "the node still has the release label of an earlier roll")
 def release_label_left(world: World, node: str = "rke-cp02") -> None:
     """Label the node for an earlier roll."""
-    labels = {RELEASE_LABEL: EARLIER_ROLL}
-    world.objects.merge(
-        "Node", "", require_host(world, node).name, {"metadata": {"labels": labels}}
-    )
+    _label_node(world, node, {RELEASE_LABEL: EARLIER_ROLL})
 
 
 @fault("upgrade-job-fails", "the controller's job fails after it has cordoned the node")
@@ -128,10 +125,14 @@ def upgrade_job_fails(world: World, node: str = "rke-cp02") -> None:
 @fault("upgrade-pod-stays-pending", "the pod of the controller's job cannot be scheduled")
 def upgrade_pod_stays_pending(world: World, node: str = "rke-cp02") -> None:
     """Take away the label by which the job's pod selects its node."""
-    labels = {"kubernetes.io/hostname": "renamed"}
-    world.objects.merge(
-        "Node", "", require_host(world, node).name, {"metadata": {"labels": labels}}
-    )
+    _label_node(world, node, {"kubernetes.io/hostname": "renamed"})
+
+
+def _label_node(world: World, node: str, labels: dict[str, str]) -> None:
+    """Set labels on the Node, unless the bring-up has not created it yet."""
+    name = require_host(world, node).name
+    if world.objects.peek("Node", "", name) is not None:
+        world.objects.merge("Node", "", name, {"metadata": {"labels": labels}})
 
 
 def _create_plan(world: World, name: str, spec: KubeObject, labels: dict[str, str]) -> None:

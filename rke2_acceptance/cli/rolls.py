@@ -26,6 +26,10 @@ _INTRODUCTIONS: Final = {
 }
 _ARGUMENTS: Final = {"next": "[NAME]", "node": "NAME", "abandon": "--reason=TEXT"}
 _BEFORE_ARGUMENTS: Final = {"upgrade": "--to=VERSION", "maintenance": "KIND [NODE…]"}
+_COMMON_OPTIONS: Final = (
+    *("--inventory", "--reports", "--operator", "--plan"),
+    *("--lab", "--lab-inventory", "--scenario"),
+)
 _EXIT_STATUS: Final = """\
 Without a name, `next` prints only the name of the node that it reserved, or nothing if all passed.
 Exit status: 0 go on; 1 do not go on; 2 interrupted; 3 the log cannot be written; 4 refused."""
@@ -92,7 +96,7 @@ def _print_help(command: str, action: str | None) -> int:
         for name in ROLL_OPTIONS
         if name not in hidden and set(actions) & set(list_actions_of_option(name))
     ]
-    options = select_options(*names, "--inventory", "--lab", "--reports", "--operator", "--plan")
+    options = select_options(*names, *_COMMON_OPTIONS)
     if "watch" in actions:
         options["--authorize"] = {
             "metavar": "NAME",

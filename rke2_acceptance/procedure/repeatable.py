@@ -65,7 +65,7 @@ class DeclaredGate(Generic[CheckT]):
         if self.only_if and not self.only_if[0](instance, cluster):
             return self.only_if[1]
         if node and self.applies and not self.applies(node):
-            return f"it does not apply to {node.name}"
+            return f"not applicable to {node.name}"
         return None
 
 

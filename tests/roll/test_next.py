@@ -18,7 +18,7 @@ VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
     checks=[control_plane.check_quorum_without_node],
 )
 def test_quorum(roll: RollContext) -> None:
-    """The etcd cluster keeps quorum without this node."""
+    """The etcd members are healthy enough for this node to go."""
     wait_until(roll, f"etcd can spare {roll.node.name}", control_plane.check_quorum_without_node)
 
 

@@ -23,8 +23,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.state import Roll
 
 _MAX_NAMES: Final = 8
+_TAKE_SNAPSHOT: Final = "take a new etcd snapshot, now that the last node has passed"
 _NODE_CHANGES: Final = {
-    RollKind.UPGRADE: "upgrade {}",
+    RollKind.UPGRADE: "install the new version on {} and restart RKE2",
     RollKind.RESTART: "restart RKE2 on {}",
     RollKind.REBOOT: "reboot {}",
     RollKind.CERTIFICATES: "rotate the certificates of {}",
@@ -75,7 +76,10 @@ def get_roll_advice(roll: Roll, target_options: Sequence[str]) -> Advice | None:
     if roll.before_passed_at is None:
         subject = f"--to={roll.target}" if roll.kind is RollKind.UPGRADE else roll.kind.value
         return advise("before", subject, first="resolve what paused the roll")
-    return advise("next" if roll.list_nodes(NodeStatus.PENDING) else "after")
+    if roll.list_nodes(NodeStatus.PENDING):
+        return advise("next")
+    # A roll that needed a snapshot at its start needs another one at its end.
+    return advise("after", first=_TAKE_SNAPSHOT if "snapshot" in roll.facts else "")
 
 
 def format_roll_lines(

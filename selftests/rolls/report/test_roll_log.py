@@ -70,7 +70,10 @@ def test_status_gives_the_next_step_of_the_roll_and_not_of_the_runbook():
     assert format_status(log).endswith("next: rke2-acceptance upgrade next --lab")
     assert format_status(log.reserve(FIRST)).endswith(f"upgrade node {FIRST} --lab")
     assert format_status(log.fail_node(FIRST)).startswith(f"STOP  node.version[{FIRST}]")
-    assert format_status(log.pass_node(FIRST)).endswith("upgrade after --lab")
+    assert format_status(log.pass_node(FIRST)).splitlines()[-2:] == [
+        "first: take a new etcd snapshot, now that the last node has passed",
+        "next: rke2-acceptance upgrade after --lab",
+    ]
     log.start("watch").event("violation", reason="two servers were down").end()
     assert "two servers were down" in format_status(log)
     assert format_status(log).endswith(f"upgrade before --to={TARGET} --lab")

@@ -268,8 +268,8 @@ def check_one_plan_upgrades_node(roll: RollContext) -> Query[Findings]:
         return (meant.describe(f"would not select {name} in this roll", remedy),)
     if len(selecting) != 1:
         observed = f"{len(selecting) or 'no'} Plans for RKE2 would select {name}"
-        hint = Diagnose(f"each needs `version: {target}` and the selector `{selector}`: {listing}")
-        details = map(str, selecting)
+        needs = f"exactly one Plan must cover it, with `version: {target}` and `{selector}`"
+        details, hint = [*map(str, selecting), needs], Diagnose(listing)
         return (PermanentFinding(observed, expected="expected one", details=details, hint=hint),)
     return tuple(_check_plan_for_node(selecting[0], node, roll_id, target))
 

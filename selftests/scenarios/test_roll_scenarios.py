@@ -77,7 +77,8 @@ def prepare(request, tmp_path_factory):
                 shutil.copytree(stages / str(number - 1), stage)
                 result, _ = run_step(stage, *steps[number - 1])
                 assert result.status == 0, result.screen
-                stage.rename(stages / str(number))
+                # The lab refers to its snapshots by their paths, so a stage must not be moved.
+                (stages / str(number)).symlink_to(stage)
 
     def copy_stage(step, reports):
         for number in range(1, positions[step] + 1):

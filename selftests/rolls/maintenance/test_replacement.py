@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.lab.components.maintenance import rebuild
+from rke2_acceptance.lab.components.rolls.operator import wait_until_settled
 from rke2_acceptance.lab.model.provision import get_join_secret
 from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster, explain_refusal
 from rke2_acceptance.rolls.events import EventType, RollKind
@@ -33,7 +34,7 @@ def test_a_node_that_was_not_rebuilt_is_neither_released_nor_passed(tmp_path):
         assert "rke2-server.service is already running" in failures["next.wiped"]
         assert "has not been replaced" in roll.find_failures("node", FIRST)["node.replaced"]
 
-        roll.apply(fault("server-stopped", node=FIRST))
+        roll.apply(fault("server-stopped", node=FIRST), wait_until_settled)
         failures = roll.find_failures("next", FIRST, "next.wiped")
         assert "data from an earlier start" in failures["next.wiped"]
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.drills.authorization import Authorization
-from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError
+from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.queries.findings import Finding, require_no_findings
 from rke2_acceptance.queries.requests import KUBERNETES
@@ -26,7 +26,6 @@ from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
 from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.countdown import count_down
-from rke2_acceptance.session.outcomes import NotRunError
 from rke2_acceptance.session.rolls import steps
 
 if TYPE_CHECKING:
@@ -90,10 +89,7 @@ class Pacer:
                 hint = self._runner.request.format_command("watch")
                 raise CheckFailedError(Finding("only an upgrade can be paced", hint=hint))
             self._announce()
-            try:
-                run.add_note(lock_for_roll(run.drills.locks, roll.id, run.ledger.folder))
-            except DrillRefusedError as refusal:
-                raise NotRunError(Verdict.BLOCKED, str(refusal)) from None
+            run.add_note(lock_for_roll(run.drills.locks, roll.id, run.ledger.folder))
             for name in set(self._list_released()) & set(roll.list_nodes(NodeStatus.PASSED)):
                 self._set_label(name, None)
 
@@ -183,7 +179,8 @@ class Pacer:
             )
             arguments = f"watch --authorize={plans.format_word(authorization.name)} --window=2h"
             hint = self._runner.request.format_command(arguments)
-            raise NotRunError(Verdict.UNAUTHORIZED, Finding(observed, hint=hint))
+            assert self._run.current is not None
+            self._run.current.skip(Verdict.UNAUTHORIZED, Finding(observed, hint=hint))
         roll = self._runner.roll
         # `next --resume` lets a reserved node go on, but one that has no label has not begun.
         if not roll.list_nodes(NodeStatus.FAILED) and roll.before_passed_at is None:

@@ -62,7 +62,7 @@ def test_another_workstation_continues_and_an_expired_authorization_only_pauses(
     lab.apply_plans()
     pace_until_killed(lab, 2, workstation="bob", WORKSTATION="bobs-laptop")
     refused = lab.pace()
-    assert refused.status == 1
+    assert (refused.status, "BLOCKED  watch.lock" in refused.text) == (1, True), refused.screen
     assert "a `watch` by bob on bobs-laptop holds the lock" in refused.text, refused.screen
     assert '--release-lock="NAME: reason" --inventory=' in refused.text, refused.screen
     released = lab.run(None, "--release-lock=Ann: the laptop is off")

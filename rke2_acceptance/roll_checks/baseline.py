@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 # The suite, the upgrade controller, RKE2, Kubernetes and hardware discovery change these.
 _MANAGED_LABEL: Final = re.compile(
     rf"{RELEASE_LABEL}|node-role\.kubernetes\.io/master|([^/]+\.)?(upgrade\.cattle\.io"
-    r"|rke2?\.cattle\.io|rke2\.io|beta\.kubernetes\.io|feature\.node\.kubernetes\.io)/.*"
+    r"|rke2?\.cattle\.io|rke2\.io|beta\.kubernetes\.io|feature\.node\.kubernetes\.io"
+    r"|nvidia\.com)/.*"
 )
 # These follow a node's conditions and its cordon, which other gates check.
 _MANAGED_TAINT: Final = re.compile(r"node\.(kubernetes|cilium)\.io/.*|\w+ClusterAutoscaler")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -136,8 +137,14 @@ class RollContext:
         # What was accepted before the first node holds when it is measured again for each node.
         gate_ids = [self.gate_id, f"before.{name}"] if step == "next" else [self.gate_id]
         accepted = self.state.accepted if self.acceptable else {}
+
+        def find_reason(name: str) -> str | None:
+            # A pattern covers objects whose names change, such as Longhorn's budgets.
+            patterns = (entry for entry in accepted if "=" in entry and fnmatchcase(name, entry))
+            return accepted.get(name) or next((accepted[entry] for entry in patterns), None)
+
         for gate_id in gate_ids:
-            reasons = [accepted.get(f"{gate_id}={subject}") for subject in where.split(", ")]
+            reasons = [where and find_reason(f"{gate_id}={item}") for item in where.split(", ")]
             if reason := accepted.get(gate_id) or (all(reasons) and reasons[0]):
                 return reason
         return None

@@ -59,7 +59,7 @@ def wait_until(roll: RollContext, description: str, *checks: RollCheck) -> None:
     try:
         roll.require_eventually(*checks, description=description, within=within)
     except (CheckFailedError, InconclusiveError) as error:
-        if lost := roll.evaluate(check_quorum_not_lost, refresh=True):
+        if lost := replace(roll, acceptable=False).evaluate(check_quorum_not_lost, refresh=True):
             require_no_findings(
                 (*lost, str(error)) if isinstance(error, CheckFailedError) else lost
             )

@@ -77,9 +77,7 @@ def explain_next_refusal(
     others = [other for other in list_nodes_in_transition(roll) if other != name]
     # Two nodes can have failed, but only one at a time may be changed to repair it.
     if blocking := [
-        other
-        for other in others
-        if not is_in_transition or roll.nodes[other].status is NodeStatus.RESERVED
+        other for other in others if {status, roll.nodes[other].status} != {NodeStatus.FAILED}
     ]:
         return _describe_transition(roll, blocking[0], format_command)
     if is_in_transition:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import secrets
 import shlex
 from contextlib import suppress
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Client, Result
 
 _MAX_DETAIL_LENGTH: Final = 200
+_PLAIN_WORD: Final = re.compile(r"\w[\w.+-]{0,62}", re.ASCII)
 
 
 class RollConflictError(Exception):
@@ -210,7 +212,11 @@ class RollStore:
             latest = range(openings[-1], numbers[-1] + 1) if numbers else range(0)
             if len(latest) > len(events) or not events.keys() >= set(latest):
                 raise self._build_damage_error(host, "one of its events is missing")
-            return _HostEvents(host, events, replay_events(events[number] for number in latest))
+            roll = replay_events(events[number] for number in latest)
+            # These two end up in commands and selectors that the operator copies.
+            if roll and not all(map(_PLAIN_WORD.fullmatch, (roll.id, roll.target or "none"))):
+                raise self._build_damage_error(host, "its id or its target is malformed")
+            return _HostEvents(host, events, roll)
         except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
             raise self._build_damage_error(host, excerpt(str(error))) from None
 

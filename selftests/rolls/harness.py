@@ -33,6 +33,7 @@ from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
 from rke2_acceptance.rolls.rules import order_nodes
 from rke2_acceptance.rolls.state import NodeProgress, Roll
 from rke2_acceptance.session.rolls.procedure import load_procedure
+from rke2_acceptance.session.rolls.shared_state import redact_event_data
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.health.harness import load_example
@@ -100,7 +101,7 @@ class RollLab:
 
     def record(self, event_type, node=None, **data):
         """Add an event to the roll, such as `record(EventType.RESERVED, name, facts=saved)`."""
-        data = json.loads(json.dumps(data))
+        data = json.loads(json.dumps(redact_event_data(data)))
         self.roll.apply(RollEvent(event_type, "test", datetime.now(UTC), "tester", "1", node, data))
 
     def build_context(self, gate_id="node.test", node=None, limits=None, **options):

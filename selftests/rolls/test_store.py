@@ -17,6 +17,7 @@ from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.events import EventType, RollEvent
 from rke2_acceptance.rolls.state import NodeStatus, replay_events
 from rke2_acceptance.rolls.store import RollConflictError, RollStore
+from rke2_acceptance.session.rolls.shared_state import redact_event_data
 
 EXAMPLES = Path(__file__).parents[2] / "inventories" / "examples"
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -183,6 +184,18 @@ def test_a_missing_event_is_noticed(cluster, hosts, number):
         RollStore(cluster, hosts).read()
 
 
+@pytest.mark.parametrize("changes", [{"roll": "first\nreboot"}, {"target": "v1; reboot"}])
+def test_an_id_or_a_target_that_is_unsafe_in_a_command_is_damage(cluster, hosts, changes):
+    with pytest.raises(InconclusiveError, match="is malformed"):
+        read_store(cluster, hosts).open_roll(build_opening(cluster, **changes), {})
+
+
+def test_saved_facts_keep_their_values_under_names_that_look_like_secrets():
+    facts = {"node_states": {"vault-secrets1": {"boot_id": "ab12"}}, "token_sha256": "cd" * 32}
+    assert redact_event_data({"facts": facts}) == {"facts": facts}
+    assert "hunter2" not in redact_event_data({"reason": "it said password=hunter2"})["reason"]
+
+
 def test_damaged_state_never_gives_a_traceback(cluster, hosts):
     store, generator = open_roll(cluster, hosts), random.Random(1)
     store.append(build_event(EventType.RESERVED, cluster.nodes[0].name))
@@ -230,6 +243,7 @@ ALL_PASSED = [(PASSED, index) for index in range(7)]
         ([(RESERVED, 0)], 1, {"resume": True}, "is reserved"),
         ([(PASSED, 0), (PASSED, 1), (FAILED, 0)], 2, {}, "did not pass"),
         ([(FAILED, 0), (RESERVED, 1)], 0, {"resume": True}, "is reserved"),
+        ([(FAILED, 0), (RESERVED, 1)], 1, {"resume": True}, "did not pass"),
         ([(FAILED, 0), (FAILED, 1)], 0, {"resume": True}, ""),
         ([(EventType.VIOLATION, None)], 0, {}, "a rule was broken"),
         ([(EventType.BEFORE_FAILED, None), (EventType.BEFORE_PASSED, None)], 0, {}, ""),

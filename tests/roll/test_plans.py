@@ -45,6 +45,7 @@ def test_no_earlier_release(roll: RollContext) -> None:
     "plans",
     stop="Correct the Plan. As it is, this node would stall or would not go alone.",
     kinds=[RollKind.UPGRADE],
+    depends_on=["next.quorum", "next.api"],
     acceptable=True,
     checks=[plans.check_no_other_node_can_start],
 )
@@ -57,6 +58,7 @@ def test_plans_start_no_other_node(roll: RollContext) -> None:
     "release-label",
     stop="Remove the label, because only one node at a time may have it.",
     kinds=[RollKind.UPGRADE],
+    depends_on=["next.quorum", "next.api"],
     checks=[plans.check_no_stray_labels],
 )
 def test_no_other_release(roll: RollContext) -> None:

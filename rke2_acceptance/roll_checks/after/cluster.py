@@ -83,7 +83,11 @@ def check_charts(roll: RollContext) -> Query[Findings]:
     for name, chart in charts.items():
         job_name = f"helm-install-{name.partition('/')[2]}"
         job = jobs.get(f"kube-system/{job_name}")
-        is_incomplete = job and not (job.status.succeeded or job.status.find("Complete", "True"))
+        if job:
+            is_incomplete = not (job.status.succeeded or job.status.find("Complete", "True"))
+        else:
+            # The Helm controller deletes the old Job before it creates the one for a new version.
+            is_incomplete = chart.status.find("JobCreated", "True") is not None
         failure = chart.status.find("Failed", "True")
         if name.startswith(_RKE2_CHART_PREFIX) and (is_incomplete or failure):
             finding = Finding(

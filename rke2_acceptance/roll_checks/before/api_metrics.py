@@ -101,4 +101,4 @@ def check_removed_apis(roll: RollContext) -> Query[Findings]:
         )
         for (api, (major, minor)), names in users.items()
     )
-    return combine_findings(findings, unknown)
+    return combine_findings(roll.drop_accepted(findings), unknown)

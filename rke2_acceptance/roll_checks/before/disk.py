@@ -37,7 +37,7 @@ def check_disk_space(roll: RollContext) -> Query[Findings]:
         if not isinstance(free, Unknown) and free < needed
     )
     unknown = (free.reason for free in results.values() if isinstance(free, Unknown))
-    return combine_findings(findings, unknown)
+    return combine_findings(roll.drop_accepted(findings), unknown)
 
 
 def _read_free_bytes(cluster: Cluster, name: str) -> Query[int]:

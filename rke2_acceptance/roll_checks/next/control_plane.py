@@ -16,6 +16,7 @@ from rke2_acceptance.roll_checks.node.etcd import (
 )
 from rke2_acceptance.roll_checks.waiting import combine_results
 from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -24,9 +25,14 @@ if TYPE_CHECKING:
 
 
 def may_be_broken(roll: RollContext) -> bool:
-    """Return whether the step's node may be broken, because it is resumed or to be replaced."""
-    is_repair = bool(roll.options.get("resume")) or roll.state.kind is RollKind.REPLACE
-    return is_repair and roll.current_node is not None
+    """Return whether the step's node may be broken, because it is resumed or to be replaced.
+
+    `watch` and some pipelines always pass `--resume`, which excuses nothing for a pending node.
+    """
+    if roll.current_node is None:
+        return False
+    has_begun = roll.node.name in list_nodes_in_transition(roll.state)
+    return roll.state.kind is RollKind.REPLACE or (has_begun and bool(roll.options.get("resume")))
 
 
 def explain_outage(cluster: Cluster, node: Node) -> str | None:

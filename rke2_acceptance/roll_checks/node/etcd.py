@@ -151,13 +151,17 @@ def check_quorum_not_lost(roll: RollContext) -> Query[Findings]:
     is_majority_stopped = bool(servers) and 2 * alarms.count(None) >= len(servers)
     if any(has_leader) or not (has_leader or is_majority_stopped):
         return ()
+    # The suite may be cut off together with a minority, while the other members still work.
+    is_certain = 2 * (len(has_leader) + alarms.count(None)) >= len(servers)
+    certainty = "has lost" if is_certain else "has probably lost"
     finding = Finding(
-        "etcd has lost quorum: no member that can be reached has a leader",
+        f"etcd {certainty} quorum: no member that can be reached has a leader",
         details=_describe_snapshot(roll),
         hint=(
             "change no further node\n"
             "stop the playbook and any system-upgrade-controller Plans, in Git too\n"
-            "escalate to whoever may decide on a restore"
+            "try to start or reconnect the missing members; if a majority works, restore nothing\n"
+            "otherwise, escalate to whoever may decide on a restore"
         ),
         cause="etcd has lost quorum",
     )

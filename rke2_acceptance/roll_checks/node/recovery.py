@@ -181,7 +181,10 @@ def check_uncordoned(roll: RollContext) -> Query[Findings]:
     registered = yield roll.query(Nodes).node_object.subquery(roll.node)
     if registered is None:
         return (Finding(f"{name} is not registered", hint=format_log_hint(roll.node)),)
-    if not registered.unschedulable or name in roll.state.facts.get("cordoned", ()):
+    if not registered.unschedulable:
+        return ()
+    if name in roll.state.facts.get("cordoned", ()):
+        roll.note(f"{name} is still cordoned, as it was before the roll.")
         return ()
     hint = Fix(f"once the work on it is finished: kubectl uncordon {name}")
     return (Finding(f"{name} is still cordoned", where=name, hint=hint),)

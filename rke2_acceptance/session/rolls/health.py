@@ -53,7 +53,15 @@ def require_health_before(roll: RollContext, run: RunState) -> None:
     state = roll.state
     failures = _run_health_checks(roll, run, excuse_roll=not roll.is_opening)
     unaccepted = _drop_accepted(roll, failures, state.accepted)
-    accepted_ids = [finding.id for finding in failures if finding not in unaccepted]
+    # What the roll itself has broken must not be excused by an acceptance from before it began.
+    earlier = state.facts.get("health", {}) if state.has_started else {}
+    added = {
+        name: reason
+        for name, reason in state.accepted.items()
+        if name not in earlier.get("acceptances", ())
+    }
+    added_ids = [finding.id for finding in failures if _find_acceptance(finding, added)]
+    accepted_ids = list(dict.fromkeys([*earlier.get("failures", ()), *added_ids]))
     roll.saved["health"] = {"failures": accepted_ids, "acceptances": list(state.accepted)}
     blocking = [
         finding

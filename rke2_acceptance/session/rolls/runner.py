@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task
@@ -23,6 +22,7 @@ from rke2_acceptance.rolls.events import EventType, RollEvent
 from rke2_acceptance.session import marks
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.rolls.procedure import RollPhase
+from rke2_acceptance.session.rolls.shared_state import redact_event_data
 from rke2_acceptance.session.state import (
     ROLL_CONTEXT,
     ROLL_MODULES,
@@ -102,7 +102,7 @@ class RollRunner:
         self.run.log_step(f"record `{event_type}` on the cluster", node=node, state="intended")
         self.require_running()
         run, now = self.run, datetime.now(UTC)
-        details = REDACTOR.redact_fields(data)
+        details = redact_event_data(data)
         return RollEvent(event_type, roll_id, now, run.operator, run.ledger.run, node, details)
 
     def record(

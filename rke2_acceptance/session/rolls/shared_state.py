@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.polling import poll_until
@@ -102,6 +103,18 @@ class SharedState:
             )
         finally:
             self._live.clear()
+
+
+def redact_event_data(value: Any) -> Any:
+    """Return the data of an event with its texts redacted, but nothing hidden because of its key.
+
+    Later gates compare these values, and a key may be a node's name such as `vault-secrets1`.
+    """
+    if isinstance(value, dict):
+        return {key: redact_event_data(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [redact_event_data(item) for item in value]
+    return REDACTOR.redact_value(value)
 
 
 def _is_superfluous(event: RollEvent, current: Roll | None) -> bool:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from rke2_acceptance.roll_checks.before import access
 from rke2_acceptance.rolls.events import EventType, RollKind
-from selftests.health.harness import fault, merge
+from selftests.health.harness import fault, merge, reply
 
 WEB = fault("emptydir-pod", node="rke-platform01", name="web")
 BUDGET = fault("pdb-forbids", label="app=web", namespace="default", name="web-stays")
@@ -35,7 +35,7 @@ def test_a_budget_that_forbids_the_drain_stops_before_and_its_node(lab):
 
 def test_a_budget_is_accepted_by_its_name(lab):
     lab.apply(WEB, BUDGET)
-    for name, verdict in ("default/other", "FAIL"), ("default/web-stays", "PASS"):
+    for name, verdict in ("default/x*", "FAIL"), ("default/web-stays", "PASS"), ("*/web-*", "PASS"):
         lab.create_roll(drains=True, accepted={f"before.budgets={name}": "by design"})
         for step, node in ("before", None), ("next", "rke-platform01"):
             result = lab.run_step(step, node, gates=[f"{step}.budgets"])
@@ -63,6 +63,9 @@ def test_a_node_needs_space_for_the_new_images(lab):
     lab.apply(fault("disk-full", host="rke-platform02", bytes=2**31))
     message = lab.run_step("before", gates=["before.disk"]).failures["before.disk"]
     assert message.startswith("rke-platform02: only 2")
+    lab.create_roll(accepted={"before.disk=rke-platform02": "its images are preloaded"})
+    lab.apply(reply("rke-platform01", "--output=avail", rc=1))
+    assert lab.run_step("before", gates=["before.disk"]).verdicts == {"before.disk": "UNKNOWN"}
 
 
 def test_the_suite_does_not_reboot_or_replace_its_own_host(start_lab, tmp_path, monkeypatch):

@@ -57,6 +57,9 @@ def test_an_accepted_failure_passes_both_steps_but_a_new_one_fails_after(lab):
     lab.apply(fault("node-upgraded", version=TARGET))
     assert find_problem(lab, "after") == ""
     lab.apply(fault("server-disabled", node="rke-cp03"))
+    # Resuming the roll does not turn the new failure into a known one.
+    lab.record(EventType.NODE_PASSED, "rke-cp01")
+    lab.record(EventType.BEFORE_PASSED, facts=lab.run_step("before", gates=["before.health"]).saved)
     assert list(accept_as_printed(find_problem(lab, "after"))) == ["H13.disabled=rke-cp03"]
 
 

@@ -6,7 +6,7 @@ from copy import deepcopy
 import pytest
 
 from rke2_acceptance.rolls.state import RELEASE_LABEL
-from selftests.health.harness import fault, merge
+from selftests.health.harness import delete, fault, merge
 from selftests.rolls.node.steps import (
     AGENT,
     SECOND,
@@ -23,6 +23,11 @@ FAULTS = {
     "old agent": (upgraded(AGENT, "v1.36.3+rke2r1"), "after.versions", AGENT),
     "cordoned": (fault("node-cordoned", node=AGENT), "after.nodes", "kubectl uncordon"),
     "chart": (fault("chart-fails"), "after.charts", "logs job/helm-install-rke2-traefik"),
+    "no chart job": (
+        delete("Job", namespace="kube-system", name="helm-install-rke2-coredns"),
+        "after.charts",
+        "helm-install-rke2-coredns has not succeeded",
+    ),
     "workload": (fault("workload-stays-down"), "after.workloads", "rke2-snapshot-controller"),
     "claim": (
         merge("PersistentVolumeClaim", {"status": {"phase": "Lost"}}, **CLAIM),

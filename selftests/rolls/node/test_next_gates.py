@@ -80,6 +80,13 @@ def test_only_a_resumed_or_replaced_node_may_be_broken(lab):
     assert_passed(lab.run_step("next", THIRD, gates=result.verdicts))
 
 
+def test_resume_excuses_nothing_for_a_node_that_has_not_begun(lab):
+    lab.open_roll()
+    lab.apply(fault("node-not-ready", node=AGENT))
+    result = lab.run_step("next", AGENT, gates=["next.nodes"], resume=True)
+    assert_stopped(result, "next.nodes", f"{AGENT} is not Ready")
+
+
 @pytest.mark.thorough
 def test_five_members_keep_quorum_with_one_down_but_it_still_stops_the_roll(tmp_path):
     with serve_roll(tmp_path, "hardened") as lab:

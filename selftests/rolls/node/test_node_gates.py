@@ -120,6 +120,9 @@ def test_a_lost_quorum_names_the_snapshot(lab):
     phrases = ("lost quorum", "bastion:/s/s1", "256 ab", "since noon", "in Git", "escalate")
     assert_stopped(result, "node.etcd", *phrases)
     assert "cd" * 32 in REDACTOR.redact_fields(result.failures)["node.etcd"]
+    message = lab.run_step("next", SECOND, gates=["next.nodes"], limits=limits).failures
+    assert "lost quorum" in message["next.nodes"]
+    assert "--accept='next.nodes: " not in message["next.nodes"]
 
 
 def test_a_ready_node_takes_one_round_and_no_list_of_the_cluster(lab, monkeypatch):

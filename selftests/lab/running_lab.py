@@ -49,7 +49,7 @@ async def start_lab(reports, phase, *faults, **settings):
         "known_hosts": str(lab.run_directory / "known_hosts"),
         "config": None,
         "agent_path": None,
-        "login_timeout": 5,
+        "login_timeout": 60,
     }
     try:
         yield lab, options

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import re
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.health.queries.installation import DATA_DIR
@@ -16,6 +14,7 @@ from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.results import require_executed
 from rke2_acceptance.roll_checks.maintenance.hosts import build_command, format_advice
 from rke2_acceptance.roll_checks.maintenance.saved_state import get_saved
+from rke2_acceptance.transport.kube.certificate import parse_certificate
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
 
 _SUPERVISOR: Final = "the supervisor"
 _CA_FILES: Final = tuple(f"{DATA_DIR}/agent/{name}-ca.crt" for name in ("server", "client"))
-_PEM_BODY: Final = re.compile(r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END")
 
 
 def _list_services(cluster: Cluster, node: Node) -> dict[str, tuple[int, str]]:
@@ -39,8 +37,10 @@ def _list_services(cluster: Cluster, node: Node) -> dict[str, tuple[int, str]]:
 
 def compute_digest(pem: str) -> str:
     """Return a short digest of the first certificate in the text, or "" if there is none."""
-    match = _PEM_BODY.search(pem)
-    return hashlib.sha256("".join(match[1].split()).encode()).hexdigest()[:16] if match else ""
+    try:
+        return parse_certificate(pem).fingerprint[:16]
+    except ValueError:
+        return ""
 
 
 def _query_file(cluster: Cluster, node: Node, path: str) -> Query[str]:

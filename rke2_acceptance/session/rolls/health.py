@@ -208,11 +208,12 @@ def _drop_accepted(
 ) -> list[Finding]:
     """Return the findings that were not accepted, and record the others as warnings."""
     reasons = {finding: _find_acceptance(finding, accepted) for finding in findings}
-    roll.facts["remarks"] = [
+    remarks = (
         f"accepted ({reason}): {finding.code}: {finding.headline}"
         for finding, reason in reasons.items()
         if reason
-    ]
+    )
+    roll.facts["remarks"] = list(dict.fromkeys(remarks))
     return [finding for finding, reason in reasons.items() if not reason]
 
 

@@ -13,7 +13,7 @@ import ssl
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
-_PEM_BLOCK: Final = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
+_PEM_BLOCK: Final = re.compile(r"-{5}BEGIN CERTIFICATE-{5}([^-]*)-{5}END CERTIFICATE-{5}")
 _VERSION_TAG: Final = 0xA0
 _UTC_TIME_TAG: Final = 0x17
 _LONG_LENGTH_BIT: Final = 0x80

@@ -37,12 +37,13 @@ _CAUSED_BY_RESTART: Final = frozenset(
     "H24.configuration H34.unreachable H35.not-ready".split()
 )
 _CAUSED_BY_REPLACEMENT: Final = frozenset({"H15.inventory", "H16.missing", "H37.node-gone"})
-_REPORTED_BY_PEER: Final = frozenset({"H8.member", "H10.member"})
+# The subject of these findings is the member that reports a problem, which may be another's.
+REPORTED_BY_PEER: Final = frozenset({"H8.member", "H10.member"})
 _CHART_CODES: Final = frozenset(
     {"H19.incomplete", "H17.crash-loop", "H17.not-ready", "H17.restarts"}
 )
 _SERVER_ERROR_CODES: Final = frozenset({"H34.client-errors", "H35.client-errors", "H35.errors"})
-_CHART_INSTALLER_PREFIX: Final = "kube-system/helm-install-rke2-"
+CHART_INSTALLER_PREFIX: Final = "kube-system/helm-install-rke2-"
 
 
 class _Context(Protocol):
@@ -105,7 +106,7 @@ def apply_roll(finding: Finding, ctx: _Context) -> Finding:
         is_replaced = roll.kind is RollKind.REPLACE and finding.code in _CAUSED_BY_REPLACEMENT
         if is_replaced or _is_caused_by_restart(finding, name):
             return excuse(finding, roll, f"{name} is being changed")
-    is_chart = finding.code in _CHART_CODES and finding.subject.startswith(_CHART_INSTALLER_PREFIX)
+    is_chart = finding.code in _CHART_CODES and finding.subject.startswith(CHART_INSTALLER_PREFIX)
     if is_chart and _are_charts_waiting(roll, ctx):
         return excuse(finding, roll, "RKE2's charts cannot be installed until the servers are done")
     is_rotating = is_excusing(roll, RollKind.ENCRYPTION_KEY, ctx.limits, ctx.now)
@@ -131,7 +132,7 @@ def _list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
         for prefix in (node_cause(""), etcd_member_cause(""))
         if cause.startswith(prefix)
     }
-    if finding.code in _REPORTED_BY_PEER and suspects - {finding.subject}:
+    if finding.code in REPORTED_BY_PEER and suspects - {finding.subject}:
         return suspects - {finding.subject}
     return suspects | ({finding.subject} & {node.name for node in cluster.nodes})
 

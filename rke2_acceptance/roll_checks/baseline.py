@@ -19,6 +19,7 @@ from rke2_acceptance.roll_checks.workloads import query_claims, query_workloads
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Taint
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.query import Query
@@ -39,12 +40,15 @@ def get_labels(node: RegisteredNode) -> dict[str, str]:
     return {item.key: item.value for item in node.labels if not _MANAGED_LABEL.fullmatch(item.key)}
 
 
+def format_taint(taint: Taint) -> str:
+    """Return a taint as `kubectl taint` takes it."""
+    return f"{taint.key}{taint.value and f'={taint.value}'}:{taint.effect}"
+
+
 def get_taints(node: RegisteredNode) -> list[str]:
     """Return the taints that a roll must not change, as `kubectl taint` takes them."""
     return sorted(
-        f"{taint.key}{taint.value and f'={taint.value}'}:{taint.effect}"
-        for taint in node.taints
-        if not _MANAGED_TAINT.fullmatch(taint.key)
+        format_taint(taint) for taint in node.taints if not _MANAGED_TAINT.fullmatch(taint.key)
     )
 
 

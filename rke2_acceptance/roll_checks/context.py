@@ -20,7 +20,7 @@ from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
     from rke2_acceptance.queries.findings import Wait
@@ -99,7 +99,10 @@ class RollContext:
             )
             return results
 
-        results = run_query(self.client, run_all())
+        return self.combine_results(run_query(self.client, run_all()))
+
+    def combine_results(self, results: Sequence[Findings | Unknown]) -> Findings:
+        """Return the findings that are not accepted. An accepted one hides no unknown result."""
         findings = (
             finding for result in results if isinstance(result, tuple) for finding in result
         )

@@ -16,7 +16,9 @@ from rke2_acceptance.queries.kube import kubectl, objects
 from rke2_acceptance.queries.kube.nodes import Nodes, parse_node, parse_nodes
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange
-from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
+from rke2_acceptance.roll_checks.baseline import format_taint
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -239,10 +241,7 @@ def check_no_stray_labels(roll: RollContext) -> Query[Findings]:
     """Return a finding for each node that has the release label although it is not its turn."""
     labelled: dict[str, str] = yield roll.query(Plans).labelled_nodes.subquery()
     state = roll.state
-    if roll.current_node:
-        allowed = [roll.current_node.name]
-    else:
-        allowed = state.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED)
+    allowed = [roll.current_node.name] if roll.current_node else list_nodes_in_transition(state)
     return tuple(
         PermanentFinding(
             f"{sanitize(name, 253)} has the label {RELEASE_LABEL}={sanitize(value, 63)}",
@@ -308,7 +307,7 @@ def _check_settings(roll: RollContext, plan: Plan, nodes: NodeList) -> Iterator[
         problem = f"has concurrency {plan.spec.concurrency} and selects servers"
         yield plan.describe(problem, "set `concurrency: 1`", "expected 1")
     untolerated = {
-        f"{taint.key}{taint.value and f'={taint.value}'}:{taint.effect}": node.name
+        format_taint(taint): node.name
         for node in reversed(covered)
         for taint in node.taints
         if taint.effect != "PreferNoSchedule"

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Findings, combine_findings, require_no_findings
+from rke2_acceptance.queries.findings import Findings, require_no_findings
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import Unknown, require_known
 from rke2_acceptance.roll_checks.node.etcd import check_quorum_not_lost
@@ -32,16 +32,7 @@ def check_each_node(
     results = yield [
         or_unknown(find_first_cause(replace(roll, current_node=node), checks)) for node in nodes
     ]
-    return combine_results(roll, results)
-
-
-def combine_results(roll: RollContext, results: Sequence[Findings | Unknown]) -> Findings:
-    """Return the findings that are not accepted. An accepted one hides no inconclusive result."""
-    findings = (finding for result in results if isinstance(result, tuple) for finding in result)
-    return combine_findings(
-        roll.drop_accepted(findings),
-        (result.reason for result in results if isinstance(result, Unknown)),
-    )
+    return roll.combine_results(results)
 
 
 def with_acceptances_of(roll: RollContext, gate_id: str) -> RollContext:

@@ -92,14 +92,14 @@ class Roll:
             self.facts |= event.data.get("facts", {})
         elif event.type in {EventType.BEFORE_FAILED, EventType.VIOLATION}:
             self.before_passed_at = None
-        elif event.node is not None and event.type in _STATUS_AFTER:
+        elif event.node is not None and event.type in STATUS_AFTER_EVENT:
             progress = self.nodes[event.node]
-            progress.status, progress.latest = _STATUS_AFTER[event.type], event
+            progress.status, progress.latest = STATUS_AFTER_EVENT[event.type], event
             if event.type is EventType.RESERVED:
                 progress.reservation = progress.reservation or event
 
 
-_STATUS_AFTER: Final[Mapping[EventType, NodeStatus]] = {
+STATUS_AFTER_EVENT: Final[Mapping[EventType, NodeStatus]] = {
     EventType.RESERVED: NodeStatus.RESERVED,
     EventType.NODE_PASSED: NodeStatus.PASSED,
     EventType.NODE_FAILED: NodeStatus.FAILED,

@@ -13,6 +13,7 @@ from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.advice import Advice, format_age
 from rke2_acceptance.rolls.events import EventType, RollKind
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
 
 if TYPE_CHECKING:
@@ -117,7 +118,7 @@ def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
     for status in (NodeStatus.PASSED, NodeStatus.PENDING):
         if names := roll.list_nodes(status):
             yield status.value, format_first_names(names, _MAX_NAMES)
-    for name in roll.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED):
+    for name in list_nodes_in_transition(roll):
         progress = roll.nodes[name]
         assert progress.latest is not None
         label = "FAILED" if progress.status is NodeStatus.FAILED else "reserved"
@@ -135,9 +136,7 @@ def format_roll_json(roll: Roll | None) -> str:
     """
     nodes = {name: progress.status.value for name, progress in roll.nodes.items()} if roll else {}
     is_open = roll is not None and roll.is_open
-    in_progress = (
-        roll.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED) if roll and is_open else []
-    )
+    in_progress = list_nodes_in_transition(roll) if roll and is_open else []
     document = {
         "open": is_open,
         "outcome": roll.events[-1].type.value if roll and not is_open else None,

@@ -13,6 +13,7 @@ from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.rolls import CONNECTIONS
 from rke2_acceptance.report.rolls.axis import Bar, TimeAxis
 from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.rolls.state import STATUS_AFTER_EVENT
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -23,11 +24,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.state import Roll
 
 _CONNECTION_NAMES: Final = {"new": "new connections", "reused": "existing connection"}
-_NODE_STATES: Final = {
-    EventType.RESERVED: "reserved",
-    EventType.NODE_PASSED: "passed",
-    EventType.NODE_FAILED: "failed",
-}
 _ACTIONS: Final = {
     EventType.OPENED: "opened the roll",
     EventType.BEFORE_PASSED: "resumed the roll",
@@ -73,7 +69,7 @@ class RollTimeline:
         )
         self._node_events: dict[str | None, list[RollEvent]] = {}
         for event in roll.events:
-            if event.type in _NODE_STATES:
+            if event.type in STATUS_AFTER_EVENT:
                 self._node_events.setdefault(event.node, []).append(event)
 
     def list_api_lanes(self) -> list[Lane]:
@@ -125,7 +121,7 @@ class RollTimeline:
         events, progress = self._node_events.get(name, []), self._roll.nodes[name]
         times = pairwise([*(event.at for event in events), self.axis.end])
         bars = [
-            (_NODE_STATES[event.type], self.axis.place(*span))
+            (STATUS_AFTER_EVENT[event.type].value, self.axis.place(*span))
             for event, span in zip(events, times, strict=True)
         ]
         summary = ""

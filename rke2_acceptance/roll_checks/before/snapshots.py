@@ -24,8 +24,8 @@ from rke2_acceptance.queries.results import Unknown, parse_stdout
 from rke2_acceptance.roll_checks.before import copies
 from rke2_acceptance.roll_checks.before.api_metrics import read_api_metrics
 from rke2_acceptance.roll_checks.localize import localize
+from rke2_acceptance.roll_checks.maintenance.hosts import format_advice
 from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.transport.adaptation import adapt_command
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -277,4 +277,4 @@ def _format_save_command(roll: RollContext, prefix: str) -> str:
     """Return the advice to take a snapshot with a name such as `pre-upgrade`."""
     node = _list_sources(roll)[0]
     command = f"sudo {RKE2} etcd-snapshot save --name {prefix}-{roll.state.kind}"
-    return f"on {node.name}: {adapt_command(roll.cluster, node.name, command)}"
+    return format_advice(roll.cluster, node, command)

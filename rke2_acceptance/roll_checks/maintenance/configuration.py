@@ -18,7 +18,7 @@ from rke2_acceptance.health.queries.installation import (
     lookup_path,
 )
 from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
@@ -135,8 +135,8 @@ def _check_server_settings(roll: RollContext, settings: ConfigValues) -> Iterato
     """Yield a finding for each range, the domain and each role that differs from the inventory."""
     node, network = roll.node, roll.cluster.network
     defaults_and_expected: dict[str, tuple[str, list[object]]] = {
-        "cluster-cidr": ("10.42.0.0/16", [network.pods, network.pods_v6]),
-        "service-cidr": ("10.43.0.0/16", [network.services, network.services_v6]),
+        "cluster-cidr": (DEFAULT_POD_RANGE, [network.pods, network.pods_v6]),
+        "service-cidr": (DEFAULT_SERVICE_RANGE, [network.services, network.services_v6]),
         "cluster-domain": ("cluster.local", [network.domain]),
         "disable-apiserver": ("false", ["false" if node.runs_api_server else "true"]),
     }

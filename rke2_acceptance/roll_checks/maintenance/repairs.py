@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.health.results import Urgency, node_cause
+from rke2_acceptance.health.rolls import REPORTED_BY_PEER
 from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
@@ -27,8 +28,6 @@ _REPAIRED_IN_CLUSTER: Final = {
     # The gate `before.encryption` rejects the problems that a rotation does not repair.
     RollKind.ENCRYPTION_KEY: {"H29.encryption", "H29.plaintext"},
 }
-# The subject of these findings is the member that reports a problem, which may be another's.
-_REPORTED_BY_PEER: Final = frozenset({"H8.member", "H10.member"})
 
 
 def is_repaired(finding: Finding, roll: Roll) -> bool:
@@ -50,6 +49,6 @@ def _is_caused_by_node(finding: Finding, name: str) -> bool:
     if finding.subject == name:
         return True
     suspects = {cause for cause in finding.symptom_of if cause.startswith(node_cause(""))}
-    if finding.code in _REPORTED_BY_PEER:
+    if finding.code in REPORTED_BY_PEER:
         suspects.discard(node_cause(finding.subject))
     return suspects == {node_cause(name)}

@@ -14,7 +14,6 @@ from rke2_acceptance.roll_checks.node.etcd import (
     check_leader_and_alarms,
     query_members,
 )
-from rke2_acceptance.roll_checks.waiting import combine_results
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 
@@ -93,4 +92,4 @@ def check_other_api_server(roll: RollContext) -> Query[Findings]:
         for node in roll.cluster.api_servers
         if node != roll.node
     ]
-    return () if () in results else combine_results(roll, results)
+    return () if () in results else roll.combine_results(results)

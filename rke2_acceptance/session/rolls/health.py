@@ -20,6 +20,7 @@ from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.health.rolls import CHART_INSTALLER_PREFIX
 from rke2_acceptance.inventory.health.catalog import CHECKS, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND, SUITE_DIR
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
@@ -40,7 +41,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run_state import RunState
 
 _PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})
-_CHART_INSTALLER: Final = "kube-system/helm-install-rke2-"
 _MIXED_VERSIONS: Final = frozenset({"H15.mixed", "H15.binary"})
 _NEVER_ACCEPTED: Final = frozenset(
     {"H7.nospace", "H7.alarm", "H8.alarm", "H10.alarm", "H10.quorum"}
@@ -194,7 +194,7 @@ def _is_ended_by_upgrade(finding: Finding, roll: RollContext) -> bool:
     """Return whether the roll is an upgrade, and the finding comes from mixed versions."""
     if roll.state.kind is not RollKind.UPGRADE:
         return False
-    if finding.check in {"H17", "H19"} and finding.subject.startswith(_CHART_INSTALLER):
+    if finding.check in {"H17", "H19"} and finding.subject.startswith(CHART_INSTALLER_PREFIX):
         # RKE2's charts cannot be installed for as long as a server has the old version.
         with suppress(InconclusiveError):
             nodes = roll.query(Nodes).via_api().nodes

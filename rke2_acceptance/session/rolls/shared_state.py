@@ -29,18 +29,18 @@ class SharedState:
 
     Attributes:
         roll: The latest roll, open or not, or None if there is none.
-        patience: How many seconds to wait for the host that keeps the roll, which may be rebooting.
+        retry_seconds: How long to wait for the host that keeps the roll, which may be rebooting.
         on_read: Is called with the roll whenever it has been read or written.
     """
 
-    def __init__(self, store: RollStore, live: LiveLine, patience: float) -> None:
-        self.store, self._live, self.patience = store, live, patience
+    def __init__(self, store: RollStore, live: LiveLine, retry_seconds: float) -> None:
+        self.store, self._live, self.retry_seconds = store, live, retry_seconds
         self.roll: Roll | None = None
         self.on_read: Callable[[Roll], None] = lambda _: None
 
     def read(self) -> Roll | None:
         """Return the latest roll as it is now, or raise `InconclusiveError`."""
-        return self._remember(self._retry(self.store.read, self.patience))
+        return self._remember(self._retry(self.store.read, self.retry_seconds))
 
     def open(self, event: RollEvent, baseline: Mapping[str, Any]) -> None:
         """Open a roll, or raise `CheckFailedError` if another run has just opened one."""
@@ -58,13 +58,13 @@ class SharedState:
             InconclusiveError: It is not known whether the event was stored.
         """
         # A response may be lost after the event was stored, which a second attempt finds out.
-        patience = max(self.patience, self.store.cluster.limits.command)
+        retry_seconds = max(self.retry_seconds, self.store.cluster.limits.command)
         while not _is_superfluous(event, self.roll):
             if self.roll is None or not _still_stands(event, decided_on, self.roll):
                 hint = "run the command again, which decides on the present state"
                 raise CheckFailedError(Finding(describe_conflict(self.roll), hint=hint))
             try:
-                self._remember(self._retry(lambda: self.store.append(event), patience))
+                self._remember(self._retry(lambda: self.store.append(event), retry_seconds))
             except RollConflictError:
                 self.read()
             else:

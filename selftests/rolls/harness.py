@@ -64,7 +64,11 @@ class RollLab:
         self.roll, self.baseline, self.run = None, {}, None
 
     def apply(self, *changes):
-        """Apply parts of scenarios, or functions of the `World`, which may be coroutines."""
+        """Apply parts of scenarios, or functions of the `World`, which may be coroutines.
+
+        The lab's random seed decides which etcd member leads, so a change may cause an election.
+        The gates get no time to wait for that, so this method does.
+        """
 
         async def apply_all():
             for change in changes:
@@ -74,6 +78,9 @@ class RollLab:
                     self.lab.apply_scenario(scenario.load_scenario(path))
                 elif asyncio.iscoroutine(result := change(self.lab.world)):
                     await result
+            self.lab.world.timeline.notify_watchers()
+            while any(cluster.leaderless for cluster in self.lab.world.etcd):
+                await asyncio.sleep(0.01)
 
         asyncio.run_coroutine_threadsafe(apply_all(), self._loop).result()
 

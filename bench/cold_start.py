@@ -21,7 +21,7 @@ def main() -> int:
     too fast with the number of nodes.
     """
     parser = argparse.ArgumentParser(prog="python -m bench.cold_start", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5, help="number of rounds")
+    parser.add_argument("--rounds", type=int, default=15, help="number of rounds")
     options = parser.parse_args()
     ratios, logins = [], []
     for nodes in (6, 100):
@@ -31,7 +31,8 @@ def main() -> int:
                 for _ in range(options.rounds)
             ]
         suite_seconds, testinfra_seconds, login = map(median, zip(*rounds, strict=True))
-        ratios.append(suite_seconds / testinfra_seconds)
+        # A machine's speed drifts, so each time is compared with the one from the same round.
+        ratios.append(median(suite / testinfra for suite, testinfra, _ in rounds))
         logins.append(login)
         print(
             f"{nodes} nodes: API {suite_seconds:.2f} s, {ratios[-1]:.2f} times as long as "

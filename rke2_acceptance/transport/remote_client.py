@@ -33,7 +33,6 @@ from rke2_acceptance.transport.errors import (
     TransportError,
     build_error_finding,
 )
-from rke2_acceptance.transport.kube.api_transport import KubeTransport
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.transport.streaming import stream_command, wait_for_queue_item
 from rke2_acceptance.transport.text import do_nothing
@@ -45,6 +44,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.transport.kube.api_transport import KubeTransport
     from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 
@@ -76,11 +76,25 @@ class RemoteClient:
     ) -> None:
         self.cluster, self.bastion, bastion.show_progress = cluster, bastion, progress
         self.quiet = False
-        self._kube = KubeTransport(cluster, bastion, register_secret)
+        self._register_secret, self._kube_lock = register_secret, threading.Lock()
+        self._kube_transport: KubeTransport | None = None
+        bastion.get_cluster_ca = lambda: self._kube.rke2_yaml.load()[0].authority
         self._cache: dict[Request, Result] = {}
         self._evidence: dict[tuple[Request, datetime], Result] = {}
         self.inconclusive_requests: dict[Request, str] = {}
         self._hosts_with_login_noise: set[str] = set()
+
+    @property
+    def _kube(self) -> KubeTransport:
+        """Return the transport for the API. It is imported late, while the login is in progress."""
+        with self._kube_lock:
+            if self._kube_transport is None:
+                from rke2_acceptance.transport.kube import api_transport  # noqa: PLC0415
+
+                self._kube_transport = api_transport.KubeTransport(
+                    self.cluster, self.bastion, self._register_secret
+                )
+            return self._kube_transport
 
     def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
         """Return the result of each request, sending those that are not cached in parallel.
@@ -105,8 +119,8 @@ class RemoteClient:
     def start_login(self, *, needs_api: bool = False) -> None:
         """Begin logging in to the admin host, so that the login overlaps with building a batch.
 
-        With `needs_api`, the API's credential is read too. A failure is not raised here, because
-        the first request reports it.
+        With `needs_api`, the API's credential is read and its first connections are opened too. A
+        failure is not raised here, because the first request reports it.
         """
         self.bastion.load_credentials()
 
@@ -122,6 +136,8 @@ class RemoteClient:
 
         sys.setswitchinterval(_LOGIN_SWITCH_SECONDS)
         threading.Thread(target=log_in, name="start-login", daemon=True).start()
+        if needs_api:
+            self._kube.start_warm_up()
 
     def prefetch(self, requests: Sequence[Request]) -> None:
         """Fill the cache, bundling the short commands for each host into one."""
@@ -257,7 +273,8 @@ class RemoteClient:
     def clear_cache(self) -> None:
         """Discard all cached results, and allow reconnecting to hosts that failed."""
         self._cache.clear()
-        self._kube.reset_connections()
+        if self._kube_transport:
+            self._kube.reset_connections()
         self.bastion.allow_reconnect()
 
     def close(self) -> None:
@@ -267,9 +284,6 @@ class RemoteClient:
     def _send_in_parallel(self, requests: Sequence[Request]) -> Iterator[tuple[Request, Result]]:
         """Send the requests from a pool of threads, and yield each with its result."""
         self.bastion.load_credentials()
-        self._kube.prepare_batch(
-            sum(_get_destination(request) == KUBERNETES for request in requests)
-        )
         results: queue.SimpleQueue[tuple[Request, Result | Exception]] = queue.SimpleQueue()
         interruptions = self.bastion.interruptions
         by_host: dict[str, list[Request]] = {}

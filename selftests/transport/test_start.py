@@ -3,10 +3,13 @@
 import asyncio
 import subprocess
 import sys
+import threading
 import time
 
-from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.transport.kube import api_transport
+import pytest
+
+from rke2_acceptance.queries.requests import KubeGet, NoResponse
+from rke2_acceptance.transport.kube import warm_up
 from selftests.transport.conftest import BASTION
 from selftests.transport.kube_api import responding_with
 
@@ -49,16 +52,36 @@ def test_an_early_login_can_read_the_credential_once(kube):
     assert (client.send([request])[request].status, kube.read_count) == (200, 1)
 
 
-def test_a_small_first_batch_shares_connections_only_while_the_api_is_quick(kube, monkeypatch):
+@pytest.mark.parametrize(("sharing_seconds", "connections"), [(60, 4), (0, 8)])
+def test_the_first_requests_share_the_early_connections_only_for_a_moment(
+    kube, monkeypatch, sharing_seconds, connections
+):
     async def slow(received):
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(0.3)
         await received.respond(b"{}")
 
-    api = kube.serve(slow)
-    requests = [KubeGet(f"/api/v1/nodes/{number}", 5) for number in range(11)]
-    monkeypatch.setattr(api_transport, "_SMALL_BATCH_WAIT_SECONDS", 60)
-    kube.client(parallel_commands=8).send(requests)
-    assert api.accepted == 4
-    monkeypatch.setattr(api_transport, "_SMALL_BATCH_WAIT_SECONDS", 0)
-    kube.client(parallel_commands=8).send(requests)
-    assert api.accepted == 4 + 8
+    api, client = kube.serve(slow), kube.client(parallel_commands=8)
+    monkeypatch.setattr(warm_up, "_SHARING_SECONDS", sharing_seconds)
+    client.start_login(needs_api=True)
+    wait_for_warm_up()
+    assert api.requests == []
+    results = client.send([KubeGet(f"/api/v1/nodes/{number}", 5) for number in range(11)])
+    assert ({result.status for result in results.values()}, api.accepted) == ({200}, connections)
+
+
+def test_a_failed_warm_up_leaves_the_report_to_the_first_request(kube):
+    api = kube.serve(responding_with({}))
+    kube.install_kubeconfig(content=b"{")
+    client, request = kube.client(), KubeGet("/version", 5)
+    client.start_login(needs_api=True)
+    wait_for_warm_up()
+    result = client.send([request])[request]
+    assert isinstance(result, NoResponse)
+    assert "is not the kubeconfig that RKE2 writes" in str(result)
+    assert (api.requests, kube.read_count) == ([], 1)
+
+
+def wait_for_warm_up():
+    for thread in threading.enumerate():
+        if thread.name in {"warm-up", "start-login"}:
+            thread.join(10)

@@ -120,7 +120,7 @@ class ScriptedConnection(TlsConnection):
 
 def build_http_client(stream, keep=1):
     client = KubeHttpClient(None, *VIP, None, keep)
-    client._connect = lambda _deadline: stream
+    client._connect = lambda *_: stream
     return client
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from contextlib import contextmanager, suppress
+from contextlib import nullcontext, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -37,20 +37,18 @@ from rke2_acceptance.transport.kube.admin_credentials import (
     create_rke2_yaml_credential,
 )
 from rke2_acceptance.transport.kube.http_client import HttpReply, KubeHttpClient
+from rke2_acceptance.transport.kube.warm_up import MAX_CONNECTIONS, WarmUp
 from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
     from rke2_acceptance.inventory.access import Endpoint
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import KubeRequest, Result
     from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
-_SMALL_BATCH_REQUESTS: Final = 12
-_SMALL_BATCH_CONNECTIONS: Final = 4
-_SMALL_BATCH_WAIT_SECONDS: Final = 0.2
 _CHECK_API_HINT: Final = Diagnose(f"check the VIP and the API: {COMMAND.gates} --gate=C.2,C.3")
 _RAISE_READ_CAP_HINT: Final = Fix("raise `limits: read_cap_bytes` in the inventory")
 _WRONG_CLUSTER_HINT: Final = Diagnose(
@@ -80,22 +78,15 @@ class KubeTransport:
                 bastion, self.kubeconfig_request, register_secret
             )
         self._cluster, self._bastion = cluster, bastion
-        bastion.get_cluster_ca = lambda: self.rke2_yaml.load()[0].authority
         self._endpoints = routes.list_api_endpoints(cluster)
         self._slots = threading.Semaphore(cluster.limits.parallel_commands)
         self._clients: dict[tuple[Endpoint, ssl.SSLContext], KubeHttpClient] = {}
-        self._small_batch_slots: threading.Semaphore | None = None
+        self._warm_up: WarmUp | None = None
 
-    def prepare_batch(self, size: int) -> None:
-        """Let a small first batch share a few connections.
-
-        A TLS handshake costs about as much as a round trip to a nearby cluster, so a connection
-        that would carry only one request is slower than waiting for another one.
-        """
-        is_small = not self._clients and size <= _SMALL_BATCH_REQUESTS
-        self._small_batch_slots = (
-            threading.Semaphore(_SMALL_BATCH_CONNECTIONS) if is_small else None
-        )
+    def start_warm_up(self) -> None:
+        """Begin opening connections for the first requests."""
+        count = min(MAX_CONNECTIONS, self._cluster.limits.parallel_commands)
+        self._warm_up = WarmUp(self._add_idle_connection, count)
 
     def extend(self, cluster: Cluster) -> None:
         """Switch to a fuller description of the cluster, and keep a credential that works."""
@@ -120,7 +111,7 @@ class KubeTransport:
         while True:
             context = self.kubeconfig.get_ssl_context()
             self._bastion.connect_tunnel_origin()
-            with self._take_slot():
+            with self._warm_up.wait_for_turn() if self._warm_up else nullcontext(), self._slots:
                 if self._bastion.interruptions != interruptions:
                     raise TransportError("not sent: the run was interrupted")
                 result = self._send_once(self._choose_client(context, request.limit), request)
@@ -148,17 +139,22 @@ class KubeTransport:
         for client in list(self._clients.values()):
             client.close()
 
-    @contextmanager
-    def _take_slot(self) -> Iterator[None]:
-        """Wait until a request may be sent. A slow link or API ends the sharing of connections."""
-        shared = self._small_batch_slots
-        is_sharing = shared is not None and shared.acquire(timeout=_SMALL_BATCH_WAIT_SECONDS)
+    def _add_idle_connection(self) -> None:
+        """Open a connection for the pool. Its tunnel does not have to wait for the credential."""
+        endpoint, timeout = self._endpoints[0], self._cluster.limits.connect
+        tunnel = self._bastion.open_tunnel(endpoint.host, endpoint.port, timeout)
         try:
-            with self._slots:
-                yield
-        finally:
-            if shared is not None and is_sharing:
-                shared.release()
+            client = self._get_pooled_client(endpoint, self.kubeconfig.get_ssl_context())
+        except TransportError:
+            tunnel.close()
+            raise
+        with client.acquire_connection(Deadline(timeout), tunnel=tunnel) as connection:
+            connection.reusable = True
+
+    def _get_pooled_client(self, endpoint: Endpoint, ssl_context: ssl.SSLContext) -> KubeHttpClient:
+        """Return the HTTP client that keeps connections to the endpoint open."""
+        client = self._create_client(endpoint, ssl_context, self._cluster.limits.parallel_commands)
+        return self._clients.setdefault((endpoint, ssl_context), client)
 
     def _create_client(
         self, endpoint: Endpoint, ssl_context: ssl.SSLContext, max_idle: int = 0
@@ -175,13 +171,7 @@ class KubeTransport:
         The connection that shows a server to be up goes into the pool, so it costs nothing.
         """
         endpoints, limits = self._endpoints, self._cluster.limits
-        clients = [
-            self._clients.setdefault(
-                (endpoint, ssl_context),
-                self._create_client(endpoint, ssl_context, limits.parallel_commands),
-            )
-            for endpoint in endpoints
-        ]
+        clients = [self._get_pooled_client(endpoint, ssl_context) for endpoint in endpoints]
         for client in clients if len(clients) > 1 else ():
             with (
                 suppress(EndpointError, ResponseTimeoutError),

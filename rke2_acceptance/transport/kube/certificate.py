@@ -11,6 +11,7 @@ import hashlib
 import re
 import ssl
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 _PEM_BLOCK: Final = re.compile(r"-{5}BEGIN CERTIFICATE-{5}([^-]*)-{5}END CERTIFICATE-{5}")
@@ -28,6 +29,7 @@ class Certificate(NamedTuple):
     fingerprint: str
 
 
+@lru_cache(maxsize=8)
 def parse_certificate(pem: str) -> Certificate:
     """Return the first certificate in the PEM text, or raise `ValueError`."""
     if not (block := _PEM_BLOCK.search(pem)):

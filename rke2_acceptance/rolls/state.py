@@ -79,6 +79,14 @@ class Roll:
         """Return whether any node has been reserved or has passed."""
         return len(self.list_nodes(NodeStatus.PENDING)) < len(self.nodes)
 
+    @property
+    def may_be_unchanged(self) -> bool:
+        """Return whether no node has started, or an upgrade has only reserved its first node."""
+        is_decided = any(
+            event.type in {EventType.NODE_PASSED, EventType.NODE_FAILED} for event in self.events
+        )
+        return not self.has_started or (self.kind is RollKind.UPGRADE and not is_decided)
+
     def list_nodes(self, *statuses: NodeStatus) -> list[str]:
         """Return the names of the nodes that have one of these statuses, in the roll's order."""
         return [name for name, progress in self.nodes.items() if progress.status in statuses]

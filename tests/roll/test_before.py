@@ -13,7 +13,7 @@ from rke2_acceptance.session.run import Run
 UPGRADE = [RollKind.UPGRADE]
 SERVERS_CHANGE: Condition = (snapshots.changes_a_server, "this roll changes only agents")
 SNAPSHOT_IS_DUE: Condition = (
-    lambda roll, cluster: snapshots.changes_a_server(roll, cluster) and not roll.has_started,
+    lambda roll, cluster: snapshots.changes_a_server(roll, cluster) and roll.may_be_unchanged,
     "a snapshot is required only at the start of a roll that changes a server",
 )
 DRAINS: Condition = (lambda roll, _: roll.drains, "this roll does not drain the nodes")

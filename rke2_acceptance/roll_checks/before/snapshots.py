@@ -25,7 +25,10 @@ from rke2_acceptance.roll_checks.before import copies
 from rke2_acceptance.roll_checks.before.api_metrics import read_api_metrics
 from rke2_acceptance.roll_checks.localize import localize
 from rke2_acceptance.roll_checks.maintenance.hosts import format_advice
+from rke2_acceptance.roll_checks.node.queries import NodeRuntime
+from rke2_acceptance.roll_checks.node.versions import normalize_version
 from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -77,6 +80,8 @@ def changes_a_server(roll: Roll, cluster: Cluster) -> bool:
 
 def check_snapshot_before(roll: RollContext) -> Query[Findings]:
     """Return findings unless there is a recent, intact on-demand snapshot, and save its facts."""
+    if (yield from _keeps_its_snapshot(roll)):
+        return ()
     snapshot, findings = yield from _find_snapshot_before(roll)
     if snapshot is None:
         return findings
@@ -88,6 +93,8 @@ def check_snapshot_before(roll: RollContext) -> Query[Findings]:
 
 def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
     """Return findings unless that snapshot has a copy off its node, and save where that is."""
+    if (yield from _keeps_its_snapshot(roll)):
+        return ()
     snapshot, findings = yield from _find_snapshot_before(roll)
     if snapshot is None:
         return findings
@@ -103,6 +110,9 @@ def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
 
 def check_snapshot_still_recent(roll: RollContext) -> Query[Findings]:
     """Return a finding if the snapshot that `before` verified is gone or has become too old."""
+    if roll.state.has_started and not (yield from _is_reserved_node_unchanged(roll)):
+        roll.note("The first node has been changed or is down, so the roll keeps its snapshot.")
+        return ()
     saved, limit = roll.state.facts["snapshot"], roll.limits.roll_start_max_age
     listed = yield _list_on_node(roll, roll.cluster.node(saved["node"]))
     snapshot = next((snapshot for snapshot in listed if snapshot.name == saved["name"]), None)
@@ -149,6 +159,22 @@ def plan_copy(roll: RollContext) -> Query[Findings]:
         node, path = _list_sources(roll)[0].name, f"/{make_placeholder('snapshot')}"
         yield copies.find_copy(roll, files.SnapshotFile(node, path, "", 0, 0, "", "", ""), None)
     return ()
+
+
+def _keeps_its_snapshot(roll: RollContext) -> Query[bool]:
+    """Return whether a roll whose first node is reserved needs no new snapshot."""
+    return roll.state.has_started and not (yield from check_snapshot_still_recent(roll))
+
+
+def _is_reserved_node_unchanged(roll: RollContext) -> Query[bool]:
+    """Return whether the reserved node still runs its old version.
+
+    A node that is down counts as changed, so that nothing prevents its repair.
+    """
+    node = roll.cluster.node(roll.state.list_nodes(NodeStatus.RESERVED)[0])
+    running = yield or_unknown(roll.query(NodeRuntime).process_version.subquery(node))
+    old = roll.state.facts.get("versions", {}).get(node.name, "")
+    return not isinstance(running, Unknown) and normalize_version(running) == normalize_version(old)
 
 
 def _get_finish_time(roll: Roll) -> float:

@@ -11,6 +11,7 @@ from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.roll_checks.before import access, snapshots
 from rke2_acceptance.rolls.events import EventType, RollKind
 from selftests.health.harness import fault, reply
+from selftests.rolls.harness import TARGET
 
 GATES = ["before.snapshot", "before.snapshot-copy"]
 PAGES = b"snapshot" * 128
@@ -127,14 +128,37 @@ def test_an_upload_to_s3_counts_if_its_size_matches(lab, size, failures):
     assert list(check(lab).failures) == failures
 
 
+@pytest.mark.parametrize(
+    "change",
+    [fault("node-upgraded", version=TARGET, node="rke-cp01"), fault("host-down", host="rke-cp01")],
+    ids=["restarted", "down"],
+)
+def test_an_old_reservation_needs_a_new_snapshot_until_the_node_has_changed(lab, change):
+    def resume():
+        limits = {"roll_start_max_age": 20}
+        return lab.run_step("next", "rke-cp01", gates=["next.snapshot"], limits=limits, resume=True)
+
+    copy(lab, "wetopi-ops01", save(lab, "rke-cp01", age=30))
+    lab.open_roll(gates=GATES)
+    lab.roll.facts["versions"] = {"rke-cp01": lab.lab.world.hosts["rke-cp01"].rke2.api_server}
+    lab.record(EventType.RESERVED, "rke-cp01")
+    assert "then run `before` again" in resume().failures["next.snapshot"]
+    copy(lab, "wetopi-ops01", name := save(lab, "rke-cp02", age=0))
+    assert check(lab, limits={"roll_start_max_age": 20}).saved["snapshot"]["name"] == name
+    lab.apply(change)
+    assert resume().verdicts == {"next.snapshot": "PASS"}
+
+
 def test_a_started_roll_keeps_its_snapshot_and_ends_with_a_new_one(lab):
     copy(lab, "wetopi-ops01", save(lab, "rke-cp01", age=30))
     lab.open_roll(gates=GATES)
     lab.record(EventType.RESERVED, "rke-cp01")
+    save(lab, "rke-cp02", age=10)
+    result = check(lab)
+    assert (result.failures, result.saved) == ({}, {})
+    lab.record(EventType.NODE_PASSED, "rke-cp01")
     assert check(lab).verdicts == {}
     assert lab.run_step("next", "rke-cp02", gates=["next.snapshot"]).verdicts == {}
-    save(lab, "rke-cp02", age=10)
-    lab.record(EventType.NODE_PASSED, "rke-cp01")
     gates = ["after.snapshot"]
     assert "--name post-upgrade" in lab.run_step("after", gates=gates).failures[gates[0]]
     save(lab, "rke-cp02", age=-0.5, prefix="post-upgrade")

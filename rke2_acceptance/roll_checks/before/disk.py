@@ -36,8 +36,13 @@ def check_disk_space(roll: RollContext) -> Query[Findings]:
         for name, free in results.items()
         if not isinstance(free, Unknown) and free < needed
     )
-    unknown = (free.reason for free in results.values() if isinstance(free, Unknown))
-    return combine_findings(roll.drop_accepted(findings), unknown)
+    # One dead agent must not keep a whole cluster on its old version, so it can be accepted too.
+    unknown = (
+        Finding(free.reason, where=name)
+        for name, free in results.items()
+        if isinstance(free, Unknown)
+    )
+    return combine_findings(roll.drop_accepted(findings), roll.drop_accepted(unknown))
 
 
 def _read_free_bytes(cluster: Cluster, name: str) -> Query[int]:

@@ -68,6 +68,15 @@ def test_a_node_needs_space_for_the_new_images(lab):
     assert lab.run_step("before", gates=["before.disk"]).verdicts == {"before.disk": "UNKNOWN"}
 
 
+def test_the_disk_of_a_dead_agent_is_unknown_until_it_is_accepted(lab):
+    lab.apply(fault("host-down", host="rke-platform02"))
+    result = lab.run_step("before", gates=["before.disk"])
+    assert result.verdicts == {"before.disk": "UNKNOWN"}
+    assert "--accept='before.disk=rke-platform02: REASON'" in result.failures["before.disk"]
+    lab.create_roll(accepted={"before.disk=rke-platform02": "it waits for a new disk"})
+    assert lab.run_step("before", gates=["before.disk"]).verdicts == {"before.disk": "PASS"}
+
+
 def test_the_suite_does_not_reboot_or_replace_its_own_host(start_lab, tmp_path, monkeypatch):
     lab = start_lab("split-roles")
     monkeypatch.setattr(access, "MACHINE_ID_FILE", tmp_path / "machine-id")

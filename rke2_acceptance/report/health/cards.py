@@ -49,7 +49,7 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         if main.level is not Level.WARN:
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command("-m", "health", *selection)]
-        excuse = f"excused by roll {main.excused_by}: " if main.excused_by else ""
+        excuse = "excused: " if main.excused_by else ""
         cards.append(
             Card(
                 CardStatus(main.level.value),

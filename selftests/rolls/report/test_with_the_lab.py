@@ -19,7 +19,8 @@ def test_an_open_roll_is_excused_by_health_and_blocks_drills(tmp_path):
         assert step.status == 0, step.text
     health = suite("-m", "health", "--check=H15", *target)
     assert health.status == 0, health.text
-    assert "excused by roll" in health.text
+    assert "excused: " in health.text
+    assert "excused by the upgrade roll" in health.text
     assert "rke2-acceptance upgrade status --lab" in health.text
     drill = suite("--gate=C.6", "--authorize=ana", *target)
     assert drill.status != 0

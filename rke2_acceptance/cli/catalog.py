@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cli import roll_catalog
 from rke2_acceptance.cli.selectors import find_gate, find_phase
-from rke2_acceptance.cli.usage import UsageError, quote, wants_help
+from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.gates import (
     GATES,
     STEPS,
@@ -27,7 +27,7 @@ from rke2_acceptance.gates import (
 from rke2_acceptance.inventory.health.catalog import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.inventory.text import find_similar
+from rke2_acceptance.inventory.text import find_similar, quote_argument
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator
@@ -76,7 +76,7 @@ def list_items(arguments: list[str]) -> int:
         else:
             raise UsageError(
                 "list takes `upgrade`, `maintenance`, `gates`, `checks` or a phase, "
-                f"not {quote(word)}"
+                f"not {quote_argument(word)}"
             )
     print("\n\n".join(sections))
     return 0
@@ -143,7 +143,7 @@ def _describe(word: str, cluster: Cluster | None) -> str:
     names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
     similar = find_similar(word, [*names, *roll_catalog.list_gate_ids()])
     raise UsageError(
-        f"{quote(word)} is not a gate or a health check. "
+        f"{quote_argument(word)} is not a gate or a health check. "
         + (f"Did you mean {similar}? " if similar else "")
         + f"`{COMMAND_NAME} list` shows them all."
     )

@@ -8,8 +8,9 @@ from __future__ import annotations
 from typing import Final
 
 from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
-from rke2_acceptance.cli.usage import UsageError, quote, wants_help
+from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import quote_argument
 from rke2_acceptance.session.commands import launcher
 
 _DEFAULT_FILE: Final = "cluster.yaml"
@@ -36,5 +37,5 @@ def main(arguments: list[str]) -> int:
     if not any(option.partition("=")[0] == "--ssh" for option in options):
         raise UsageError(f"init needs a server to log in to: {COMMAND_NAME} init --ssh HOST [FILE]")
     if files[1:]:
-        raise UsageError(f"init writes one file, but {quote(files[1])} names a second")
+        raise UsageError(f"init writes one file, but {quote_argument(files[1])} names a second")
     return launcher.main([f"--write-inventory={files[0] if files else _DEFAULT_FILE}", *options])

@@ -8,20 +8,19 @@ from __future__ import annotations
 from typing import Final
 
 from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
-from rke2_acceptance.cli.usage import UsageError, quote, wants_help
+from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.inventory.text import find_similar
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.inventory.text import find_similar, quote_argument
+from rke2_acceptance.rolls.events import MAINTENANCE_KINDS
 from rke2_acceptance.session.arguments.options import add_prefixes
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.rolls.options import ACTIONS, ROLL_OPTIONS, list_actions_of_option
 
-_KINDS: Final = [kind.value for kind in RollKind if kind is not RollKind.UPGRADE]
 _INTRODUCTIONS: Final = {
     "upgrade": "Gate an upgrade node by node. You or your automation perform it.",
     "maintenance": (
         "Gate maintenance node by node. You or your automation perform it.\n"
-        f"KIND is one of {', '.join(_KINDS)}."
+        f"KIND is one of {', '.join(MAINTENANCE_KINDS)}."
     ),
 }
 _ARGUMENTS: Final = {"next": "[NAME]", "node": "NAME", "abandon": "--reason=TEXT"}
@@ -68,9 +67,11 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
         options.append(f"--kind={positional.pop(0)}")
     action, *names = positional or [""]
     if action not in ACTIONS:
-        similar = f"before {action}" if action in _KINDS else find_similar(action, ACTIONS)
+        similar = (
+            f"before {action}" if action in MAINTENANCE_KINDS else find_similar(action, ACTIONS)
+        )
         raise UsageError(
-            (f"{quote(action)} is not a step. " if action else f"{command} needs a step. ")
+            (f"{quote_argument(action)} is not a step. " if action else f"{command} needs a step. ")
             + (f"Did you mean `{COMMAND_NAME} {command} {similar}`?\n" if similar else "")
             + f"The steps are {', '.join(ACTIONS)}; see `{COMMAND_NAME} {command} --help`."
         )
@@ -80,7 +81,7 @@ def to_pytest_arguments(command: str, arguments: list[str]) -> list[str]:
     if (command, action) == ("maintenance", "before") and names and not has_kind:
         options.append(f"--kind={names.pop(0)}")
     if names and action not in list_actions_of_option("--node"):
-        raise UsageError(f"`{command} {action}` takes only options, not {quote(names[0])}")
+        raise UsageError(f"`{command} {action}` takes only options, not {quote_argument(names[0])}")
     nodes = [f"--node={name}" for name in names]
     return ["-m", f"{command}_{action}", *add_prefixes([*nodes, *options])]
 

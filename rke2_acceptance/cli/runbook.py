@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
 from rke2_acceptance.cli.selectors import find_gate, find_phase
-from rke2_acceptance.cli.usage import UsageError, quote, wants_help
+from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.gates import GATES, STEPS
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
-from rke2_acceptance.inventory.text import find_similar
+from rke2_acceptance.inventory.text import find_similar, quote_argument
 from rke2_acceptance.session.commands import launcher
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def ping(arguments: list[str]) -> int:
         return _print_help("ping", _PING_HELP, "--ssh", "--ssh-config")
     if positional := split_positional(arguments)[0]:
         raise UsageError(
-            f"ping tests every host and takes only options, not {quote(positional[0])}"
+            f"ping tests every host and takes only options, not {quote_argument(positional[0])}"
         )
     return launcher.main(["--ping", *arguments])
 
@@ -131,7 +131,7 @@ def translate_adoption(arguments: list[str]) -> list[str]:
                 f"  {COMMAND_NAME} adopt b,c,f6,e,d --by=NAME --record='where it is written down'"
             )
         if ("," if given.not_done else ":") in given.by:
-            raise UsageError(f"--by takes a person's name only, not {quote(given.by)}")
+            raise UsageError(f"--by takes a person's name only, not {quote_argument(given.by)}")
         adoptions.append(
             f"{phases}=not done: {given.by}, {given.not_done}"
             if given.not_done
@@ -147,7 +147,7 @@ def _require_path(word: str) -> str:
         return word
     similar = find_similar(word, (gate.id for gate in GATES))
     raise UsageError(
-        f"{quote(word)} is not a phase, a gate or an existing path. "
+        f"{quote_argument(word)} is not a phase, a gate or an existing path. "
         + (f"Did you mean {similar}? " if similar else "")
         + f"`{COMMAND_NAME} list gates` shows the phases and their gates."
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
-from rke2_acceptance.inventory.text import find_similar, sanitize
+from rke2_acceptance.inventory.text import find_similar, quote_argument
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -56,7 +56,6 @@ _EXAMPLES: Final = (
     ("plan C.5 --inventory=cluster.yaml", "see what a drill would do"),
     ("explain etcd-quota", "see what a check means"),
 )
-_MAX_QUOTED_LENGTH: Final = 60
 
 
 def wants_help(arguments: Sequence[str]) -> bool:
@@ -92,11 +91,6 @@ def format_overview() -> str:
     )
 
 
-def quote(word: str) -> str:
-    """Return a word from the command line in backticks, shortened and safe to print."""
-    return f"`{sanitize(word, _MAX_QUOTED_LENGTH)}`"
-
-
 def format_unknown_command(word: str) -> str:
     """Return the error for a word that is neither a subcommand nor a path, with a suggestion."""
     from rke2_acceptance.cli.selectors import find_gate, find_phase
@@ -114,6 +108,6 @@ def format_unknown_command(word: str) -> str:
         suggestion = commands.get(find_similar(word, commands) or "", "")
     advice = f"Did you mean `{COMMAND_NAME} {suggestion}`?\n" if suggestion else ""
     return (
-        f"{quote(word)} is neither a command nor an existing path.\n{advice}"
+        f"{quote_argument(word)} is neither a command nor an existing path.\n{advice}"
         f"The commands are {', '.join(SUBCOMMANDS)}; see `{COMMAND_NAME} --help`."
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,6 +25,9 @@ class RollKind(StrEnum):
     def command(self) -> str:
         """Return the subcommand that runs a roll of this kind."""
         return "upgrade" if self is RollKind.UPGRADE else "maintenance"
+
+
+MAINTENANCE_KINDS: Final = tuple(kind for kind in RollKind if kind is not RollKind.UPGRADE)
 
 
 class EventType(StrEnum):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus
@@ -189,5 +189,4 @@ def _list_reason(event: RollEvent) -> list[str]:
 
 def _format_names(names: Sequence[str]) -> str:
     """Return the first few names, and how many more there are."""
-    more = len(names) - _MAX_LISTED_NODES
-    return ", ".join(names[:_MAX_LISTED_NODES]) + (f" and {more} more" if more > 0 else "")
+    return format_first_names(names, _MAX_LISTED_NODES)

@@ -12,9 +12,15 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME, ROLL_TESTS, SUITE_DIR
-from rke2_acceptance.inventory.text import find_similar, format_first_names, sanitize
+from rke2_acceptance.inventory.text import (
+    MAX_ARGUMENT_LENGTH,
+    find_similar,
+    format_first_names,
+    quote_argument,
+    sanitize,
+)
 from rke2_acceptance.report.target_options import parse_target_options
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.events import MAINTENANCE_KINDS, RollKind
 from rke2_acceptance.rolls.version import Rke2Version
 from rke2_acceptance.session.arguments.parsing import parse_required_text
 from rke2_acceptance.session.rolls.options import (
@@ -28,7 +34,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
 
-MAINTENANCE_KINDS: Final = tuple(kind for kind in RollKind if kind is not RollKind.UPGRADE)
 _PARTIAL_SELECTIONS: Final = {
     "keyword": "-k",
     "deselect": "--deselect",
@@ -43,7 +48,6 @@ _RUNBOOK_OPTIONS: Final = (
     *("--scope", "--attest", "--adopt", "--with-prerequisites"),
     *("--ping", "--clear-latch", "--release-lock"),
 )
-_MAX_QUOTED_LENGTH: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +90,7 @@ class RollRequest:
             if name not in names:
                 similar = find_similar(name, names)
                 raise pytest.UsageError(
-                    f"{cluster.name} has no node {_quote(name)}. "
+                    f"{cluster.name} has no node {quote_argument(name)}. "
                     + (f"Did you mean {similar}? " if similar else "")
                     + f"Its nodes are {format_first_names(names, 8)}."
                 )
@@ -119,7 +123,7 @@ def _check_selection(config: pytest.Config, action: str) -> Iterator[str]:
         complete_paths = {SUITE_DIR, ROLL_TESTS.parent, ROLL_TESTS}
         directory = config.invocation_params.dir
         partial += [
-            _quote(word)
+            quote_argument(word)
             for word in config.args
             if Path(directory, word).resolve() not in complete_paths
         ]
@@ -161,7 +165,7 @@ def _check_subject(given: Mapping[str, Any], command: str, action: str) -> Itera
         if "--to" not in given:
             yield "name the target version, such as --to=v1.36.4+rke2r1"
         if nodes := given.get("--node"):
-            yield f"an upgrade covers every node, so leave out {_quote(nodes[0])}"
+            yield f"an upgrade covers every node, so leave out {quote_argument(nodes[0])}"
     if command == "upgrade" and "--kind" in given:
         yield f"--kind belongs to `{COMMAND_NAME} maintenance`"
     if command == "maintenance" and (action == "before" or "--kind" in given):
@@ -170,7 +174,7 @@ def _check_subject(given: Mapping[str, Any], command: str, action: str) -> Itera
         if (kind := given.get("--kind", "")) not in MAINTENANCE_KINDS:
             similar = find_similar(kind, MAINTENANCE_KINDS)
             yield (
-                (f"there is no kind {_quote(kind)}. " if kind else "name the kind. ")
+                (f"there is no kind {quote_argument(kind)}. " if kind else "name the kind. ")
                 + (f"Did you mean {similar}? " if similar else "")
                 + f"The kinds are {', '.join(MAINTENANCE_KINDS)}."
             )
@@ -184,10 +188,5 @@ def _parse_target(text: str) -> str:
         lacks_revision = re.fullmatch(r"v?\d+\.\d+\.\d+", text.strip())
         why = ", with its rke2rN, because releases differ in that too" if lacks_revision else ""
         raise pytest.UsageError(
-            f"--to={sanitize(text, _MAX_QUOTED_LENGTH)}: {error}{why}"
+            f"--to={sanitize(text, MAX_ARGUMENT_LENGTH)}: {error}{why}"
         ) from None
-
-
-def _quote(word: str) -> str:
-    """Return a word from the command line in backticks, shortened and safe to print."""
-    return f"`{sanitize(word, _MAX_QUOTED_LENGTH)}`"

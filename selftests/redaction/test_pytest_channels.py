@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from rke2_acceptance.applylog.ledger import RESERVE_FILE
 from selftests.session.planting import forms
 from selftests.session.suite import environment
 
@@ -145,7 +146,8 @@ EVERYTHING = (
 def leftovers(folder):
     """Yield the name and content of each file that the run wrote, and of what pages embed."""
     for path in folder.rglob("*"):
-        if path.is_file() and ".lab" not in path.parts:
+        # The log's reserve consists of random bytes, which sometimes spell a short marker.
+        if path.is_file() and ".lab" not in path.parts and path.name != RESERVE_FILE:
             content = path.read_bytes()
             embedded = re.findall(rb"base64,([A-Za-z0-9+/]+=*)", content)
             yield str(path), b"\n".join([content, *map(base64.b64decode, embedded)])

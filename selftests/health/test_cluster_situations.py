@@ -210,6 +210,7 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_situation(lab, name):
     check, expected, *changes = CASES[name]
-    limits = {"kubelet_request": 1.0} if name == "hanging kubelet" else {}
+    # The other kubelets have to respond within this time, even on a busy machine.
+    limits = {"kubelet_request": 4.0} if name == "hanging kubelet" else {}
     findings = lab.run(check, *changes, limits=limits).findings
     assert ", ".join(f"{f.code.partition('.')[2]} {f.level}" for f in findings) == expected

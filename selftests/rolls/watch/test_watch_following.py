@@ -70,6 +70,8 @@ def test_reboots_are_followed_even_if_the_host_that_keeps_the_roll_is_rebooted(o
     cluster = load_example("single-server")
     lab = open_roll("--accept=next.outage: announced", example=cluster, kind="reboot")
     end = begin_watching(lab, "maintenance_watch")
+    # The lab's usual reboot would fit between two samples.
+    lab.apply(lambda world: world.faults.boot_seconds.update({lab.names[0]: 4.0}))
     lab.apply(lambda world: operator.reboot_node(world, world.hosts[lab.names[0]]))
     lab.lab.client.clear_cache()
     lab.finish(end)

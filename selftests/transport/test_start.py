@@ -8,10 +8,10 @@ import time
 
 import pytest
 
-from rke2_acceptance.queries.requests import KubeGet, NoResponse
+from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.transport.kube import warm_up
 from selftests.transport.conftest import BASTION
-from selftests.transport.kube_api import responding_with
+from selftests.transport.kube_api import assert_no_response, responding_with
 
 SCRIPT = """
 import gc, sys
@@ -75,9 +75,7 @@ def test_a_failed_warm_up_leaves_the_report_to_the_first_request(kube):
     client, request = kube.client(), KubeGet("/version", 5)
     client.start_login(needs_api=True)
     wait_for_warm_up()
-    result = client.send([request])[request]
-    assert isinstance(result, NoResponse)
-    assert "is not the kubeconfig that RKE2 writes" in str(result)
+    assert_no_response(kube.send(request, client), "is not the kubeconfig that RKE2 writes")
     assert (api.requests, kube.read_count) == ([], 1)
 
 

@@ -37,6 +37,8 @@ from rke2_acceptance.transport.kube.admin_credentials import (
     create_rke2_yaml_credential,
 )
 from rke2_acceptance.transport.kube.http_client import HttpReply, KubeHttpClient
+from rke2_acceptance.transport.kube.kubeconfig import create_empty_ssl_context
+from rke2_acceptance.transport.kube.tls_connection import TlsConnection
 from rke2_acceptance.transport.kube.warm_up import MAX_CONNECTIONS, WarmUp
 from rke2_acceptance.transport.text import to_printable_line
 
@@ -140,15 +142,20 @@ class KubeTransport:
             client.close()
 
     def _add_idle_connection(self) -> None:
-        """Open a connection for the pool. Its tunnel does not have to wait for the credential."""
+        """Open a connection for the pool. Its handshake begins while the credential is read."""
         endpoint, timeout = self._endpoints[0], self._cluster.limits.connect
+        name = routes.get_tls_server_name(self._cluster, endpoint.host) or endpoint.host
         tunnel = self._bastion.open_tunnel(endpoint.host, endpoint.port, timeout)
         try:
-            client = self._get_pooled_client(endpoint, self.kubeconfig.get_ssl_context())
-        except TransportError:
+            connection = TlsConnection(tunnel, create_empty_ssl_context(), name, Deadline(timeout))
+            connection.send_hello()
+            context = self.kubeconfig.get_ssl_context()
+        except (EndpointError, TransportError):
             tunnel.close()
             raise
-        with client.acquire_connection(Deadline(timeout), tunnel=tunnel) as connection:
+        connection.set_context(context)
+        client = self._get_pooled_client(endpoint, context)
+        with client.acquire_connection(Deadline(timeout), new=connection):
             connection.reusable = True
 
     def _get_pooled_client(self, endpoint: Endpoint, ssl_context: ssl.SSLContext) -> KubeHttpClient:

@@ -136,15 +136,15 @@ class KubeHttpClient:
 
     @contextmanager
     def acquire_connection(
-        self, deadline: Deadline, max_bytes: int | None = None, *, tunnel: Channel | None = None
+        self, deadline: Deadline, max_bytes: int | None = None, *, new: TlsConnection | None = None
     ) -> Iterator[TlsConnection]:
         """Yield a verified connection, then pool it if it is reusable or else close it.
 
-        If `tunnel` is given, the connection is a new one in that tunnel.
+        If `new` is given, its handshake is completed and it is used instead of a pooled connection.
         """
         idle = self._idle
-        pooled = None if tunnel else self._pop_idle_connection()
-        connection = pooled or self._connect(deadline, tunnel)
+        pooled = None if new else self._pop_idle_connection()
+        connection = pooled or new or self._connect(deadline)
         try:
             with self._lock:
                 self._busy.add(connection)
@@ -194,9 +194,9 @@ class KubeHttpClient:
                 return connection
             connection.close()
 
-    def _connect(self, deadline: Deadline, tunnel: Channel | None) -> TlsConnection:
+    def _connect(self, deadline: Deadline) -> TlsConnection:
         """Open a TLS connection to the API server through an SSH tunnel."""
-        channel = tunnel or self._bastion.open_tunnel(
+        channel = self._bastion.open_tunnel(
             self.endpoint.host, self.endpoint.port, deadline.remaining
         )
         return TlsConnection(channel, self._ssl_context, self._server_name, deadline)

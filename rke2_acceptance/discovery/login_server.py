@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
 
@@ -12,6 +12,7 @@ from rke2_acceptance.components.nodes.identity import (
     parse_kube_system_uid,
 )
 from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host, read_paths
 from rke2_acceptance.health.queries.objects import Struct, decode, read_pages, request_list
 from rke2_acceptance.inventory.access import Rke2Paths
@@ -57,7 +58,7 @@ class _NodeList(Struct, frozen=True):
     items: list[ReportedNode]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LoginServer:
     """What the named server knows.
 

@@ -1,16 +1,17 @@
 """How the suite logs in to a host, and where RKE2 is installed on a node."""
 
-from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 from typing import TypeAlias
+
+from rke2_acceptance.frozen import frozen_dataclass
 
 IpAddress: TypeAlias = IPv4Address | IPv6Address
 HostAddress: TypeAlias = IpAddress | str
 """An IP address or a DNS name."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Login:
     """The SSH settings of one host. The loader has already applied the inventory's defaults.
 
@@ -40,7 +41,7 @@ class Login:
     via: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Rke2Paths:
     """The location of RKE2 on a node.
 
@@ -55,7 +56,7 @@ class Rke2Paths:
     kubeconfig: str = "/etc/rancher/rke2/rke2.yaml"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Endpoint:
     """The name or address, and the port, at which the Kubernetes API is reached."""
 

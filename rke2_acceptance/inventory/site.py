@@ -1,11 +1,12 @@
 """The model of what surrounds a cluster of the built-in runbook, such as Proxmox and Ceph."""
 
-from dataclasses import dataclass
 from ipaddress import IPv4Address
 from typing import ClassVar
 
+from rke2_acceptance.frozen import frozen_dataclass
 
-@dataclass(frozen=True, slots=True)
+
+@frozen_dataclass
 class Vm:
     """The Proxmox node and the numeric ID of a virtual machine."""
 
@@ -13,7 +14,7 @@ class Vm:
     vm_id: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ProxmoxNode:
     """A Proxmox node that can be queried about its VMs, through the bastion like any other host."""
 
@@ -23,7 +24,7 @@ class ProxmoxNode:
     user: str  # This is root or a user who may use sudo.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Gateway:
     """The NAT gateway (phase F)."""
 
@@ -32,7 +33,7 @@ class Gateway:
     vm: Vm | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Keepalived:
     """The expected keepalived settings (runbook, phase B)."""
 
@@ -45,7 +46,7 @@ class Keepalived:
     rise: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Ceph:
     """The Ceph cluster that is reached through the gateway (runbook, phase F)."""
 
@@ -56,7 +57,7 @@ class Ceph:
     storage_class: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class GroupVars:
     """The Ansible group variables that must agree with this inventory.
 
@@ -71,7 +72,7 @@ class GroupVars:
     names: dict[str, str]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Tofu:
     """The saved OpenTofu plan that connects the gateway to the Ceph network (runbook, F0).
 

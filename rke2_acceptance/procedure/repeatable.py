@@ -8,6 +8,7 @@ from itertools import chain, groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task, explain_missing_parts
@@ -32,7 +33,7 @@ class Instance(Protocol):
         """Return the kind of the procedure, which selects among its gates."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DeclaredGate(Generic[CheckT]):
     """A gate together with its test. `RepeatableStep.gate` describes the fields."""
 

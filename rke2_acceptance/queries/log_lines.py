@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass
 from enum import StrEnum
+
+from rke2_acceptance.frozen import frozen_dataclass
 
 _LOGRUS_PATTERN = re.compile(
     r"(?:time=(?:\"[^\"]*\"|\S+) )?level=(?P<level>[a-z]+) "
@@ -46,7 +47,7 @@ _LEVELS_BY_NAME = (
 _ERROR_LEVELS = frozenset({LogLevel.ERROR, LogLevel.FATAL, LogLevel.PANIC})
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LogLine:
     """A parsed log line.
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 import shlex
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class HostCommand:
     """A request to run a shell command on a host of the inventory.
 
@@ -43,7 +44,7 @@ class HostCommand:
     is_literal: bool = field(default=False, repr=False, compare=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ApiGet:
     """A GET request to the Kubernetes API at an address that the admin host can reach.
 
@@ -61,7 +62,7 @@ class ApiGet:
     limit: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TcpProbe:
     """A request to open a TCP connection from the admin host within `limit` seconds."""
 
@@ -73,7 +74,7 @@ class TcpProbe:
 Headers: TypeAlias = tuple[tuple[str, str], ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KubeGet:
     """A request for one object or one complete list from the Kubernetes API.
 
@@ -96,7 +97,7 @@ class KubeGet:
     headers: Headers | None = field(default=None, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KubeChange:
     """A write request to the Kubernetes API with the admin kubeconfig. It is never retried.
 
@@ -117,7 +118,7 @@ class KubeChange:
     headers: Headers | None = field(default=None, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KubeExec:
     """A request to run a command in a container, without stdin or a terminal.
 
@@ -165,7 +166,7 @@ _HOST_WARNING = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CommandResult:
     """The result of a command that ran on a host.
 
@@ -220,7 +221,7 @@ class CommandResult:
         return tuple(line for line in lines if line and not _HOST_WARNING.fullmatch(line))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class HttpResponse:
     """An HTTP response with any status code."""
 
@@ -232,7 +233,7 @@ class HttpResponse:
     headers: Headers = field(default=(), repr=False, compare=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ExecResult:
     """The result of a command that exited in a container. `cut` is as in `CommandResult`.
 
@@ -249,7 +250,7 @@ class ExecResult:
     cut: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TcpConnected:
     """The result of a TCP probe that connected. The connection was closed immediately."""
 
@@ -258,7 +259,7 @@ class TcpConnected:
     seconds: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ConnectionRejected:
     """The result of a rejected connection. Unlike `NoResponse`, it is a fact about the cluster.
 
@@ -271,7 +272,7 @@ class ConnectionRejected:
     seconds: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NoResponse:
     """The result of a request that returned nothing that a check can evaluate.
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Self
+
+from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -44,7 +46,7 @@ class EventType(StrEnum):
     ABANDONED = "abandoned"  # reason
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RollEvent:
     """One change to the state of a roll.
 

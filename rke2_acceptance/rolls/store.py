@@ -13,9 +13,10 @@ import re
 import secrets
 import shlex
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, format_findings
@@ -42,7 +43,7 @@ class RollConflictError(Exception):
     """Another run changed the roll after this one had read it, so this change was not made."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _HostEvents:
     """The events that one host keeps, by their numbers, and the latest roll among them."""
 

@@ -19,7 +19,8 @@ COMPONENTS = [
     )
 ]
 BELOW = {
-    "inventory": [],
+    "frozen": [],
+    "inventory": ["frozen"],
     "procedure": ["inventory"],
     "runbook": ["procedure"],
     "gates": ["runbook"],

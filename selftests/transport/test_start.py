@@ -11,7 +11,8 @@ import pytest
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.transport.kube import warm_up
 from selftests.transport.conftest import BASTION
-from selftests.transport.kube_api import assert_no_response, responding_with
+from selftests.transport.kube_api import VIP, assert_no_response, assert_rejected, responding_with
+from selftests.transport.pki import Authority
 
 SCRIPT = """
 import gc, sys
@@ -77,6 +78,28 @@ def test_a_failed_warm_up_leaves_the_report_to_the_first_request(kube):
     wait_for_warm_up()
     assert_no_response(kube.send(request, client), "is not the kubeconfig that RKE2 writes")
     assert (api.requests, kube.read_count) == ([], 1)
+
+
+@pytest.mark.parametrize("is_other_ca", [True, False], ids=["another CA", "another address"])
+def test_an_early_handshake_verifies_the_server(kube, is_other_ca):
+    authority, address = (Authority(), VIP) if is_other_ca else (kube.authority, "192.0.2.9")
+    api = kube.serve(responding_with({}), authority.issue("kube-apiserver", [address]))
+    client = kube.client()
+    client.start_login(needs_api=True)
+    wait_for_warm_up()
+    assert_rejected(kube.get(client=client), "does not prove that it is this cluster's API")
+    assert api.requests == []
+
+
+def test_an_early_handshake_presents_the_admin_certificate(kube):
+    async def echo_subject(received):
+        await received.respond(received.writer.get_extra_info("peercert")["subject"])
+
+    api, client = kube.serve(echo_subject), kube.client()
+    client.start_login(needs_api=True)
+    wait_for_warm_up()
+    assert b"system:admin" in kube.get("/version", client=client).body
+    assert api.accepted == warm_up.MAX_CONNECTIONS
 
 
 def wait_for_warm_up():

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from msgspec import field
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
@@ -24,7 +23,7 @@ class DaemonSets(Observer):
         return objects.parse_response(result, parse_daemonsets)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DaemonSet:
     """One DaemonSet, with the images of its containers, init containers first."""
 

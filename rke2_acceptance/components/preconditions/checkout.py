@@ -6,7 +6,7 @@ Plain `git status` is not enough, because it hides changes to files marked "assu
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +14,7 @@ from rke2_acceptance.components.preconditions.finding_helpers import (
     build_missing_setting_finding,
     truncate_detail_lines,
 )
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host.files import quote_path
@@ -63,7 +64,7 @@ _STATUS_ARGUMENTS = "status --porcelain --untracked-files=normal --ignore-submod
 _UNSHALLOW_ARGUMENTS = Fix("fetch --unshallow origin")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CheckoutLocation:
     """The host and path of a checkout, and the commit that must be HEAD or an ancestor of it."""
 
@@ -90,7 +91,7 @@ class CheckoutLocation:
         return Finding(observed, where=self.host, hint=hint, details=details)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NoCheckout:
     """The result of querying a location where Git finds no checkout."""
 
@@ -98,7 +99,7 @@ class NoCheckout:
     location: CheckoutLocation
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Checkout:
     """The state of a checkout. Each attribute can be `Unknown` independently of the others.
 

@@ -1,9 +1,10 @@
 """Parsing of Kubernetes API paths."""
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from urllib.parse import parse_qs, unquote, urlsplit
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, ResourceType
 
 _RESOURCE_TYPES_BY_PATH = {
@@ -16,7 +17,7 @@ _RESOURCE_PATH_PATTERN = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RequestTarget:
     """The list, object or subresource that a request refers to. Unused fields are empty."""
 

@@ -1,10 +1,11 @@
 """The workloads that charts and manifests install, depending on the cluster's parts."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum
 from typing import Any, Final
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.builders import CONTROL_PLANE_ROLE_KEY, ETCD_ROLE_KEY
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
@@ -42,7 +43,7 @@ class Placement(Enum):
     EVERYWHERE = ("",)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Workload:
     """A controller and its pod. Without a number of `replicas` it is a DaemonSet."""
 

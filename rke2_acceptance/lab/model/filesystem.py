@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import posixpath
 import stat
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeAlias
+
+from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -23,7 +25,7 @@ class FileType(StrEnum):
     DEVICE = "character special file"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FileEntry:
     """A file, directory, link or device."""
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.model.jobs import BackgroundJobs
 from rke2_acceptance.lab.model.versions import Rke2Installation
 
@@ -34,7 +35,7 @@ class SshdState(Enum):
     NO_KEY_ACCEPTED = auto()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SystemdUnit:
     """A systemd unit as `systemctl show` reports it."""
 
@@ -74,7 +75,7 @@ class SystemdUnit:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VrrpSettings:
     """The keepalived settings of one control-plane node."""
 
@@ -85,7 +86,7 @@ class VrrpSettings:
     nopreempt: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InterfaceAddress:
     """An IP address on a network interface."""
 
@@ -94,7 +95,7 @@ class InterfaceAddress:
     interface: str = "eth0"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class EncryptionState:
     """The Secrets encryption status that one server reports, which may differ from others."""
 
@@ -187,7 +188,7 @@ class Host:
         return state is not None and state.active == "active"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class JournalEntry:
     """An entry of the systemd journal."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api.objects import KubeObject, has_labels
 
 
@@ -129,7 +130,7 @@ class InjectedFaults:
         return any(pods.matches(pod) for pods in self.crashing_pods)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PodFilter:
     """Selects the pods that a fault applies to. An empty field matches every pod."""
 
@@ -147,7 +148,7 @@ class PodFilter:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RepeatedLogLine:
     """A line that a unit logs repeatedly."""
 

@@ -3,8 +3,10 @@
 import asyncio
 from dataclasses import dataclass, field
 
+from rke2_acceptance.frozen import frozen_dataclass
 
-@dataclass(frozen=True, slots=True)
+
+@frozen_dataclass
 class TransientService:
     """A one-shot service as `systemd-run` describes it."""
 

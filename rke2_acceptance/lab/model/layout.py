@@ -7,6 +7,7 @@ from enum import StrEnum
 from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.access import Endpoint, Rke2Paths
 from rke2_acceptance.inventory.cluster import Ceph, Keepalived
 from rke2_acceptance.inventory.parts import Cni, Part
@@ -40,7 +41,7 @@ class MachineRole(StrEnum):
     LOAD_BALANCER = "load-balancer"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Machine:
     """A simulated machine.
 

@@ -12,9 +12,10 @@ import secrets
 import tempfile
 import uuid
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
+
+from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 _NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Seed:
     """32 random bytes and the time at which they were generated."""
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.kube import objects
@@ -11,7 +10,7 @@ from rke2_acceptance.queries.requests import KubeExec, Result, format_kube_reque
 from rke2_acceptance.queries.results import excerpt
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ExecTarget:
     """A container in which commands can be run."""
 
@@ -27,7 +26,7 @@ class ExecTarget:
         return f"{self.namespace}/{self.pod}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ExecOutput:
     """The exit status and the decoded output of a command in a pod."""
 

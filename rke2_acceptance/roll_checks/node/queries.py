@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.api import Readyz, build_local_readyz_command, parse_readyz
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.queries.installation import DATA_DIR
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.host import units
@@ -39,7 +40,7 @@ _MANIFEST_LINE: Final = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Manifest:
     """The manifest of a static pod. RKE2 derives the UID from the rest of its content."""
 

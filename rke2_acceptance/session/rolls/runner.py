@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task
@@ -310,7 +311,7 @@ def _fill_cache(check: RollCheck, context: RollContext) -> Query[None]:
         yield from check(context)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _BundlingClient:
     """Sends the short commands of each round as one command for each host."""
 

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from paramiko.pkey import PublicBlob
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory import small_file
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.transport.errors import AuthenticationError, TransportError
@@ -39,7 +40,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Identity:
     """A key to offer, and a description of its source for messages."""
 

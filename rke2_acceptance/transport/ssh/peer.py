@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding
 
@@ -19,7 +20,7 @@ _SSH_OPTIONS: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KeySettings:
     """Where the keys for a login come from.
 
@@ -40,7 +41,7 @@ class KeySettings:
     agent_socket: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Peer:
     """An SSH server and how to log in to it.
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -15,6 +14,7 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_ipv4_address,
 )
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
+from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -72,7 +72,7 @@ class Route(NamedTuple):
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Interface:
     """A network interface; `up` is its administrative state, `carrier` whether it has a link."""
 
@@ -82,7 +82,7 @@ class Interface:
     carrier: bool = True
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NoRoute:
     """The kernel's reply that it has no route to an address."""
 

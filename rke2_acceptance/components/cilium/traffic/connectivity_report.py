@@ -12,6 +12,8 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from rke2_acceptance.frozen import frozen_dataclass
+
 _MAX_FAILED_ACTIONS: Final = 50
 _MAX_LINE_LENGTH: Final = 300
 
@@ -48,7 +50,7 @@ _FAILED_TEST = re.compile(r"Test \[(?P<name>[^\]]+)\]:")
 _FAILED_ACTION = re.compile(r"(?:❌|🟥) (?P<what>\S.*)")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Totals:
     """The counts in the last line of the report for one namespace.
 
@@ -64,7 +66,7 @@ class Totals:
     skipped_scenarios: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Action:
     """One connection attempt, such as `pod-to-pod` in the test `no-policies`."""
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.frozen import frozen_dataclass
+
 if TYPE_CHECKING:
     from rke2_acceptance.components.restore.snapshot.take import Snapshot
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RestoreBaseline:
     """A node's clock, in epoch seconds, and its server's restart count when the restore began."""
 

@@ -4,7 +4,9 @@ A program that exists only in containers is an async function `name(call, pod)` 
 listed in `container_programs`. An image that is not listed here has no programs.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from rke2_acceptance.frozen import frozen_dataclass
 
 _COMMON_PROGRAMS = (
     "cat date echo env false grep head hostname id ls printf sleep sync tail test true wc"
@@ -12,7 +14,7 @@ _COMMON_PROGRAMS = (
 _SHELL_PROGRAMS = {"/bin/sh": "dash"} | {f"/bin/{name}": name for name in _COMMON_PROGRAMS.split()}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Image:
     """The programs and the behaviour of a container image."""
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
 _FILE_NAME = "history.jsonl"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Action:
     """A completed action. The function that is registered under its `name` replays it."""
 
@@ -24,7 +25,7 @@ class Action:
     details: dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class History:
     """The actions in a directory. Without one, nothing is recorded, as during a replay."""
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.discovery import keepalived
+from rke2_acceptance.discovery import keepalived, kube_vip
 from rke2_acceptance.discovery.aliases import read_aliases
 from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
 from rke2_acceptance.discovery.login_server import LoginServer, query_login_server
@@ -246,15 +246,21 @@ def _detect_parts(
     except InconclusiveError as error:
         errors.append(_describe_failure("which CNI and which parts are installed", error))
         installed = parts.Installed((), frozenset(), None)
-    cni, found, vip = installed.get_cni(configured_cni), set(installed.parts), installed.kube_vip
+    cni, found, vip = installed.get_cni(configured_cni), set(installed.parts), None
     if cni is Cni.CILIUM:
         found.add(Part.CILIUM)
     try:
-        if not vip and (vip := keepalived.find_vip(cluster, facts, client)):
+        if installed.kube_vip:
+            vip = kube_vip.resolve_vip(cluster, installed.kube_vip, client)
+        elif vip := keepalived.find_vip(cluster, facts, client):
             found.add(Part.KEEPALIVED)
     except InconclusiveError as error:
-        errors.append(_describe_failure("which address keepalived holds", error))
-    endpoint = (None if endpoint_error else joined) or (Endpoint(str(vip)) if vip else None)
+        holder = "kube-vip" if installed.kube_vip else "keepalived"
+        errors.append(_describe_failure(f"which address {holder} holds", error))
+        found.discard(Part.KUBE_VIP)
+    # If kube-vip was given a name, the API's certificate may be valid only for that name.
+    own_endpoint = Endpoint(str(installed.kube_vip or vip)) if vip else None
+    endpoint = (None if endpoint_error else joined) or own_endpoint
     return replace(
         cluster,
         network=replace(cluster.network, cni=cni, vip=vip, endpoint=endpoint),

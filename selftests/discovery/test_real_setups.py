@@ -5,6 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from rke2_acceptance.inventory.loader import load_inventory
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.child_process import LabProcess
 from selftests.discovery.test_end_to_end import ServedLab
 from selftests.session.suite import suite
@@ -31,6 +32,9 @@ nodes:
   - {name: s1, role: server, address: 192.0.2.11}
   - {name: a1, role: agent, address: 192.0.2.21}
 """
+KUBE_VIP = KEEPALIVED.replace("[keepalived]", "[kube-vip]").replace(
+    "{vip:", "{endpoint: k8s.example.com, vip:"
+)
 
 
 @pytest.fixture
@@ -79,6 +83,37 @@ def test_a_vip_that_nobody_holds_is_not_taken_for_a_cluster_without_keepalived(s
 
     lab.plant({"keepalived-included": "s1"})
     assert get_statuses(lab.health("s1", "--check=keepalived")) == {"keepalived": "UNKNOWN"}
+
+
+def set_kube_vip_address(lab, address):
+    settings = [{"name": "cp_enable", "value": "true"}, {"name": "address", "value": address}]
+    container = {"name": "kube-vip", "image": "ghcr.io/kube-vip/kube-vip:v1.0.4", "env": settings}
+    merge = {"spec": {"template": {"spec": {"containers": [container]}}}}
+    target = {"kind": "DaemonSet", "namespace": "kube-system", "name": "kube-vip-ds"}
+    lab.plant(objects=[{**target, "merge": merge}])
+
+
+def test_kube_vip_with_a_dns_name_is_found_and_checked(serve, tmp_path):
+    lab, path = serve(KUBE_VIP), tmp_path / "cluster.yaml"
+    set_kube_vip_address(lab, "k8s.example.com")
+    assert lab.ssh("s1", f"--write-inventory={path}").status == 0
+    written = load_inventory(path)
+    assert (written.has(Part.KUBE_VIP), str(written.network.vip)) == (True, "192.0.2.10")
+    assert written.network.endpoint.host == "k8s.example.com"
+    assert "getent ahostsv4 k8s.example.com" in lab.list_commands("s1")
+    result = lab.run("-m", "health", f"--inventory={path}", "--check=inventory,api-servers")
+    assert result.status == 0, result.screen
+
+
+@pytest.mark.parametrize("name", ["gone.example.com", "s1.example.com"])
+def test_kube_vip_with_a_name_that_is_of_no_use_is_unknown(serve, name):
+    lab = serve(KUBE_VIP)
+    set_kube_vip_address(lab, name)
+    several = "192.0.2.11      STREAM s1.example.com\n192.0.2.12      STREAM \n"
+    lab.plant(replies=[{"host": "s1", "command": "getent ahostsv4 s1", "stdout": several}])
+    result = lab.health("s1", "--check=inventory,pods")
+    assert get_statuses(result) == {"inventory": "UNKNOWN", "pods": "PASS"}
+    assert f"{name} does not resolve to exactly one" in str(result["findings"])
 
 
 def test_the_lab_refuses_its_front_door_as_a_server(tmp_path):

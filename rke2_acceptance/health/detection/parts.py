@@ -78,12 +78,12 @@ class Installed:
     Attributes:
         cnis: The plugins that have a DaemonSet. There are several during a migration.
         parts: Those of `WORKLOAD_PARTS` that are installed, whether or not they are healthy.
-        kube_vip: The address that kube-vip holds for the API.
+        kube_vip: The address that kube-vip holds for the API, or a DNS name that leads to it.
     """
 
     cnis: tuple[Cni, ...]
     parts: frozenset[Part]
-    kube_vip: IPv4Address | None
+    kube_vip: IPv4Address | str | None
 
     def get_cni(self, configured: Cni | None) -> Cni:
         """Return the CNI, given the one that RKE2 is configured to install.
@@ -135,7 +135,7 @@ def detect_installed(cluster: Cluster, client: Client) -> Installed:
     )
 
 
-def _find_kube_vip_address(containers: Iterable[_Container]) -> IPv4Address | None:
+def _find_kube_vip_address(containers: Iterable[_Container]) -> IPv4Address | str | None:
     """Return the API's address in kube-vip's settings. A kube-vip for Services has none."""
     for container in containers:
         settings = {variable.name: variable.value for variable in container.env}
@@ -143,6 +143,6 @@ def _find_kube_vip_address(containers: Iterable[_Container]) -> IPv4Address | No
         if container.program.startswith("kube-vip") and serves_api:
             addresses = settings.get("address") or settings.get("vip_address", "")
             for address in map(parse_host, addresses.split(",")):
-                if isinstance(address, IPv4Address):
+                if isinstance(address, IPv4Address | str):
                     return address
     return None

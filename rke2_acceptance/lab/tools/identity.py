@@ -66,8 +66,14 @@ async def which(call: Invocation) -> int:
 
 
 async def getent(call: Invocation) -> None:
-    """Emulate `getent passwd|group|hosts [KEY]`, which exits with status 2 for a missing key."""
+    """Emulate `getent passwd|group|hosts|ahostsv4 [KEY]`. It exits 2 for a missing key."""
     database, *keys = call.arguments or ("",)
+    if database == "ahostsv4" and len(keys) == 1:
+        address = call.world.layout.address_by_name.get(keys[0].lower())
+        kinds = (f"STREAM {keys[0]}", "DGRAM  ", "RAW    ") if address else ()
+        call.print_lines(*(f"{address:<15} {kind}" for kind in kinds))
+        call.rc = 0 if address else 2
+        return
     if database not in ("passwd", "group", "hosts"):
         call.print_error(f"Unknown database: {database}")
         raise UsageError("Try `getent --help' or `getent --usage' for more information.")

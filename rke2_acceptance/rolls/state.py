@@ -81,11 +81,9 @@ class Roll:
 
     @property
     def may_be_unchanged(self) -> bool:
-        """Return whether no node has started, or an upgrade has only reserved its first node."""
-        is_decided = any(
-            event.type in {EventType.NODE_PASSED, EventType.NODE_FAILED} for event in self.events
-        )
-        return not self.has_started or (self.kind is RollKind.UPGRADE and not is_decided)
+        """Return whether no node has started, or an upgrade is still at its first node."""
+        has_passed = any(event.type is EventType.NODE_PASSED for event in self.events)
+        return not self.has_started or (self.kind is RollKind.UPGRADE and not has_passed)
 
     def list_nodes(self, *statuses: NodeStatus) -> list[str]:
         """Return the names of the nodes that have one of these statuses, in the roll's order."""

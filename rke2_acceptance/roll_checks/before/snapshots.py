@@ -80,8 +80,8 @@ def changes_a_server(roll: Roll, cluster: Cluster) -> bool:
 
 def check_snapshot_before(roll: RollContext) -> Query[Findings]:
     """Return findings unless there is a recent, intact on-demand snapshot, and save its facts."""
-    if (yield from _keeps_its_snapshot(roll)):
-        return ()
+    if (yield from _has_changed_a_node(roll)):
+        return (yield from _check_saved_snapshot(roll))
     snapshot, findings = yield from _find_snapshot_before(roll)
     if snapshot is None:
         return findings
@@ -93,8 +93,6 @@ def check_snapshot_before(roll: RollContext) -> Query[Findings]:
 
 def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
     """Return findings unless that snapshot has a copy off its node, and save where that is."""
-    if (yield from _keeps_its_snapshot(roll)):
-        return ()
     snapshot, findings = yield from _find_snapshot_before(roll)
     if snapshot is None:
         return findings
@@ -110,7 +108,7 @@ def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
 
 def check_snapshot_still_recent(roll: RollContext) -> Query[Findings]:
     """Return a finding if the snapshot that `before` verified is gone or has become too old."""
-    if roll.state.has_started and not (yield from _is_reserved_node_unchanged(roll)):
+    if (yield from _has_changed_a_node(roll)):
         roll.note("The first node has been changed or is down, so the roll keeps its snapshot.")
         return ()
     saved, limit = roll.state.facts["snapshot"], roll.limits.roll_start_max_age
@@ -161,20 +159,43 @@ def plan_copy(roll: RollContext) -> Query[Findings]:
     return ()
 
 
-def _keeps_its_snapshot(roll: RollContext) -> Query[bool]:
-    """Return whether a roll whose first node is reserved needs no new snapshot."""
-    return roll.state.has_started and not (yield from check_snapshot_still_recent(roll))
-
-
-def _is_reserved_node_unchanged(roll: RollContext) -> Query[bool]:
-    """Return whether the reserved node still runs its old version.
+def _has_changed_a_node(roll: RollContext) -> Query[bool]:
+    """Return whether a node has started and no longer runs its old version.
 
     A node that is down counts as changed, so that nothing prevents its repair.
     """
-    node = roll.cluster.node(roll.state.list_nodes(NodeStatus.RESERVED)[0])
-    running = yield or_unknown(roll.query(NodeRuntime).process_version.subquery(node))
-    old = roll.state.facts.get("versions", {}).get(node.name, "")
-    return not isinstance(running, Unknown) and normalize_version(running) == normalize_version(old)
+    for name in roll.state.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED):
+        node, old = roll.cluster.node(name), roll.state.facts.get("versions", {}).get(name, "")
+        running = yield or_unknown(roll.query(NodeRuntime).process_version.subquery(node))
+        if isinstance(running, Unknown) or normalize_version(running) != normalize_version(old):
+            return True
+    return False
+
+
+def _get_saved_snapshot(roll: RollContext) -> LocalSnapshot:
+    """Return the snapshot that `before` has verified, without asking RKE2, which may be down."""
+    saved = roll.state.facts["snapshot"]
+    created, copy = datetime.fromisoformat(saved["created"]), saved.get("copy") or ""
+    upload = copy if copy.startswith("s3://") else None
+    return LocalSnapshot(saved["node"], saved["path"], created, created.timestamp(), upload)
+
+
+def _check_saved_snapshot(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the roll's snapshot still has the content that was verified."""
+    saved = roll.facts["snapshot"] = roll.state.facts["snapshot"]
+    file = yield _read_file(roll, _get_saved_snapshot(roll))
+    if file and file.sha256 == saved["sha256"]:
+        return ()
+    finding = Finding(
+        f"the roll's snapshot {'has changed' if file else 'no longer exists'}",
+        where=saved["node"],
+        expected=f"expected {saved['path']} with the SHA-256 {saved['sha256']}",
+        hint=Fix(
+            f"put it back from {saved.get('copy') or 'a backup'}; a new snapshot cannot replace "
+            "it, because a node has been changed"
+        ),
+    )
+    return (finding,)
 
 
 def _get_finish_time(roll: Roll) -> float:
@@ -190,7 +211,12 @@ def _get_finish_time(roll: Roll) -> float:
 
 
 def _find_snapshot_before(roll: RollContext) -> Query[tuple[LocalSnapshot | None, Findings]]:
-    """Return the newest on-demand snapshot if it may be used, or else the reason why none may."""
+    """Return the newest on-demand snapshot if it may be used, or else the reason why none may.
+
+    Once a node has been changed, only the snapshot that the roll already has may be used.
+    """
+    if (yield from _has_changed_a_node(roll)):
+        return _get_saved_snapshot(roll), ()
     cluster, limit = roll.cluster, roll.limits.roll_start_max_age
     replaced = copies.list_replaced_nodes(roll)
     (listed, unknown), metrics = yield (

@@ -133,7 +133,10 @@ def test_an_upload_to_s3_counts_if_its_size_matches(lab, size, failures):
     [fault("node-upgraded", version=TARGET, node="rke-cp01"), fault("host-down", host="rke-cp01")],
     ids=["restarted", "down"],
 )
-def test_an_old_reservation_needs_a_new_snapshot_until_the_node_has_changed(lab, change):
+@pytest.mark.parametrize("last_event", [EventType.RESERVED, EventType.NODE_FAILED])
+def test_an_old_reservation_needs_a_new_snapshot_until_the_node_has_changed(
+    lab, change, last_event
+):
     def resume():
         limits = {"roll_start_max_age": 20}
         return lab.run_step("next", "rke-cp01", gates=["next.snapshot"], limits=limits, resume=True)
@@ -142,11 +145,28 @@ def test_an_old_reservation_needs_a_new_snapshot_until_the_node_has_changed(lab,
     lab.open_roll(gates=GATES)
     lab.roll.facts["versions"] = {"rke-cp01": lab.lab.world.hosts["rke-cp01"].rke2.api_server}
     lab.record(EventType.RESERVED, "rke-cp01")
+    lab.record(last_event, "rke-cp01")
     assert "then run `before` again" in resume().failures["next.snapshot"]
     copy(lab, "wetopi-ops01", name := save(lab, "rke-cp02", age=0))
     assert check(lab, limits={"roll_start_max_age": 20}).saved["snapshot"]["name"] == name
     lab.apply(change)
     assert resume().verdicts == {"next.snapshot": "PASS"}
+
+
+def test_a_resumed_roll_verifies_its_snapshot_again_even_while_rke2_is_down(lab):
+    copy(lab, "wetopi-ops01", name := save(lab, "rke-cp01", age=30))
+    lab.open_roll(gates=GATES)
+    lab.record(EventType.RESERVED, "rke-cp01")
+    lab.apply(reply("rke-cp01", "etcd-snapshot list", "", rc=1))
+    assert check(lab).verdicts == dict.fromkeys(GATES, "PASS")
+
+    copy(lab, "wetopi-ops01", name, b"x" + CONTENT[1:])
+    assert "its copy differ" in check(lab).failures[GATES[1]]
+    host = lab.lab.world.hosts["rke-cp01"]
+    host.files.add_file(f"{host.snapshots_dir}/{name}", b"x" + CONTENT[1:], 0o600)
+    failure = check(lab).failures[GATES[0]]
+    assert "the roll's snapshot has changed" in failure
+    assert f"put it back from ~/rke2-snapshots/{name} on wetopi-ops01" in failure
 
 
 def test_a_started_roll_keeps_its_snapshot_and_ends_with_a_new_one(lab):

@@ -48,6 +48,7 @@ class SshHost:
     runs_commands: bool = True
     takes_keys: bool = True
     answers_auth: bool = True
+    auth_seconds: float = 0.0
     sessions_to_refuse: int = 0
     after_refusal: str = "nothing"
     behaviours: dict[str, Callable[[], object]] = field(default_factory=dict)
@@ -128,6 +129,7 @@ class _Server(asyncssh.SSHServer):
         self._host.offers.append(key.get_fingerprint())
         if not self._host.answers_auth:
             await asyncio.sleep(FOREVER)
+        await asyncio.sleep(self._host.auth_seconds)
         accepted = username == USER and key in self._host.accepted
         if not accepted and self._host.after_refusal == "disconnect":
             self._connection.disconnect(

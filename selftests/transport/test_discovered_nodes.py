@@ -96,15 +96,23 @@ def test_no_login_is_tried_after_three_refusals(site, client):
     assert sum("no login was tried" in result.reason for result in results) == 3
 
 
-def test_one_accepted_login_does_not_lift_the_limit(site, client):
-    discover(client, SECOND)
-    assert run_everywhere(client)[0].rc == 0
-    site.cp02.accepted, site.cp02.offers = [], []
+def test_accepted_logins_do_not_lift_the_limit(site, client):
     trust(site, site.cp02, "10.72.1.*")
-    client.bastion._dialer._read_known_hosts.cache_clear()
-    discover(client, *add_addresses(site, 6))
+    addresses, client = add_addresses(site, 16), connect(site, client.cluster)
+    discover(client, *addresses[:4])
+    assert [result.rc for result in run_everywhere(client)] == [0] * 4
+    site.cp02.accepted, site.cp02.offers, site.cp02.auth_seconds = [], [], 0.3
+    discover(client, *addresses)
     run_everywhere(client)
     assert len(site.cp02.offers) == 3
+
+
+def test_the_queue_for_logins_does_not_use_up_a_commands_time(site, client):
+    trust(site, site.cp02, "10.72.1.*")
+    client, site.cp02.auth_seconds = connect(site, client.cluster), 0.7
+    discover(client, *add_addresses(site, 15))
+    requests = [HostCommand(node.name, "exit 0", 3) for node in client.cluster.nodes[1:]]
+    assert [getattr(result, "rc", result) for result in client.send(requests).values()] == [0] * 15
 
 
 @pytest.mark.parametrize("form", ["list", "krl", "other-krl", "missing"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.transport.errors import (
@@ -119,6 +119,11 @@ class HostConnector:
                 attempt = self._attempt = Future()
                 # An executor is avoided because its threads would block the interpreter's exit.
                 threading.Thread(target=self._connect, args=(attempt,), daemon=True).start()
+        if self.is_guess:
+            # The login may have to queue behind others. The attempt has its own timeouts.
+            queued_at = time.monotonic()
+            wait([attempt])
+            deadline.extend(time.monotonic() - queued_at)
         try:
             return attempt.result(deadline.remaining)
         except TimeoutError:

@@ -119,20 +119,18 @@ def _open_tunnel(parent: HostConnector, peer: Peer, deadline: Deadline) -> Chann
 class _LoginLimit:
     """Stops logging in to discovered nodes after three refusals, which could lock the account.
 
-    Only as many logins run at once as may still be refused. That limit is lifted while as many
-    have succeeded and none was refused, because a large cluster would otherwise take minutes.
+    Only as many logins run at once as may still be refused. Key exchanges are not limited.
     """
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
-        self._running = self._accepted = self._refused = 0
+        self._running = self._refused = 0
 
     def _is_decided(self) -> bool:
         """Return whether it is clear that another login may start, or that it may not."""
         return (
             self._running + self._refused < MAX_REFUSED_LOGINS
             or self._refused >= MAX_REFUSED_LOGINS
-            or (self._accepted >= MAX_REFUSED_LOGINS and not self._refused)
         )
 
     @contextmanager
@@ -159,6 +157,5 @@ class _LoginLimit:
         finally:
             with self._changed:
                 self._running -= 1
-                self._accepted += is_accepted
                 self._refused += not is_accepted
                 self._changed.notify_all()

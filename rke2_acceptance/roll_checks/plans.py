@@ -17,34 +17,20 @@ from rke2_acceptance.queries.kube.nodes import Nodes, parse_node, parse_nodes
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange
 from rke2_acceptance.roll_checks.baseline import format_taint
+from rke2_acceptance.roll_checks.scheduling import Toleration
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from rke2_acceptance.inventory.cluster import Cluster, Taint
+    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.kube.nodes import NodeList, RegisteredNode
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.roll_checks.context import RollContext
 
 _PLANS_PATH: Final = "/apis/upgrade.cattle.io/v1/plans"
 _TRANSIENT_TAINT_PREFIX: Final = "node.kubernetes.io/"
-
-
-class _Toleration(JsonModel, frozen=True):
-    key: str = ""
-    operator: str = ""
-    value: str = ""
-    effect: str = ""
-
-    def tolerates(self, taint: Taint) -> bool:
-        """Return whether a pod with this toleration may run on a node with that taint."""
-        if self.effect not in {"", taint.effect}:
-            return False
-        if self.operator == "Exists":
-            return self.key in {"", taint.key}
-        return (self.key, self.value) == (taint.key, taint.value)
 
 
 class _Selector(JsonModel, frozen=True):
@@ -61,7 +47,7 @@ class _Spec(JsonModel, frozen=True):
     channel: str = ""
     concurrency: int = 0
     node_selector: _Selector | None = None
-    tolerations: tuple[_Toleration, ...] | None = None
+    tolerations: tuple[Toleration, ...] | None = None
     upgrade: _Container | None = None
 
 

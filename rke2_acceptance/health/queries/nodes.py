@@ -20,17 +20,25 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Result
 
 
-class _Taint(Struct, frozen=True):
+class NodeTaint(Struct, frozen=True):
+    """A taint in a Node object."""
+
     key: str
     effect: str = ""
+    value: str = ""
 
 
 class _Spec(Struct, frozen=True):
     unschedulable: bool = False
-    taints: tuple[_Taint, ...] = ()
+    taints: tuple[NodeTaint, ...] = ()
+
+
+class _NodeInfo(Struct, frozen=True):
+    machine_id: str = msgspec.field(name="machineID", default="")
 
 
 class _Status(Status, frozen=True):
+    node_info: _NodeInfo = _NodeInfo()
     allocatable: dict[str, str | float] = msgspec.field(default_factory=dict)
 
 

@@ -9,16 +9,17 @@ from rke2_acceptance.health.queries.objects import Reference
 from rke2_acceptance.health.queries.pods import parse_quantity
 from rke2_acceptance.inventory.text import format_count, format_first_names, sanitize
 from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.roll_checks.before.objects import read_nodes, read_pods
+from rke2_acceptance.roll_checks.scheduling import read_nodes, read_pods
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from rke2_acceptance.components.pods.budgets import Budget
+    from rke2_acceptance.health.queries.nodes import KubeNode
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.roll_checks.before.objects import NodeObject, PodObject
     from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.roll_checks.scheduling import PodObject
 
 _RESOURCES: Final = ("memory", "cpu", "pods")
 _MAX_LISTED: Final = 5
@@ -82,7 +83,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
     free = {
         name: {key: parse_quantity(node.status.allocatable.get(key, 0)) for key in _RESOURCES}
         for name, node in nodes.items()
-        if node.is_ready and not node.spec.unschedulable
+        if node.ready and not node.spec.unschedulable
     }
     moving: dict[str, list[PodObject]] = {name: [] for name in roll.state.nodes}
     for pod in pods:
@@ -90,7 +91,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
             _subtract_requests(free[name], pod)
         # Nothing recreates a pod without an owner, and the pods of a dead node are already down.
         is_recreated = pod.is_evicted_by_drain and pod.metadata.owner_references
-        if is_recreated and name in moving and name in nodes and nodes[name].is_ready:
+        if is_recreated and name in moving and name in nodes and nodes[name].ready:
             moving[name].append(pod)
     findings = []
     for name, evicted in moving.items():
@@ -108,7 +109,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
 
 def _place_pods(
     pods: Sequence[PodObject],
-    nodes: Mapping[str, NodeObject],
+    nodes: Mapping[str, KubeNode],
     free: Mapping[str, dict[str, float]],
 ) -> Iterator[str]:
     """Put each pod on the first node with room, largest first, and describe those left over."""

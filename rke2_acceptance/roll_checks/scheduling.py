@@ -8,6 +8,7 @@ from urllib.parse import quote
 from msgspec import field
 
 from rke2_acceptance.components.pods.budgets import Expression
+from rke2_acceptance.health.queries.nodes import KubeNode
 from rke2_acceptance.health.queries.objects import (
     Metadata,
     Status,
@@ -21,59 +22,30 @@ from rke2_acceptance.queries.requests import KubeGet
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from rke2_acceptance.health.queries.nodes import NodeTaint
     from rke2_acceptance.health.queries.objects import Pager
+    from rke2_acceptance.inventory.cluster import Taint
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
 
 StructT = TypeVar("StructT", bound=Struct)
 
 
-class _Taint(Struct, frozen=True):
-    key: str
-    effect: str
-    value: str = ""
+class Toleration(Struct, frozen=True):
+    """A toleration of a pod or of an upgrade Plan."""
 
-
-class _NodeSpec(Struct, frozen=True):
-    unschedulable: bool = False
-    taints: tuple[_Taint, ...] = ()
-
-
-class _NodeInfo(Struct, frozen=True):
-    machine_id: str = field(name="machineID", default="")
-
-
-class _NodeStatus(Status, frozen=True):
-    allocatable: dict[str, str | float] = field(default_factory=dict)
-    node_info: _NodeInfo = _NodeInfo()
-
-
-class NodeObject(Struct, frozen=True):
-    """A Node."""
-
-    metadata: Metadata
-    spec: _NodeSpec = _NodeSpec()
-    status: _NodeStatus = _NodeStatus()
-
-    @property
-    def is_ready(self) -> bool:
-        """Return whether its Ready condition is true."""
-        return self.status.find("Ready", "True") is not None
-
-
-class _Toleration(Struct, frozen=True):
     key: str = ""
     operator: str = "Equal"
     value: str = ""
     effect: str = ""
 
-    def tolerates(self, taint: _Taint) -> bool:
-        """Return whether this toleration matches the taint."""
-        return (
-            self.key in {"", taint.key}
-            and self.effect in {"", taint.effect}
-            and (self.operator == "Exists" or self.value == taint.value)
-        )
+    def tolerates(self, taint: NodeTaint | Taint) -> bool:
+        """Return whether a pod with this toleration may run on a node with that taint."""
+        if self.effect not in {"", taint.effect}:
+            return False
+        if self.operator == "Exists":
+            return self.key in {"", taint.key}
+        return (self.key, self.value) == (taint.key, taint.value)
 
 
 class _Requirement(Struct, frozen=True):
@@ -116,7 +88,7 @@ class _PodSpec(Struct, frozen=True):
     node_name: str = ""
     node_selector: dict[str, str] = field(default_factory=dict)
     affinity: _Affinity = _Affinity()
-    tolerations: tuple[_Toleration, ...] = ()
+    tolerations: tuple[Toleration, ...] = ()
     containers: tuple[_Container, ...] = ()
 
 
@@ -140,7 +112,7 @@ class PodObject(Struct, frozen=True):
         requests = (container.resources.requests for container in self.spec.containers)
         return sum(parse_quantity(request.get(resource, 0)) for request in requests)
 
-    def can_run_on(self, node: NodeObject) -> bool:
+    def can_run_on(self, node: KubeNode) -> bool:
         """Return whether the node's taints and labels let the scheduler put it there."""
         spec, labels = self.spec, node.metadata.labels
         required = spec.affinity.node_affinity.required_during_scheduling_ignored_during_execution
@@ -160,9 +132,9 @@ class PodObject(Struct, frozen=True):
         )
 
 
-def read_nodes(roll: RollContext) -> Query[dict[str, NodeObject]]:
+def read_nodes(roll: RollContext) -> Query[dict[str, KubeNode]]:
     """Return the Node objects by name."""
-    nodes = yield from _read_list(roll, request_list(roll.cluster, "/api/v1/nodes"), NodeObject)
+    nodes = yield from _read_list(roll, request_list(roll.cluster, KubeNode.path), KubeNode)
     return {node.metadata.name: node for node in nodes}
 
 

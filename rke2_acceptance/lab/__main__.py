@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import json
+import logging
 import os
 import shlex
 import signal
@@ -27,6 +28,7 @@ from rke2_acceptance.rolls.state import NodeProgress, NodeStatus, Roll
 
 USAGE_EXIT_CODE = 4
 _CONTROL_TIMEOUT_SECONDS = 20.0
+_CLOSED_SOCKET_WARNING = "socket.send() raised exception."
 
 
 class _ArgumentParser(argparse.ArgumentParser):
@@ -57,6 +59,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
             message = f"{error.filename}: {error.strerror}"
         print(f"lab: {message}", file=sys.stderr)
         return USAGE_EXIT_CODE
+    # asyncio warns about each reply to a client that has exited, which is how runs normally end.
+    logging.getLogger("asyncio").addFilter(lambda record: record.msg != _CLOSED_SOCKET_WARNING)
     if options.command == "describe":
         _send_to_parent(inventory=str(lab.write_inventory_only().resolve()))
     elif options.command == "serve":

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def frozen_dataclass(cls: type[T]) -> type[T]:
-    """Return the class as `@dataclass(frozen=True, slots=True)` would, in about half the time.
+    """Return the class as `@dataclass(frozen=True, slots=True)` would, but about a third faster.
 
     `dataclass` compiles source text for each method of each class. Here, `__eq__`, `__hash__` and
     `__repr__` are closures instead. As with `dataclass`, a class may define its own.

@@ -40,14 +40,21 @@ class _EndpointProbe:
 
     def sample(self, timeout: float) -> ProbeResult:
         """Take one sample. A failure is an outage only if the SSH connection works."""
+        # Without this, a login that ends at the last moment would leave the API no time to respond.
+        if lost := self._check_connection(timeout):
+            return lost
         probes = self.probes
         for probe in probes:
             if (result := probe.sample(timeout)).kind is ResultKind.OK:
                 self.probes = [probe, *(other for other in probes if other is not probe)]
                 return result
+        return self._check_connection(timeout) or result
+
+    def _check_connection(self, timeout: float) -> ProbeResult | None:
+        """Wait for the SSH connection, and return the sample's result if it does not work."""
         control = self.control.sample(timeout)
         if control.kind is ResultKind.OK:
-            return result
+            return None
         return ProbeResult(ResultKind.LINK, control.detail)
 
     def close(self) -> None:

@@ -46,7 +46,7 @@ class ApiTlsServer:
     async def serve(self, host_name: str, sock: socket.socket) -> None:
         """Serve one connection to that control plane's API."""
         task = asyncio.create_task(self._handshake(host_name, sock))
-        task.add_done_callback(lambda done_task: done_task.exception())
+        task.add_done_callback(lambda done_task: done_task.cancelled() or done_task.exception())
 
     async def _handshake(self, host_name: str, sock: socket.socket) -> None:
         """Complete the TLS handshake on the socket and pass it to the host's HTTP server."""

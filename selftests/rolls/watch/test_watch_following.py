@@ -2,11 +2,13 @@
 
 import time
 from datetime import UTC, datetime
+from functools import partial
 from unittest.mock import Mock
 
 import pytest
 
 from rke2_acceptance.drills.availability import continuous
+from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind
 from rke2_acceptance.lab.components.rolls import operator
 from rke2_acceptance.lab.components.workers import power
 from rke2_acceptance.lab.model import actions
@@ -108,13 +110,24 @@ def test_reboots_of_the_way_in_are_neither_outages_nor_violations(tmp_path, monk
                 lines.clear()
                 lab.apply(lambda world: power.schedule_reboot(world, world.front_door))
                 wait_until(lambda: "blind" in get_states() and get_states()[-1] == "up")
-                assert example or "down" not in get_states()
+                assert example or "down" not in get_states(), lines
             # A watch may idle for hours, so it must keep neither samples nor evidence.
             assert (sampler._sampler._samples, lab.client.pop_evidence()) == ([], [])
         finally:
             monitor.stop()
             sampler.stop()
         assert (monitor.overlap, sampler._sampler) == ({}, None)
+
+
+def test_a_login_that_ends_at_the_last_moment_is_no_outage():
+    login_seconds = [0.99]
+
+    def sample(timeout, needed):
+        waited = login_seconds.pop() if login_seconds else 0
+        return ProbeResult(ResultKind.OK if waited + needed <= timeout else ResultKind.TIMEOUT)
+
+    api, control = Mock(sample=partial(sample, needed=0.1)), Mock(sample=partial(sample, needed=0))
+    assert continuous._EndpointProbe([api], control).sample(1.0).kind is ResultKind.OK
 
 
 def test_one_server_after_another_is_no_overlap(tmp_path):

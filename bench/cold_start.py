@@ -21,7 +21,8 @@ def main() -> int:
     too fast with the number of nodes.
     """
     parser = argparse.ArgumentParser(prog="python -m bench.cold_start", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=15, help="number of rounds")
+    # Single ratios scatter so widely that the median of 15 rounds varies by 0.06 between runs.
+    parser.add_argument("--rounds", type=int, default=60, help="number of rounds")
     options = parser.parse_args()
     ratios, logins = [], []
     for nodes in (6, 100):

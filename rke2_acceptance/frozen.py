@@ -26,7 +26,7 @@ def frozen_dataclass(cls: type[T]) -> type[T]:
     get_hashed = _make_getter(
         [item.name for item in declared if (item.compare if item.hash is None else item.hash)]
     )
-    shown = [item.name for item in declared if item.repr]
+    repr_names = [item.name for item in declared if item.repr]
 
     def is_equal(self: object, other: object) -> Any:
         if type(other) is not type(self):
@@ -38,7 +38,7 @@ def frozen_dataclass(cls: type[T]) -> type[T]:
 
     @recursive_repr()
     def get_repr(self: object) -> str:
-        arguments = ", ".join(f"{name}={getattr(self, name)!r}" for name in shown)
+        arguments = ", ".join(f"{name}={getattr(self, name)!r}" for name in repr_names)
         return f"{type(self).__qualname__}({arguments})"
 
     for name, method in (("__eq__", is_equal), ("__hash__", get_hash), ("__repr__", get_repr)):

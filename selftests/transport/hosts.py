@@ -47,7 +47,6 @@ class SshHost:
     )
     runs_commands: bool = True
     takes_keys: bool = True
-    answers_auth: bool = True
     auth_seconds: float = 0.0
     sessions_to_refuse: int = 0
     after_refusal: str = "nothing"
@@ -127,8 +126,6 @@ class _Server(asyncssh.SSHServer):
 
     async def validate_public_key(self, username, key):
         self._host.offers.append(key.get_fingerprint())
-        if not self._host.answers_auth:
-            await asyncio.sleep(FOREVER)
         await asyncio.sleep(self._host.auth_seconds)
         accepted = username == USER and key in self._host.accepted
         if not accepted and self._host.after_refusal == "disconnect":

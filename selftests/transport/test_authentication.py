@@ -14,6 +14,7 @@ import pytest
 
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from selftests.transport.conftest import BASTION, new_key
+from selftests.transport.hosts import FOREVER
 from selftests.transport.kube_api import assert_no_response
 from selftests.transport.sockets import Relay
 
@@ -147,7 +148,7 @@ def test_a_server_that_hangs_up_on_our_key_is_not_tried_again(site):
 
 
 def test_authentication_times_out(site):
-    site.bastion.answers_auth = False
+    site.bastion.auth_seconds = FOREVER
     client = site.client(connect=1.5, command=20)
     assert "timed out during authentication after 1.5 s" in get_failure_reason(site, client)
     site.run_command(client, "exit 1", BASTION)

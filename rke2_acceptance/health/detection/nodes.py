@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, ClassVar, Final
 
 import msgspec
 
+from rke2_acceptance.health.queries.nodes import NodeInfo
 from rke2_acceptance.health.queries.objects import Object, Struct
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.cluster import Role
@@ -39,14 +40,9 @@ class _Address(Struct, frozen=True):
     address: str = ""
 
 
-class _NodeInfo(Struct, frozen=True):
-    machine_id: str = msgspec.field(name="machineID", default="")
-    system: str = msgspec.field(name="operatingSystem", default="")
-
-
 class _Status(Struct, frozen=True):
     addresses: tuple[_Address, ...] = ()
-    node_info: _NodeInfo = _NodeInfo()
+    node_info: NodeInfo = NodeInfo()
 
 
 class ReportedNode(Object, frozen=True):

@@ -33,12 +33,15 @@ class _Spec(Struct, frozen=True):
     taints: tuple[NodeTaint, ...] = ()
 
 
-class _NodeInfo(Struct, frozen=True):
+class NodeInfo(Struct, frozen=True):
+    """What a kubelet reports about its machine."""
+
     machine_id: str = msgspec.field(name="machineID", default="")
+    system: str = msgspec.field(name="operatingSystem", default="")
 
 
 class _Status(Status, frozen=True):
-    node_info: _NodeInfo = _NodeInfo()
+    node_info: NodeInfo = NodeInfo()
     allocatable: dict[str, str | float] = msgspec.field(default_factory=dict)
 
 

@@ -93,9 +93,13 @@ def check_snapshot_before(roll: RollContext) -> Query[Findings]:
 
 def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
     """Return findings unless that snapshot has a copy off its node, and save where that is."""
-    snapshot, findings = yield from _find_snapshot_before(roll)
-    if snapshot is None:
-        return findings
+    if (yield from _has_changed_a_node(roll)):
+        snapshot = _get_saved_snapshot(roll)
+    else:
+        newest, findings = yield from _find_snapshot_before(roll)
+        if newest is None:
+            return findings
+        snapshot = newest
     original = yield _read_file(roll, snapshot)
     if original is None:
         return files.check_snapshot_intact(None, snapshot.node, snapshot.path)
@@ -211,12 +215,7 @@ def _get_finish_time(roll: Roll) -> float:
 
 
 def _find_snapshot_before(roll: RollContext) -> Query[tuple[LocalSnapshot | None, Findings]]:
-    """Return the newest on-demand snapshot if it may be used, or else the reason why none may.
-
-    Once a node has been changed, only the snapshot that the roll already has may be used.
-    """
-    if (yield from _has_changed_a_node(roll)):
-        return _get_saved_snapshot(roll), ()
+    """Return the newest on-demand snapshot if it may be used, or else the reason why none may."""
     cluster, limit = roll.cluster, roll.limits.roll_start_max_age
     replaced = copies.list_replaced_nodes(roll)
     (listed, unknown), metrics = yield (

@@ -144,7 +144,7 @@ class KubeTransport:
     def _add_idle_connection(self) -> None:
         """Open a connection for the pool. Its handshake begins while the credential is read."""
         endpoint, timeout = self._endpoints[0], self._cluster.limits.connect
-        name = routes.get_tls_server_name(self._cluster, endpoint.host) or endpoint.host
+        name = routes.get_tls_server_name(self._cluster, endpoint.host)
         tunnel = self._bastion.open_tunnel(endpoint.host, endpoint.port, timeout)
         try:
             connection = TlsConnection(tunnel, create_empty_ssl_context(), name, Deadline(timeout))

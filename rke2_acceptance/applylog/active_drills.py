@@ -8,6 +8,7 @@ import mmap
 import os
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from rke2_acceptance.applylog.canonical_json import encode_canonical
@@ -18,10 +19,9 @@ from rke2_acceptance.applylog.liveness import list_live_runs
 from rke2_acceptance.applylog.private_directory import PrivateDirectory
 from rke2_acceptance.applylog.record import LineKind, LogLine
 from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_drills
-from rke2_acceptance.frozen import frozen_dataclass
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RunningDrill:
     """A drill that another process is running.
 

@@ -9,16 +9,16 @@ import secrets
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.frozen import frozen_dataclass
 
 _SAFE_OPEN_FLAGS = os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PrivateDirectory:
     """A private directory. It is reopened for each operation, so nothing stays open in between."""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -14,7 +14,6 @@ from rke2_acceptance.discovery.aliases import read_aliases
 from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
 from rke2_acceptance.discovery.login_server import LoginServer, query_login_server
 from rke2_acceptance.discovery.nodes import apply_host_facts, build_nodes, reject_if_wrong_machine
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.detection import network, parts
 from rke2_acceptance.inventory.access import Endpoint, Login
 from rke2_acceptance.inventory.cluster import Cluster, Network, Node, Role
@@ -37,7 +36,7 @@ _PARALLEL_COMMANDS: Final = 32
 that time back. The transport still opens at most eight sessions on one host."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Discovery:
     """A discovered cluster.
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.detection.nodes import parse_path
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import ParseError, parse_stdout, require_executed
@@ -27,7 +27,7 @@ _COMMAND: Final = f"; echo {_SEPARATOR}; ".join(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HostFacts:
     """What a host says about itself.
 

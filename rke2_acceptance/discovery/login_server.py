@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
 
@@ -12,7 +12,6 @@ from rke2_acceptance.components.nodes.identity import (
     parse_kube_system_uid,
 )
 from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host, read_paths
 from rke2_acceptance.health.queries.objects import Struct, decode, read_pages, request_list
 from rke2_acceptance.inventory.access import Rke2Paths
@@ -58,7 +57,7 @@ class _NodeList(Struct, frozen=True):
     items: list[ReportedNode]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LoginServer:
     """What the named server knows.
 

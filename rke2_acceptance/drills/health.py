@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 from rke2_acceptance.drills.step import build_display_fields
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Findings, format_findings, require_no_findings
 
@@ -40,7 +40,7 @@ def _raise_not_configured(_cluster: Cluster, _client: Client) -> Findings:
     raise InconclusiveError("no health check is configured for this drill")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HealthChecks:
     """The component checks that the drill engine needs but must not import.
 

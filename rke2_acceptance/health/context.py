@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import timedelta
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -18,7 +18,6 @@ from rke2_acceptance.applylog.health.results import (
     Measurement,
     node_cause,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health import policy, removed_parts, rolls, verdict
 from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.inventory.health.catalog import explain_left_out, explain_missing_part
@@ -43,7 +42,7 @@ _PARSE_ERRORS: Final = (ArithmeticError, AttributeError, LookupError, TypeError,
 _MAX_SUBJECT_LENGTH: Final = 320
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HealthContext:
     """The context of one running check.
 

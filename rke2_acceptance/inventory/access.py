@@ -1,17 +1,16 @@
 """How the suite logs in to a host, and where RKE2 is installed on a node."""
 
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 from typing import TypeAlias
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 IpAddress: TypeAlias = IPv4Address | IPv6Address
 HostAddress: TypeAlias = IpAddress | str
 """An IP address or a DNS name."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Login:
     """The SSH settings of one host. The loader has already applied the inventory's defaults.
 
@@ -41,7 +40,7 @@ class Login:
     via: str | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Rke2Paths:
     """The location of RKE2 on a node.
 
@@ -56,7 +55,7 @@ class Rke2Paths:
     kubeconfig: str = "/etc/rancher/rke2/rke2.yaml"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Endpoint:
     """The name or address, and the port, at which the Kubernetes API is reached."""
 

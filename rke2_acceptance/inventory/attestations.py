@@ -1,9 +1,9 @@
 """Attestations, which are manual sign-offs for conditions that cannot be measured."""
 
-from rke2_acceptance.frozen import frozen_dataclass
+from dataclasses import dataclass
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Attestation:
     """A dated sign-off by a named person. It is the evidence of an attested gate."""
 

@@ -1,12 +1,11 @@
 """The model of what surrounds a cluster of the built-in runbook, such as Proxmox and Ceph."""
 
+from dataclasses import dataclass
 from ipaddress import IPv4Address
 from typing import ClassVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 
-
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Vm:
     """The Proxmox node and the numeric ID of a virtual machine."""
 
@@ -14,7 +13,7 @@ class Vm:
     vm_id: int
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ProxmoxNode:
     """A Proxmox node that can be queried about its VMs, through the bastion like any other host."""
 
@@ -24,7 +23,7 @@ class ProxmoxNode:
     user: str  # This is root or a user who may use sudo.
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Gateway:
     """The NAT gateway (phase F)."""
 
@@ -33,7 +32,7 @@ class Gateway:
     vm: Vm | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Keepalived:
     """The expected keepalived settings (runbook, phase B)."""
 
@@ -46,7 +45,7 @@ class Keepalived:
     rise: int
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Ceph:
     """The Ceph cluster that is reached through the gateway (runbook, phase F)."""
 
@@ -57,7 +56,7 @@ class Ceph:
     storage_class: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class GroupVars:
     """The Ansible group variables that must agree with this inventory.
 
@@ -72,7 +71,7 @@ class GroupVars:
     names: dict[str, str]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Tofu:
     """The saved OpenTofu plan that connects the gateway to the Ceph network (runbook, F0).
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import os
 import stat
+from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
 import yaml
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -26,7 +25,7 @@ class ScenarioError(ValueError):
     """An error in a scenario file, formatted as `FILE:LINE: message`."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LocatedValue:
     """A YAML value and its location. `key_path` names it in errors, as in `replies[2].rc`."""
 

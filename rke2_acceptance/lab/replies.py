@@ -10,13 +10,12 @@ from enum import Enum, auto
 from fnmatch import fnmatchcase
 
 from rke2_acceptance.compat.scenarios import is_meant_for_older_command
-from rke2_acceptance.frozen import frozen_dataclass
 
 LOCALE_WARNING = b"bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 FILLER_BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class StderrNoise:
     """Extra stderr output of matching commands: `size` bytes, but at least one `block`."""
 

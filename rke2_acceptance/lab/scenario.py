@@ -3,9 +3,9 @@
 import math
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
@@ -27,7 +27,7 @@ _GATE_PATTERN = re.compile(
 _RESOURCE_TYPES_BY_KIND = {resource.kind: resource for resource in RESOURCE_TYPES}
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class WorkstationFile:
     """A file on the workstation, or the state of a Git checkout there (`git`)."""
 
@@ -38,7 +38,7 @@ class WorkstationFile:
     git: str = ""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Scenario:
     """A scenario file. Its `phase` overrides the phase implied by the selected gates.
 

@@ -8,10 +8,10 @@ import secrets
 import shutil
 import threading
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.cluster import Cluster
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab import build, inventory
@@ -34,7 +34,7 @@ from rke2_acceptance.rolls.state import Roll
 _MAX_RETAINED_RUNS = 20
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LabSettings:
     """The options of a lab. Without a `phase`, it resumes at the last one applied in `reports`.
 

@@ -1,8 +1,8 @@
 """The rows of a procedure's Definition of Done."""
 
+from dataclasses import dataclass
 from enum import StrEnum
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 
 
@@ -14,7 +14,7 @@ class CriterionKind(StrEnum):
     DOCUMENTED = "documented, not exercised"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Criterion:
     """One criterion of the Definition of Done."""
 

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.gate import Gate, GateScope
 from rke2_acceptance.procedure.rules import Rules
@@ -69,7 +68,7 @@ class Procedure:
         return TaskGraph(self, nodes, parts, refusals or {})
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Task:
     """One gate, on one node if it is a per-node gate, and the keys of the tasks it waits for."""
 

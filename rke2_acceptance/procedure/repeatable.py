@@ -8,7 +8,6 @@ from itertools import chain, groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task, explain_missing_parts
@@ -33,7 +32,7 @@ class Instance(Protocol):
         """Return the kind of the procedure, which selects among its gates."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class DeclaredGate(Generic[CheckT]):
     """A gate together with its test. `RepeatableStep.gate` describes the fields."""
 

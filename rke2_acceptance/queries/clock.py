@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.requests import CommandResult
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ CLOCK_COMMAND = "date -u +%s.%N"
 _EPOCH = re.compile(rb"\s*(\d{9,11}(?:\.\d{1,9})?)\s*")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Skew:
     """The offset of a host's clock from the workstation's clock.
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import dataclass
 from enum import StrEnum
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 _LOGRUS_PATTERN = re.compile(
     r"(?:time=(?:\"[^\"]*\"|\S+) )?level=(?P<level>[a-z]+) "
@@ -47,7 +46,7 @@ _LEVELS_BY_NAME = (
 _ERROR_LEVELS = frozenset({LogLevel.ERROR, LogLevel.FATAL, LogLevel.PANIC})
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LogLine:
     """A parsed log line.
 

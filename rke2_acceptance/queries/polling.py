@@ -12,10 +12,9 @@ from __future__ import annotations
 
 import math
 import time
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.seconds import Seconds
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
@@ -34,7 +33,7 @@ CONDITION_SEPARATOR = ", waiting until "
 MAX_VALUE_LENGTH = 400
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Deadline:
     """A point in monotonic time, `limit` seconds after `start`."""
 

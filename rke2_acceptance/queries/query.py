@@ -29,7 +29,6 @@ from typing import (
     overload,
 )
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.not_queried import NotQueried
 from rke2_acceptance.queries.requests import HostCommand
@@ -56,7 +55,7 @@ class DryRunClient(ABC):
         """Record follow-up requests that a real run may send, depending on earlier results."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Observer:
     """The base class for a group of `@query` methods about one component of the cluster.
 
@@ -85,7 +84,7 @@ class Observer:
         return placeholder if isinstance(self.client, DryRunClient) else read()
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Uncached:
     """A wrapper for a yielded shape that makes its whole round bypass the result cache."""
 
@@ -232,7 +231,6 @@ Calling the method sends the requests, or takes their results from the batch of 
 """
 
 
-# With any other decorator, mypy would apply the descriptor protocol to the field `definition`.
 @dataclass(frozen=True, slots=True)
 class BoundQueryMethod(Generic[ObserverT, P, T]):
     """A query that is bound to an observer.

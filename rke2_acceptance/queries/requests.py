@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import re
 import shlex
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HostCommand:
     """A request to run a shell command on a host of the inventory.
 
@@ -44,7 +43,7 @@ class HostCommand:
     is_literal: bool = field(default=False, repr=False, compare=False)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ApiGet:
     """A GET request to the Kubernetes API at an address that the admin host can reach.
 
@@ -62,7 +61,7 @@ class ApiGet:
     limit: float
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class TcpProbe:
     """A request to open a TCP connection from the admin host within `limit` seconds."""
 
@@ -74,7 +73,7 @@ class TcpProbe:
 Headers: TypeAlias = tuple[tuple[str, str], ...]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KubeGet:
     """A request for one object or one complete list from the Kubernetes API.
 
@@ -97,7 +96,7 @@ class KubeGet:
     headers: Headers | None = field(default=None, repr=False)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KubeChange:
     """A write request to the Kubernetes API with the admin kubeconfig. It is never retried.
 
@@ -118,7 +117,7 @@ class KubeChange:
     headers: Headers | None = field(default=None, repr=False)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KubeExec:
     """A request to run a command in a container, without stdin or a terminal.
 
@@ -166,7 +165,7 @@ _HOST_WARNING = re.compile(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CommandResult:
     """The result of a command that ran on a host.
 
@@ -221,7 +220,7 @@ class CommandResult:
         return tuple(line for line in lines if line and not _HOST_WARNING.fullmatch(line))
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HttpResponse:
     """An HTTP response with any status code."""
 
@@ -233,7 +232,7 @@ class HttpResponse:
     headers: Headers = field(default=(), repr=False, compare=False)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ExecResult:
     """The result of a command that exited in a container. `cut` is as in `CommandResult`.
 
@@ -250,7 +249,7 @@ class ExecResult:
     cut: int = 0
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class TcpConnected:
     """The result of a TCP probe that connected. The connection was closed immediately."""
 
@@ -259,7 +258,7 @@ class TcpConnected:
     seconds: float
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ConnectionRejected:
     """The result of a rejected connection. Unlike `NoResponse`, it is a fact about the cluster.
 
@@ -272,7 +271,7 @@ class ConnectionRejected:
     seconds: float
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NoResponse:
     """The result of a request that returned nothing that a check can evaluate.
 

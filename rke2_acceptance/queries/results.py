@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, TypeVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
@@ -47,7 +47,7 @@ class ParseError(ValueError):
         super().__init__(sanitize(text, _MAX_EXCERPT_LENGTH))
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Unknown:
     """A placeholder for a part of a query's result that could not be fetched or parsed.
 
@@ -58,7 +58,7 @@ class Unknown:
     reason: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ReadInterval:
     """The interval, on the workstation's clock, within which a result was read."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import (
     Findings,
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.findings import Wait
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class WaitPolicy:
     """How long and how often a check is retried.
 

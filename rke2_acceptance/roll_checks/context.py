@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import (
     Finding,
@@ -34,7 +33,7 @@ RollCheck: TypeAlias = Callable[["RollContext"], Query[Findings]]
 """A generator that yields requests, like a query, and returns its findings."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RollContext:
     """The context of one running gate of a roll.
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from rke2_acceptance.components.pods.budgets import Expression
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
@@ -56,7 +56,7 @@ class _Status(JsonModel, frozen=True):
     latest_hash: str = ""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Plan:
     """A Plan. Its `Complete` condition is not read, because it is also true if nothing matches."""
 

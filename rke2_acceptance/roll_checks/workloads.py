@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.queries.objects import Object, Status, Struct, decode
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube import objects
@@ -22,7 +22,7 @@ CNI_AGENT: Final = r"[^/]+/((rke2-)?canal|calico-node|cilium|kube-flannel(-ds)?)
 _KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Workload:
     """A Deployment, StatefulSet or DaemonSet.
 

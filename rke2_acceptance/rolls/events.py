@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Self
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -46,7 +44,7 @@ class EventType(StrEnum):
     ABANDONED = "abandoned"  # reason
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RollEvent:
     """One change to the state of a roll.
 

@@ -13,10 +13,9 @@ import re
 import secrets
 import shlex
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, format_findings
@@ -43,7 +42,7 @@ class RollConflictError(Exception):
     """Another run changed the roll after this one had read it, so this change was not made."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class _HostEvents:
     """The events that one host keeps, by their numbers, and the latest roll among them."""
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import total_ordering
 from typing import Final, Self
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 _VERSION: Final = re.compile(
     r"v(\d{1,4})\.(\d{1,4})\.(\d{1,4})(?:-rc([1-9]\d{0,3}))?[+-]rke2r(\d{1,4})", re.ASCII
@@ -15,7 +14,7 @@ _IMAGE_TAG: Final = re.compile(rf":({_VERSION.pattern})(?:[-@]|$)", re.ASCII)
 
 
 @total_ordering
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Rke2Version:
     """An RKE2 version, such as `v1.36.4+rke2r1` or `v1.36.4-rc2+rke2r1`.
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from msgspec import Meta
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.ownership import build_ownership_labels
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
@@ -34,7 +34,7 @@ _CONTAINER_RESOURCES: Final = {
 }
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Manifest:
     """The JSON manifest of an object, and the API path of the collection to post it to."""
 
@@ -51,7 +51,7 @@ class Manifest:
         return f"{self.kind} {self.name}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PodSpec:
     """The specification of a pod with one container.
 

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Wait, format_findings
 from rke2_acceptance.queries.kube.namespaces import Namespace, Namespaces, build_namespace_path
@@ -33,7 +32,7 @@ def format_removal_title(name: str) -> str:
     return f"remove Namespace {name}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NamespaceToRemove:
     """A namespace that a run created.
 
@@ -49,7 +48,7 @@ class NamespaceToRemove:
         return namespace.run_id == self.run if self.uid is None else namespace.uid == self.uid
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NamespaceAdoption:
     """The namespaces that a tool creates: those with the prefix that did not exist before."""
 

@@ -7,7 +7,7 @@ import io
 import json
 import re
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from http import HTTPStatus
 from http.client import responses
 from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
@@ -16,7 +16,6 @@ from urllib.parse import urlsplit
 from kubernetes.client import ApiClient, Configuration
 from urllib3 import HTTPHeaderDict, HTTPResponse
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.seconds import Seconds, format_timeout
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -94,7 +93,7 @@ class _ResponseBody(io.BytesIO):
         return self.closed or self.tell() == len(self.getvalue())
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class _PoolManager:
     """Replaces urllib3's pool manager. A request is sent as the test made it, or is refused."""
 

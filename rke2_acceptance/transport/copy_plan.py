@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 import shlex
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.requests import HostCommand
 
 _BLOCK_BYTES: Final = 65536
@@ -22,7 +22,7 @@ class PlannedCommand(NamedTuple):
     only_if: str = ""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class FileCopy:
     """A copy of `path` on the host `source`, read as root, to `folder`/`name` on `target`.
 

@@ -13,9 +13,9 @@ from __future__ import annotations
 import re
 import time
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.transport.adaptation import adapt_request
@@ -45,7 +45,7 @@ _NO_SUCH_FILE_SUFFIX = ": No such file or directory"
 _SHA256SUM_PATTERN = re.compile(r"\\?(?P<digest>[0-9a-f]{64}) [ *].+\n?", re.DOTALL)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class FileCopier:
     """Copies files between hosts.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -13,7 +13,6 @@ from testinfra.backend import parse_hostspec
 from testinfra.backend.base import BaseBackend
 from testinfra.utils import ansible_runner
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.names import expand_host_name
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -37,7 +36,7 @@ class UnknownHostError(InconclusiveError):
     """A host specification does not lead to hosts of the inventory."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HostTarget:
     """A host of the inventory, as a test addresses it.
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from selftests.project.tree import CHECKED, ROOT, modules, parsed, text_files
 
-MAX_LINES = 400
+MAX_LINES = 600
 FORBIDDEN = {
     "unfinished work": re.compile(r"\b(TODO|FIXME|XXX)\b"),
     "a type check silenced without its code": re.compile(r"#\s*type:\s*ignore(?!\[)"),

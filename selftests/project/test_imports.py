@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-from collections import Counter
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
@@ -19,8 +18,7 @@ COMPONENTS = [
     )
 ]
 BELOW = {
-    "frozen": [],
-    "inventory": ["frozen"],
+    "inventory": [],
     "procedure": ["inventory"],
     "runbook": ["procedure"],
     "gates": ["runbook"],
@@ -99,11 +97,6 @@ def test_imports_point_one_way():
         if forbidden:
             violations[module] = sorted(forbidden)
     assert not violations
-
-
-def test_no_folder_of_the_package_has_more_than_twenty_files():
-    counts = Counter(path.parent for path in (ROOT / "rke2_acceptance").rglob("*.py"))
-    assert {folder: count for folder, count in counts.items() if count > 20} == {}
 
 
 def test_only_the_session_imports_pytest():

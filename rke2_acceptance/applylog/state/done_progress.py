@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 
 from rke2_acceptance.applylog.describe import Attestation
@@ -9,7 +10,6 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure import done_criteria
 from rke2_acceptance.procedure.procedure import TaskGraph
@@ -26,7 +26,7 @@ class CriterionState(StrEnum):
     LEFT_OUT = "left out"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class GateEvidence:
     """One gate as evidence for a row. A per-node gate has one of these for each node."""
 
@@ -63,7 +63,7 @@ class GateEvidence:
         return f"{text} ({self.note})" if self.note and not self.is_satisfied else text
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CriterionResult:
     """One row of the Definition of Done and its evidence."""
 
@@ -78,7 +78,7 @@ class CriterionResult:
         return tuple(proof for proof in self.evidence if not proof.is_satisfied)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class DoneProgress:
     """The state of the Definition of Done. `unsatisfied` has the open gates and open undos."""
 

@@ -5,13 +5,13 @@ them, but the procedure may still count as done the gates that it does not repea
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.record import GateRecord, LogLine, parse_name_set
 from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.gates import Gate
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_first_names
@@ -20,7 +20,7 @@ from rke2_acceptance.procedure.procedure import TaskGraph
 from rke2_acceptance.procedure.step import Step
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class GateStatus:
     """The status of one gate. A per-node gate has one status for each node."""
 

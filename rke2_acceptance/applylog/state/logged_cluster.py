@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Self
 
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import dict_or_empty, parse_name_set
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.procedure import ALL_PARTS
 
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.canonical_json import JSON
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LoggedCluster:
     """The facts about a cluster that decide which gates apply to it.
 

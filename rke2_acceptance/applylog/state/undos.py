@@ -16,7 +16,6 @@ from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import GateRecord, LineKind, LogLine, list_or_empty
 from rke2_acceptance.applylog.state.unfinished_drills import UnfinishedDrill, find_unfinished_drills
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS, LOCKING
 
@@ -24,7 +23,7 @@ UNDO_SUFFIX = ".undo"  # appended to a drill's id to name the record of its undo
 UNDO_TITLE = "the drill's changes are undone"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LeftoverLocks:
     """What an unfinished drill left on the bastion, although its cluster has recovered.
 

@@ -1,15 +1,15 @@
 """Finds the drills that the log shows as started but not as finished."""
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.record import LineKind, LogLine
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries import milestones
 from rke2_acceptance.queries.requests import KUBERNETES
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class UnfinishedDrill:
     """A drill after which no recovery was logged, or the last drill of a killed run."""
 

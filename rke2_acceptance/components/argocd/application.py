@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +21,6 @@ from rke2_acceptance.components.argocd.messages import (
     quote_error,
 )
 from rke2_acceptance.components.nodes.node_heartbeat import compute_elapsed_bounds
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -50,7 +50,7 @@ _IN_CLUSTER_DESTINATIONS = frozenset({"https://kubernetes.default.svc", "in-clus
 """The URL and the name by which a destination refers to Argo CD's own cluster."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Application:
     """An Application, with the interval in which it was read.
 

@@ -7,11 +7,11 @@ install). This module fetches only the lines that awk matches and applies the sa
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.argocd.cli import get_pinned_argocd_version
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import (
@@ -37,7 +37,7 @@ _FILE_NOT_FOUND = re.compile(r"sha256sum: .*: No such file or directory")
 _MIN_DIGEST_LENGTH: Final = 8
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ManifestSplit:
     """The document counts of the runbook's two files: the large CRD, and everything else."""
 
@@ -49,7 +49,7 @@ EXPECTED_SPLIT: Final = ManifestSplit(large_crd=1, rest=58)
 """The document counts of the pinned manifest (runbook, phase G, install)."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Manifest:
     """The pinned manifest's digest, as computed on the bastion, and its document counts."""
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from base64 import b64decode
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from msgspec import field
@@ -26,7 +27,6 @@ from rke2_acceptance.components.argocd.messages import (
     quote_error,
 )
 from rke2_acceptance.components.nodes.node_heartbeat import compute_elapsed_bounds
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -96,7 +96,7 @@ class _Secret(JsonModel, frozen=True):
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RepositorySecret:
     """A Secret that registers a repository. `created_by_cli` means `argocd repo add` made it."""
 

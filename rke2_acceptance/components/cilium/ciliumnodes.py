@@ -6,12 +6,12 @@ does not have to use.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Network, ip_network
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, PermanentFinding
@@ -41,7 +41,7 @@ class CiliumNodes(Observer):
         return objects.parse_response(result, parse_ciliumnodes)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CiliumNode:
     """A node's IPv4 pod CIDRs and the operator's allocation error, if any. IPv6 is ignored."""
 

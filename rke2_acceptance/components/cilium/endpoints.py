@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from ipaddress import IPv4Network, ip_address
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium.ciliumnodes import POD_POOL_HINT, CiliumNode, CiliumNodes
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -40,7 +40,7 @@ class CiliumEndpoints(Observer):
         return PodNetwork(running, objects.parse_response(endpoints, parse_cilium_endpoints), nodes)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Endpoint:
     """The addresses of the pod `namespace/name`. `uid` is empty if it is not reported."""
 
@@ -49,7 +49,7 @@ class Endpoint:
     addresses: tuple[str, ...]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RunningPod(Endpoint):
     """A running pod, with the addresses in its status. Cilium ignores `host_network` pods."""
 
@@ -58,7 +58,7 @@ class RunningPod(Endpoint):
     deleting: bool
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PodNetwork:
     """The running pods, and the CiliumEndpoints and CiliumNodes by name."""
 

@@ -6,12 +6,12 @@ tunnel. A reply from the node's own address has not.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -66,7 +66,7 @@ def query_agent_health(
     )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class EndpointProbe:
     """The results of an agent's latest probes of one node's health endpoint.
 
@@ -83,7 +83,7 @@ class EndpointProbe:
     probed_at: datetime | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class AgentHealth:
     """The node that an agent reports as its own, and its probes of all nodes including that one."""
 

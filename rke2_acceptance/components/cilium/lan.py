@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,7 +13,6 @@ from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_jo
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
@@ -123,7 +123,7 @@ HubblePortResults = dict[tuple[str, str], TcpResult | Unknown]
 """The results of TCP connections to the Hubble port, by source and target node."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LanConnectivity:
     """The Hubble port results between the registered nodes, and each agent's health report."""
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
@@ -78,7 +78,7 @@ class HelmRelease(JsonModel, frozen=True):
         return f"{self.namespace}/{self.name}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CiliumInstallation:
     """All Helm releases, and the data of cilium-config, which is None if it does not exist."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -22,7 +22,7 @@ _VOLUME_MOUNT_POINT_PATTERN = re.compile(
 _CEPH_FILESYSTEM_TYPES = frozenset({"ceph", "fuse.ceph", "fuse.ceph-fuse"})
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Mount:
     """One mounted file system."""
 
@@ -31,7 +31,7 @@ class Mount:
     kind: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NodeMounts:
     """The mounts of one node, in the order in which the kernel lists them."""
 

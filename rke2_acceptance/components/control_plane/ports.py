@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
 from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
@@ -25,7 +25,7 @@ KILL_MODE_EXPLANATION = (
 _LISTENER_LINE = re.compile(r"LISTEN\s+\d+\s+\d+\s+(?P<socket>\S+:\d{1,5})\s+\S+(?:\s.*)?")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PortStatus:
     """The state of one server's ports at one moment.
 

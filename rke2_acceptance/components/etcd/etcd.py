@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -19,7 +20,6 @@ from rke2_acceptance.components.etcd.etcdctl import (
     require_valid_etcd_ids,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
@@ -74,7 +74,7 @@ class EndpointHealth(JsonModel, frozen=True):
     error: str = ""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class MemberList:
     """The members of one etcd cluster, sorted by ID so that equal lists compare equal."""
 
@@ -82,7 +82,7 @@ class MemberList:
     members: tuple[Member, ...]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NodeEtcdView:
     """The member list and endpoint health that one control-plane node reports."""
 
@@ -91,7 +91,7 @@ class NodeEtcdView:
     health: tuple[EndpointHealth, ...] | Unknown
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Membership:
     """Each control-plane node's view of etcd, in inventory order, and where RKE2 is applied."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -16,7 +17,6 @@ from rke2_acceptance.components.etcd.etcdctl import (
     require_valid_etcd_ids,
 )
 from rke2_acceptance.components.nodes.registration import check_version_matches_pin
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
@@ -80,7 +80,7 @@ class _EndpointStatusJson(JsonModel, frozen=True, rename="pascal"):
     status: dict[str, Any]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class EtcdClusterStatus:
     """The status of all started members, queried from one node at about the same time."""
 
@@ -94,7 +94,7 @@ class EtcdClusterStatus:
         return find_server_name_by_url(url, cluster) or dict(self.named_endpoints).get(url, "")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NodeStatusView:
     """The cluster status as queried from one node, or the reason why it is unknown."""
 

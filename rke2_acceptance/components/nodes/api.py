@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -35,7 +35,7 @@ _CURL_NOT_SERVING_REASONS = {
 _MAX_SUMMARY_LENGTH = 120
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Readyz:
     """The response to `GET /readyz` at an address.
 

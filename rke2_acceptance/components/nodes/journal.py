@@ -6,6 +6,7 @@ etcd and the API server run in pods, so their output is not in the unit's journa
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -16,7 +17,6 @@ from rke2_acceptance.drills.units import (
     build_services_request,
     parse_server_services,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.host.partial_results import unexpected_result_error
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -47,7 +47,7 @@ class _JournalRecord(JsonModel, frozen=True):
     invocation: Any = field(name="_SYSTEMD_INVOCATION_ID", default="")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LogEntry:
     """One entry of a journal or a container log.
 
@@ -64,7 +64,7 @@ class LogEntry:
     invocation: str = ""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Journal:
     """One control-plane node's log entries from `since` to `now`, oldest first."""
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.host.partial_results import unexpected_result_error
@@ -33,7 +32,7 @@ _STATISTICS_LINE = re.compile(
 _NO_ROUTE_MESSAGES = ("unreachable", "No route to host", "connect: Invalid argument")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PingResult:
     """The outcome of one `ping` command."""
 

@@ -7,9 +7,9 @@ a live node look dead, or a dead node look alive.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.host import clocks
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 _NODE_LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Heartbeat:
     """A node's Node object, Lease renewal time and clock skew, and when they were read."""
 
@@ -55,7 +55,7 @@ class Heartbeat:
     runs_cilium: bool = True
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ClusterHeartbeats:
     """The heartbeats of the inventory's nodes, and the names of all registered nodes."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, TypeVar
 
@@ -12,7 +13,6 @@ from rke2_acceptance.components.nodes.rke2_config import (
     merge_rke2_configs,
     parse_rke2_config,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
@@ -52,7 +52,7 @@ _DROP_SECRETS_SED_SCRIPT = (
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class AppliedServers:
     """The control-plane nodes where `rke2-server` is enabled or its config.yaml exists.
 
@@ -101,7 +101,7 @@ class AppliedServers:
         return combine_findings(findings, [*dict(self.unknown).values(), *inconclusive])
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Rke2NodeConfig:
     """One server's effective RKE2 configuration, and its configuration directory if it exists."""
 
@@ -110,7 +110,7 @@ class Rke2NodeConfig:
     values: ConfigValues | Unknown
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Rke2ClusterConfig:
     """The configuration of every server where RKE2 is applied, in inventory order."""
 

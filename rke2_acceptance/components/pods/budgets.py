@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
@@ -43,7 +43,7 @@ class Expression(JsonModel, frozen=True):
         return (labels.get(self.key) in self.values) is (self.operator == "In")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Budget:
     """One PodDisruptionBudget.
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
@@ -33,7 +33,7 @@ class Controllers(Observer):
         return objects.parse_response(result, lambda text: parse_controllers(text, kind))
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Controller:
     """One Deployment, ReplicaSet or StatefulSet.
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from msgspec import field
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
@@ -23,7 +24,7 @@ class DaemonSets(Observer):
         return objects.parse_response(result, parse_daemonsets)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class DaemonSet:
     """One DaemonSet, with the images of its containers, init containers first."""
 

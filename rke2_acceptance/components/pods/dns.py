@@ -8,10 +8,10 @@ gets a valid answer. The verdict therefore depends on the answers, not on the ex
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
@@ -63,7 +63,7 @@ class Dns(Observer):
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class DnsRecord:
     """One DNS answer: the name that the server returned, and its address."""
 
@@ -74,7 +74,7 @@ class DnsRecord:
         return self.address
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class DnsLookup:
     """The result of looking up one name in a pod.
 

@@ -7,13 +7,13 @@ rollout.
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.registration import check_version_matches_pin
 from rke2_acceptance.components.pods.daemonsets import DaemonSet, DaemonSets
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE, Components
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pods import PodList
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Rollout:
     """The DaemonSets of one chart, and the versions that its pods run.
 

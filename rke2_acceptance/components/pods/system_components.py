@@ -6,10 +6,10 @@ Ready.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.pods.health import format_pod_state
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.cluster import Cluster, Label, Node
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
@@ -27,7 +27,7 @@ _KUBECTL: Final = f"kubectl -n {SYSTEM_NAMESPACE}"
 _MAX_TEXT_LENGTH: Final = 80
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Component:
     """A kube-system component, with its label, its minimum pod count and a diagnostic hint."""
 

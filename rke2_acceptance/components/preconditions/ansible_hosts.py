@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -18,7 +18,6 @@ from rke2_acceptance.components.preconditions.ssh_jump import (
     parse_jump_host,
     query_effective_ssh_arguments,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import files
@@ -38,7 +37,7 @@ _SSH_CONNECTION_TYPES: Final = frozenset({"", "smart", "ssh", "ansible.builtin.s
 _LOCALHOST_VARIABLES: Final = frozenset({"ansible_connection", "ansible_become"})
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RenderedInventory:
     """The inventory file and its hosts. `facts` is None if the file does not exist."""
 

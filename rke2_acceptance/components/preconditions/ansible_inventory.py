@@ -8,7 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.results import ParseError
 
@@ -31,7 +30,7 @@ _SSH_ARGUMENT_VARIABLES: Final = (
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class AnsibleHost:
     """A host in an Ansible inventory. Variables that are not set are empty.
 

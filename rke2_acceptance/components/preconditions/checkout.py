@@ -6,7 +6,7 @@ Plain `git status` is not enough, because it hides changes to files marked "assu
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +14,6 @@ from rke2_acceptance.components.preconditions.finding_helpers import (
     build_missing_setting_finding,
     truncate_detail_lines,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host.files import quote_path
@@ -64,7 +63,7 @@ _STATUS_ARGUMENTS = "status --porcelain --untracked-files=normal --ignore-submod
 _UNSHALLOW_ARGUMENTS = Fix("fetch --unshallow origin")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CheckoutLocation:
     """The host and path of a checkout, and the commit that must be HEAD or an ancestor of it."""
 
@@ -91,7 +90,7 @@ class CheckoutLocation:
         return Finding(observed, where=self.host, hint=hint, details=details)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NoCheckout:
     """The result of querying a location where Git finds no checkout."""
 
@@ -99,7 +98,7 @@ class NoCheckout:
     location: CheckoutLocation
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Checkout:
     """The state of a checkout. Each attribute can be `Unknown` independently of the others.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 from rke2_acceptance.components.preconditions.checkout import (
@@ -13,7 +14,6 @@ from rke2_acceptance.components.preconditions.checkout import (
     query_checkout,
 )
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Findings, Fix, check_all, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
@@ -25,7 +25,7 @@ REQUIRED_ADR_FILES: Final = ("ADR-0004-rke2-api-endpoint.md", "ADR-0005-cilium-f
 RKE2_ANSIBLE_ROLES: Final = ("rke2-server", "rke2-agent")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CheckoutWithPaths:
     """A checkout on the workstation, and a list of paths that was queried from it."""
 

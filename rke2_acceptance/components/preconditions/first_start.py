@@ -8,11 +8,11 @@ so the creation time of the kube-system namespace is read too.
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.components.nodes import identity
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Finding
@@ -38,7 +38,7 @@ SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"
 _BIRTH_TIME_LINE = re.compile(r"(?P<seconds>[1-9]\d{8,10}) directory\n?")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class FirstStart:
     """The evidence of the server's first start, with times by that host's clock.
 

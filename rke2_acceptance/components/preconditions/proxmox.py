@@ -8,7 +8,7 @@ of the VM configuration has a Unix time, and a `snapstate` if the snapshot is in
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -18,7 +18,6 @@ from rke2_acceptance.components.preconditions.first_start import (
     FirstStart,
     query_first_server_start,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, check_all
@@ -56,7 +55,7 @@ _EPOCH_PATTERN = re.compile(r"[1-9]\d{8,10}", re.ASCII)
 _NO_ROLLBACK_HINT = "the VM cannot be rolled back; tell the lead before you continue"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SnapshotDetail:
     """A snapshot's start time by its node's clock, and `prepare` or `delete` if incomplete."""
 
@@ -64,7 +63,7 @@ class SnapshotDetail:
     state: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class VmSnapshots:
     """A VM's snapshot names, the details of the required one, and its Proxmox node's clock."""
 
@@ -78,7 +77,7 @@ class VmSnapshots:
         return f"{self.machine} (VM {self.vm.vm_id} on {self.vm.proxmox_node})"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ProxmoxSnapshots:
     """The required snapshot name and the queried VMs. Without VMs, `first_start` is None."""
 

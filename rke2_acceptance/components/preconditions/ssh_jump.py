@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.requests import WORKSTATION, CommandResult, HostCommand
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ _PROXY_OPTIONS: Final = frozenset({"proxyjump", "proxycommand"})
 _HOSTNAME_OPTION: Final = "hostname"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class JumpHost:
     """A single SSH jump host. `port` is None if the arguments do not specify one."""
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from rke2_acceptance.components.preconditions.checkout import CheckoutLocation
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import files
@@ -47,7 +47,7 @@ class FileSize(NamedTuple):
     bytes: int
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class TokenFile:
     """The properties of the token file, without its content.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.preconditions.bastion.tools import (
@@ -10,7 +11,6 @@ from rke2_acceptance.components.preconditions.bastion.tools import (
     query_tool_version,
 )
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Findings, check_all, combine_findings
 from rke2_acceptance.queries.host.files import quote_path
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 ANSIBLE_PACKAGE: Final = "ansible-core"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class WorkstationState:
     """The workstation's Ansible version, and the server on which SSH and sudo were verified."""
 

@@ -8,11 +8,11 @@ message's prefix, which failures share.
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.units import DrillUnits, UnitProgress
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.files import is_file_missing
@@ -31,7 +31,7 @@ NODE_STATE_DIR: Final = "/var/lib/rancher/rke2-acceptance"
 MAX_OUTPUT_BYTES: Final = 2_000_000
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ResetRun:
     """A running or finished reset: its systemd unit and the last lines of its stderr."""
 
@@ -86,7 +86,7 @@ class ResetState(StrEnum):
     FAILED = "failed"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ResetVerdict:
     """The state of a reset and the reason, which for a failure includes the database's state."""
 

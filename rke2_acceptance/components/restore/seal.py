@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import re
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from math import ceil
 from pathlib import Path
@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.restore.reset import NODE_STATE_DIR
 from rke2_acceptance.drills.step import Step, build_display_fields
 from rke2_acceptance.drills.undo import Undo
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.host.machine import SERVER_DB_DIR
@@ -54,7 +53,7 @@ def format_manual_unseal_hint(cluster: Cluster, run: str) -> str:
     )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ServerSeal:
     """The steps of `seal.sh` for the run of one drill context."""
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 import hashlib
 import re
 import shlex
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.restore.snapshot.files import require_pipeline_success
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory import small_file
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, check_all
@@ -59,7 +59,7 @@ _FORBIDDEN_VARIABLE_PREFIXES = (
 _FILE_NOT_FOUND = re.compile(r"sed: can't read (?P<path>\S+): No such file or directory")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ServerSetup:
     """The settings that one server starts with, apart from its configuration files.
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.findings import Finding, Findings, check_all
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
@@ -62,7 +62,7 @@ class _Volume(JsonModel, frozen=True):
     host_path: _HostPath = _HostPath()
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ClusterContents:
     """The names of the objects in the cluster, by kind. Each kind can be unknown separately."""
 

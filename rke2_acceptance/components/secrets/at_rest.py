@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -76,7 +76,7 @@ class StorageFormat(StrEnum):
     OTHER = "neither"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SecretRef:
     """The namespace and name of a Secret."""
 
@@ -87,7 +87,7 @@ class SecretRef:
         return f"{self.namespace}/{self.name}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SecretVersion:
     """A Secret's UID, resourceVersion and creation time (API server's clock, whole seconds)."""
 
@@ -96,7 +96,7 @@ class SecretVersion:
     created: datetime
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RawEtcdValue:
     """The unmasked first bytes of a value in etcd, and its total length."""
 
@@ -116,7 +116,7 @@ class RawEtcdValue:
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class StoredSecret:
     """A Secret's value in etcd, with its version before and after the read (None if absent)."""
 

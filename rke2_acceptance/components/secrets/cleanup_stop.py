@@ -8,7 +8,7 @@ encryption has been checked again (runbook G, encryption gate).
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,7 +26,6 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
 )
 from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -56,7 +55,7 @@ _MAX_STOP_FILE_BYTES: Final = 16_384
 _MAX_FIELD_LENGTH: Final = 300
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Credential:
     """A credential that is stored in a Secret, and the runbook's steps for when it is exposed.
 
@@ -154,7 +153,7 @@ class CleanupStopEvent(StrEnum):
     RELEASED = "released"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CleanupStop:
     """An active stop: its reason, the Secret's UID if known, and any attested revocation."""
 
@@ -183,7 +182,7 @@ class _StopFileContent(JsonModel, frozen=True):
     why: Any = ""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SharedStopFile:
     """A file on the bastion that shares a gate's last stop event with other apply logs."""
 

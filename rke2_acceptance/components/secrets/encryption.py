@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from msgspec import field
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import (
@@ -85,12 +85,12 @@ class EncryptionStatus(JsonModel, frozen=True):
         return excerpt(f"{self.stage}, {self.active or 'no active key'}")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ServerStarting(Unknown):
     """A status that is unknown because the server is starting or its API is not serving yet."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ClusterEncryption:
     """The encryption status of each server, and the Node objects."""
 

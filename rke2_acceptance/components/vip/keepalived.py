@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.api import (
@@ -22,7 +23,6 @@ from rke2_acceptance.components.vip.keepalived_syntax import (
     list_include_patterns,
     parse_config_statements,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KEEPALIVED_CONF
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -53,7 +53,7 @@ _IGNORED_CONFIG_PATTERN = re.compile(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class InstalledCheckScript:
     """The check script on a host. `file` and `text` are None if it does not exist."""
 
@@ -63,7 +63,7 @@ class InstalledCheckScript:
     run: CommandResult | Unknown | None  # None if it was not safe to run.
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KeepalivedNodeConfig:
     """The keepalived setup of one server.
 
@@ -80,7 +80,7 @@ class KeepalivedNodeConfig:
     config_errors: tuple[str, ...] | Unknown
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KeepalivedClusterConfig:
     """The keepalived setup of every server on which RKE2 is applied, in inventory order."""
 

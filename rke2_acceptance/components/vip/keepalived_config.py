@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 import re
+from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ T = TypeVar("T")
 D = TypeVar("D")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CheckScript:
     """One `vrrp_script` block, with keepalived's defaults for settings that it omits."""
 
@@ -41,7 +41,7 @@ class TrackedScript(NamedTuple):
     weight: int | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class VrrpInstance:
     """One `vrrp_instance` block. An omitted setting without a default is None."""
 
@@ -58,7 +58,7 @@ class VrrpInstance:
     tracked: tuple[TrackedScript, ...]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KeepalivedConfig:
     """A complete keepalived configuration."""
 

@@ -10,9 +10,9 @@ misleading if there is an `include` or an `@host` line.
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ _MAX_TOTAL_LINES = 20_000
 _MAX_FILE_LENGTH = 1024 * 1024
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ConfigStatement:
     """The tokens of a line and the statements in its braces. Without braces, `body` is None."""
 
@@ -47,7 +47,7 @@ class ConfigStatement:
         return self.tokens[0]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Token:
     """One token. A brace has a syntactic meaning only if it is not quoted."""
 

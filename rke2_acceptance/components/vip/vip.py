@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
@@ -13,7 +14,6 @@ from rke2_acceptance.components.nodes.api import (
     read_local_readyz,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
@@ -46,7 +46,7 @@ class _Link(JsonModel, frozen=True, rename=None):
     addr_info: list[_Address]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class InterfaceAddress:
     """One IPv4 address on one interface."""
 
@@ -58,7 +58,7 @@ class InterfaceAddress:
         return f"{self.address}/{self.prefix} on {sanitize(self.interface, 80)}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NodeVipStatus:
     """The interfaces on which a server has the VIP, with any prefix, and its API's readiness."""
 
@@ -67,7 +67,7 @@ class NodeVipStatus:
     readyz: Readyz | Unknown
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class VipStatus:
     """The VIP status of every server, in inventory order, and where RKE2 is applied."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.journal import read_journal
@@ -16,7 +17,6 @@ from rke2_acceptance.drills.units import (
     build_transient_unit_request,
     read_transient_unit,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
@@ -45,7 +45,7 @@ _PROGRESS_LINE_PATTERN = re.compile(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class DrainRun:
     """One drain: the host that runs kubectl, its transient unit, and its output so far."""
 

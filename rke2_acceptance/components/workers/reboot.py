@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS, build_unregistered_finding
@@ -17,7 +18,6 @@ from rke2_acceptance.drills.units import (
     build_transient_unit_request,
     read_transient_unit,
 )
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pod import Pod
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class BootIdentity:
     """The boot ID, the machine ID and the Node object's UID of a machine before its reboot."""
 
@@ -47,7 +47,7 @@ class BootIdentity:
     uid: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RebootRun:
     """A machine's current boot ID and the unit that requests the reboot, which a reboot removes."""
 

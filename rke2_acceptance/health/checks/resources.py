@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
 from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries.installation import (
     DATA_DIR,
@@ -38,7 +38,7 @@ _OTHER_MOUNTS: Final = "'/pods/|/plugins/|/tmpmounts/|/io.containerd[^ ]*/|/agen
 _READ_ONLY: Final = frozenset({"ro", "emergency_ro"})
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class FileSystem:
     """A mounted file system. The share of free inodes is None if it has no fixed number."""
 

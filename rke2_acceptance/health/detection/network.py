@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
+from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.detection.nodes import NAME_PATTERN, parse_host
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Cni, Part
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _DEFAULT_RANGES: Final = {"cluster-cidr": DEFAULT_POD_RANGE, "service-cidr": DEFAULT_SERVICE_RANGE}
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ServerSettings:
     """The settings that all servers of a cluster share.
 

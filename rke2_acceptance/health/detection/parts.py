@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import quote
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.detection.nodes import parse_host
 from rke2_acceptance.health.queries.objects import Reference, Struct, read_pages, request_list
 from rke2_acceptance.inventory.parts import Cni, Part
@@ -71,7 +71,7 @@ class _Workload(Struct, frozen=True):
         return self.spec.containers or self.spec.template.spec.containers
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Installed:
     """What runs in a cluster.
 

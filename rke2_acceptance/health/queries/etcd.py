@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.status import EtcdStatus
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.queries.installation import query_localized
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -31,7 +31,7 @@ _SERIES: Final = (
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Metrics:
     """The series of one member: for each name, the labels as text and the value."""
 
@@ -56,7 +56,7 @@ class Metrics:
         return total - buckets[min(bound for bound in buckets if bound >= seconds)], total
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Member:
     """The state of the member on one server. Sizes are in bytes."""
 

@@ -10,11 +10,10 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2, RKE2_CONFIG
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
@@ -89,7 +88,7 @@ def localize_request(cluster: Cluster, request: Request) -> Request:
     return replace(request, command=lookups + command)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class _LocalizingClient:
     """A client that applies `localize_request` to every request before sending it."""
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import field
 
 from rke2_acceptance.components.restore.snapshot.files import TRAILER_BYTES
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.queries.installation import DATA_DIR, lookup_path
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.host.files import is_file_missing
@@ -96,7 +95,7 @@ class Snapshot(JsonModel, frozen=True):
         return "" if self.status.ready_to_use is True else "is not ready to use"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class File:
     """A regular file."""
 

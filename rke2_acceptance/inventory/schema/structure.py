@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any, TypeAlias
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.values import Scalar
 
 
@@ -17,7 +17,7 @@ class Required(Enum):
     FOR_RUNBOOK = auto()
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Key:
     """The definition of a key.
 
@@ -36,7 +36,7 @@ class Key:
     advice: str = ""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Table:
     """A table with fixed keys. If it has a `shorthand`, one text may stand for several keys."""
 
@@ -44,7 +44,7 @@ class Table:
     shorthand: Scalar[dict[str, Any]] | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ListOf:
     """A list. With `allow_single`, a single element may be written without the brackets."""
 
@@ -53,7 +53,7 @@ class ListOf:
     allow_single: bool = False
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class MapOf:
     """A table whose keys the operator chooses. `expected` describes their `pattern`."""
 

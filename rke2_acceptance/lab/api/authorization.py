@@ -8,9 +8,9 @@ model. It answers 501 for them, because a guess could make a check pass.
 
 import re
 from collections.abc import Iterable
+from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api import paths
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.api.responses import (
@@ -37,7 +37,7 @@ _REVIEW_KINDS = {
 }
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class User:
     """The identity that a request is authorized as."""
 

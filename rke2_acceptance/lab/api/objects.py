@@ -1,9 +1,9 @@
 """The Kubernetes objects of the lab and the resource types its API serves."""
 
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
@@ -14,7 +14,7 @@ KubeObject: TypeAlias = dict[str, Any]
 Watcher: TypeAlias = "Callable[[KubeObject | None, KubeObject | None], None]"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ResourceType:
     """A resource type as discovery lists it. `installed_in_phase` applies to CRDs."""
 

@@ -1,10 +1,9 @@
 """Parsing of Kubernetes API paths."""
 
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, ResourceType
 
 _RESOURCE_TYPES_BY_PATH = {
@@ -17,7 +16,7 @@ _RESOURCE_PATH_PATTERN = re.compile(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RequestTarget:
     """The list, object or subresource that a request refers to. Unused fields are empty."""
 

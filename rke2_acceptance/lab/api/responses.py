@@ -1,9 +1,9 @@
 """Responses of the Kubernetes API, with Status objects worded as the real server's are."""
 
 import json
+from dataclasses import dataclass
 from typing import Any
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api.objects import (
     RESOURCE_TYPES_BY_KIND,
     KubeObject,
@@ -20,7 +20,7 @@ SUCCESS_STATUS: KubeObject = {
 }
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ApiResponse:
     """An HTTP response. `is_modelled` is false if the lab does not model the request."""
 

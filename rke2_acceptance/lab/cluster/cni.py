@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import has_labels
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 _NODE_PREFIX_LENGTHS: Final = {4: 24, 6: 64}
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CniAgent:
     """The DaemonSet that connects the pods of each node to the network.
 

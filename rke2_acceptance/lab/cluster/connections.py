@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
 from rke2_acceptance.lab.api.selectors import matches_label_selector
@@ -25,7 +25,7 @@ class PodConnectionOutcome(Enum):
     DROPPED = auto()
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PodConnection:
     """A connection from a pod. `content` is the response body for `GET /`."""
 

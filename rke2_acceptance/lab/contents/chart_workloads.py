@@ -1,11 +1,10 @@
 """The workloads that charts and manifests install, depending on the cluster's parts."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api.builders import CONTROL_PLANE_ROLE_KEY, ETCD_ROLE_KEY
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
@@ -43,7 +42,7 @@ class Placement(Enum):
     EVERYWHERE = ("",)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Workload:
     """A controller and its pod. Without a number of `replicas` it is a DaemonSet."""
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import inspect
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.faults.requirements import find_missing_part, find_missing_role
 from rke2_acceptance.lab.replies import CutLocation
 
@@ -37,7 +37,7 @@ class FaultError(ValueError):
     """A fault was given an invalid parameter."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Fault:
     """A named fault. Its parameters are those of `function`, except for the world."""
 

@@ -3,9 +3,9 @@
 import asyncio
 import re
 from base64 import b64decode
+from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api.objects import (
     RESOURCE_TYPES_BY_KIND,
     KubeObject,
@@ -28,7 +28,7 @@ class KubectlError(Exception):
     """An error of the real kubectl, with exit status 1. Unmodelled usage is a `UsageError`."""
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KubectlSession:
     """A kubectl run that is connected to the API server on `host` as `client`."""
 

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import posixpath
 import stat
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeAlias
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -25,7 +23,7 @@ class FileType(StrEnum):
     DEVICE = "character special file"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class FileEntry:
     """A file, directory, link or device."""
 

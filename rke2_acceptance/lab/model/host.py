@@ -6,7 +6,6 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.model.jobs import BackgroundJobs
 from rke2_acceptance.lab.model.versions import Rke2Installation
 
@@ -35,7 +34,7 @@ class SshdState(Enum):
     NO_KEY_ACCEPTED = auto()
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SystemdUnit:
     """A systemd unit as `systemctl show` reports it."""
 
@@ -75,7 +74,7 @@ class SystemdUnit:
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class VrrpSettings:
     """The keepalived settings of one control-plane node."""
 
@@ -86,7 +85,7 @@ class VrrpSettings:
     nopreempt: bool = False
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class InterfaceAddress:
     """An IP address on a network interface."""
 
@@ -95,7 +94,7 @@ class InterfaceAddress:
     interface: str = "eth0"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class EncryptionState:
     """The Secrets encryption status that one server reports, which may differ from others."""
 
@@ -188,7 +187,7 @@ class Host:
         return state is not None and state.active == "active"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class JournalEntry:
     """An entry of the systemd journal."""
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api.objects import KubeObject, has_labels
 
 
@@ -130,7 +129,7 @@ class InjectedFaults:
         return any(pods.matches(pod) for pods in self.crashing_pods)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PodFilter:
     """Selects the pods that a fault applies to. An empty field matches every pod."""
 
@@ -148,7 +147,7 @@ class PodFilter:
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RepeatedLogLine:
     """A line that a unit logs repeatedly."""
 

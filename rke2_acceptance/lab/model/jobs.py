@@ -3,10 +3,8 @@
 import asyncio
 from dataclasses import dataclass, field
 
-from rke2_acceptance.frozen import frozen_dataclass
 
-
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class TransientService:
     """A one-shot service as `systemd-run` describes it."""
 

@@ -7,7 +7,6 @@ from enum import StrEnum
 from functools import cached_property
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_address, ip_network
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.access import Endpoint, Rke2Paths
 from rke2_acceptance.inventory.cluster import Ceph, Keepalived
 from rke2_acceptance.inventory.parts import Cni, Part
@@ -41,7 +40,7 @@ class MachineRole(StrEnum):
     LOAD_BALANCER = "load-balancer"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Machine:
     """A simulated machine.
 

@@ -4,6 +4,7 @@ All keys are ed25519 and derived from the seed, so every certificate of one seed
 and nothing has to be cached.
 """
 
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import cached_property, lru_cache
 from ipaddress import ip_address
@@ -13,7 +14,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.model.seed import Seed
 
 _SERVER_AUTH_USAGE = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
@@ -31,7 +31,7 @@ _CA_KEY_USAGE = x509.KeyUsage(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class IssuedCertificate:
     """A certificate without its chain, and its private key, both in PEM format."""
 
@@ -39,7 +39,7 @@ class IssuedCertificate:
     key: bytes
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ClientIdentity:
     """The user in a client certificate, and whether the certificate is currently valid."""
 

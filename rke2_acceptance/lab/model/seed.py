@@ -12,10 +12,9 @@ import secrets
 import tempfile
 import uuid
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
 _NAME_SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Seed:
     """32 random bytes and the time at which they were generated."""
 

@@ -11,7 +11,6 @@ from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.cluster.kubelet.containers import ContainerRuntime
 from rke2_acceptance.lab.components.argocd.state import ArgoCdState
@@ -76,7 +75,7 @@ class TcpOutcome(Enum):
     DROPPED = auto()
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ConnectionAttempt:
     """The result of a connection attempt. `host` is the machine that it reaches, if any."""
 

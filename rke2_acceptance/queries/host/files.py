@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 import shlex
 import sys
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -25,7 +25,7 @@ _NO_SUCH_FILE_SUFFIX = ": No such file or directory"
 _SHA256SUM_PATTERN = re.compile(r"\\?(?P<digest>[0-9a-f]{64}) [ *].+\n?", re.DOTALL)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class FileStat:
     """The output of `stat` for one file.
 

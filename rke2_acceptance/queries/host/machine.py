@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
@@ -24,7 +24,7 @@ _MACHINE_ID_PATTERN = re.compile(r"[0-9a-f]{32}")
 _BOOT_ID_PATTERN = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class MachineIdentity:
     """The machine ID and the host name that a machine reports."""
 
@@ -32,7 +32,7 @@ class MachineIdentity:
     hostname: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class EtcdRemnants:
     """The etcd data directory and processes on a stopped node.
 

@@ -6,8 +6,8 @@ They use `systemctl show`, which exits 0 for any state, because `is-active` can 
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.cluster import Cluster, Node, Role
 from rke2_acceptance.queries.findings import Diagnose
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
@@ -26,7 +26,7 @@ SERVICE_PROPERTIES = (
 _REQUIRED_PROPERTIES = "Id,LoadState,ActiveState,SubState,UnitFileState"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Unit:
     """The state of a unit as systemd reports it. Properties that were not queried are None."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.ownership import MANAGED_BY_LABEL, RUN_LABEL_KEY
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.json_models import convert_json
@@ -44,7 +44,7 @@ def build_namespace_path(name: str) -> str:
     return f"{_NAMESPACES_PATH}/{name}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Namespace:
     """A Kubernetes namespace.
 

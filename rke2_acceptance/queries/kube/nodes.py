@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
 from msgspec import field
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.cluster import Cluster, Label, Node, Taint
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -63,7 +63,7 @@ def build_node_request(cluster: Cluster, node: Node) -> KubeGet:
     return KubeGet(f"/api/v1/nodes/{node.name}", cluster.limits.kubectl)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Condition:
     """A status condition of a node or a pod.
 
@@ -79,7 +79,7 @@ class Condition:
     since: datetime | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RegisteredNode:
     """A Node object.
 
@@ -137,7 +137,7 @@ class RegisteredNode:
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NodeList:
     """All Node objects, in the API's order."""
 

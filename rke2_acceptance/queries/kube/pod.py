@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Literal
 
 from msgspec import field
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.fields import JsonObject
@@ -31,7 +31,7 @@ class OwnerReference(JsonModel, frozen=True):
     uid: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Container:
     """The status of a regular container (not an init container), as the kubelet reports it.
 
@@ -50,7 +50,7 @@ class Container:
     exit_code: int | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Pod:
     """A Pod object.
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from rke2_acceptance.frozen import frozen_dataclass
+from dataclasses import dataclass
+
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.kube import objects
@@ -10,7 +11,7 @@ from rke2_acceptance.queries.requests import KubeExec, Result, format_kube_reque
 from rke2_acceptance.queries.results import excerpt
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ExecTarget:
     """A container in which commands can be run."""
 
@@ -26,7 +27,7 @@ class ExecTarget:
         return f"{self.namespace}/{self.pod}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ExecOutput:
     """The exit status and the decoded output of a command in a pod."""
 

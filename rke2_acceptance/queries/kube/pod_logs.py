@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.kube import objects
@@ -29,7 +29,7 @@ _TIMESTAMPED_LINE_PATTERN = re.compile(
 _NO_PREVIOUS_LOG_TEXT = "previous terminated container"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LogSource:
     """A container whose log is to be read.
 
@@ -112,7 +112,7 @@ class PodLogs(Observer):
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LogEntry:
     """A log line and the time at which its node recorded it."""
 
@@ -121,7 +121,7 @@ class LogEntry:
     line: LogLine
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PodLog:
     """The log lines of all containers of a pod, oldest first, including previous logs."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.kube import kubectl as kube
@@ -74,7 +74,7 @@ def build_kubectl_pods_requests(cluster: Cluster) -> Sequence[HostCommand]:
     return [HostCommand(cluster.api_servers[0].name, command, cluster.limits.kubectl)]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PodList:
     """A list of pods in the API's order."""
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.report.health import values
 
@@ -24,7 +24,7 @@ BOTTOM: Final = 126
 _MAX_SERIES: Final = 4
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Series:
     """The line of one node or object."""
 
@@ -32,7 +32,7 @@ class Series:
     points: list[tuple[float, float]]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Chart:
     """The history of one measurement.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from datetime import timedelta
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
@@ -10,7 +11,6 @@ from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.describe import format_duration, format_value
 from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.rolls import CONNECTIONS
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.report.rolls.axis import Bar, TimeAxis
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import STATUS_AFTER_EVENT
@@ -37,7 +37,7 @@ _ACTIONS: Final = {
 }
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Lane:
     """One row of the timeline.
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.api import build_local_readyz_command
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.api_findings import format_duration
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
 from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
@@ -28,7 +27,7 @@ _START_SAMPLE: Final = re.compile(rf"(?m)^{_START_TIME} (\d{{1,11}}(?:\.\d+)?(?:
 _LABEL: Final = re.compile(r'(\w+)="([\w.-]{0,253})"', re.ASCII)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ApiMetrics:
     """What one API server has recorded since it started.
 

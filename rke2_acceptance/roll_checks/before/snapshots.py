@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
@@ -12,7 +13,6 @@ from rke2_acceptance.components.restore.server_setup import TOKEN_PATH
 from rke2_acceptance.components.restore.snapshot import files
 from rke2_acceptance.components.restore.snapshot.snapshots import Snapshots
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.api_findings import format_duration
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
@@ -46,7 +46,7 @@ _SCHEDULED_PREFIX: Final = "etcd-snapshot-"
 _ZIP_END: Final = re.compile("504b0506.{36}$")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class LocalSnapshot:
     """A snapshot on a server.
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcd import find_member_nodes, parse_member_list
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding, build_etcdctl_command
 from rke2_acceptance.components.etcd.status import MAX_RAFT_LAG_ENTRIES, EtcdStatus
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.queries.etcd import EtcdMetrics, Metrics
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Finding, Findings
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.roll_checks.context import RollContext
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class MemberState:
     """An etcd member.
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.api import Readyz, build_local_readyz_command, parse_readyz
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.health.queries.installation import DATA_DIR
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.host import units
@@ -40,7 +39,7 @@ _MANIFEST_LINE: Final = re.compile(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Manifest:
     """The manifest of a static pod. RKE2 derives the UID from the rest of its content."""
 

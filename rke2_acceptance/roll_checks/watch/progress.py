@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.query import or_unknown, run_query
 from rke2_acceptance.queries.results import Unknown
@@ -29,7 +28,7 @@ _AGENTS_PER_POLL: Final = 8
 _MAX_THREADS: Final = 16
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PollingClient:
     """A client that neither caches results nor keeps them as evidence, so it can poll for hours."""
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.gates import STEPS, Gate, get_rules, list_phase_gates
 from rke2_acceptance.inventory import document, values
 from rke2_acceptance.session.arguments.parsing import (
@@ -32,7 +32,7 @@ _ADOPT_PATTERN: Final = re.compile(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class AdoptedGate:
     """A named person's attestation for a gate that cannot be repeated."""
 

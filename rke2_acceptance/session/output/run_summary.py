@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 import pytest
@@ -11,7 +11,6 @@ from rke2_acceptance.applylog.active_drills import find_running_drills
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.report import run_summary
 from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
 
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.report.cards import Card
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RunSummary:
     """The readable part of the log, this run's redacted records, and the cards with its result."""
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 import shlex
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.installation import COMMAND_NAME, ROLL_TESTS, SUITE_DIR
 from rke2_acceptance.inventory.text import (
     MAX_ARGUMENT_LENGTH,
@@ -50,7 +50,7 @@ _RUNBOOK_OPTIONS: Final = (
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RollRequest:
     """One command of a roll.
 

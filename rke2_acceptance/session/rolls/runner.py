@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task
@@ -311,7 +310,7 @@ def _fill_cache(check: RollCheck, context: RollContext) -> Query[None]:
         yield from check(context)
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class _BundlingClient:
     """Sends the short commands of each round as one command for each host."""
 

@@ -8,7 +8,6 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.drills.locks import describe_lock_owner
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.queries.findings import require_no_findings
 from rke2_acceptance.queries.query import or_unknown
@@ -37,7 +36,7 @@ class Outcome(Enum):
     CANCELLED = auto()
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class StepResult:
     """The outcome of a step and the reason for it. It is true only if the step passed."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.queries.requests import HostCommand
@@ -28,7 +28,7 @@ _GENERAL_RECOPY_HINT: Final = Fix(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Kubeconfig:
     """A kubeconfig file: its `host:path`, octal mode, owner and current credentials."""
 

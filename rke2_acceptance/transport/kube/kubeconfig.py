@@ -6,12 +6,11 @@ import os
 import ssl
 import tempfile
 from contextlib import contextmanager
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube.certificate import parse_certificate
@@ -27,7 +26,7 @@ RKE2_YAML_PATH = "/etc/rancher/rke2/rke2.yaml"
 READ_RKE2_YAML_COMMAND = f"sudo -n cat {RKE2_YAML_PATH}"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class AdminCertificate:
     """The cluster's CA, a client certificate and its key from an RKE2 kubeconfig, as PEM.
 

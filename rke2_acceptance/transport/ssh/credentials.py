@@ -21,7 +21,6 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from paramiko.pkey import PublicBlob
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory import small_file
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.transport.errors import AuthenticationError, TransportError
@@ -40,7 +39,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Identity:
     """A key to offer, and a description of its source for messages."""
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding
 
@@ -20,7 +19,7 @@ _SSH_OPTIONS: Final = {
 }
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KeySettings:
     """Where the keys for a login come from.
 
@@ -41,7 +40,7 @@ class KeySettings:
     agent_socket: str | None = None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Peer:
     """An SSH server and how to log in to it.
 

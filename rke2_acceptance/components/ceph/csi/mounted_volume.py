@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
@@ -23,7 +23,7 @@ _MOUNT_FAILURE_EVENTS: Final = ("FailedMount:", "FailedAttachVolume:", "FailedMa
 _POST_MOUNT_EVENTS: Final = ("Failed:", "BackOff:", "InspectFailed:", "FailedCreatePodSandBox:")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class MountedDevice:
     """The device that is mounted at a path. The name is empty if nothing is mounted."""
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NoReturn, cast
 
 from rke2_acceptance.components.ceph.csi.volumes import PROVISIONER_LOGS, Name, Volume
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host import files
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class PoolContents:
     """The names of the images in a pool and in its trash, where deleted images may remain."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -14,7 +15,6 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_ipv4_address,
 )
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -72,7 +72,7 @@ class Route(NamedTuple):
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Interface:
     """A network interface; `up` is its administrative state, `carrier` whether it has a link."""
 
@@ -82,7 +82,7 @@ class Interface:
     carrier: bool = True
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class NoRoute:
     """The kernel's reply that it has no route to an address."""
 

@@ -12,8 +12,6 @@ import re
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from rke2_acceptance.frozen import frozen_dataclass
-
 _MAX_FAILED_ACTIONS: Final = 50
 _MAX_LINE_LENGTH: Final = 300
 
@@ -50,7 +48,7 @@ _FAILED_TEST = re.compile(r"Test \[(?P<name>[^\]]+)\]:")
 _FAILED_ACTION = re.compile(r"(?:❌|🟥) (?P<what>\S.*)")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Totals:
     """The counts in the last line of the report for one namespace.
 
@@ -66,7 +64,7 @@ class Totals:
     skipped_scenarios: int
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Action:
     """One connection attempt, such as `pod-to-pod` in the test `no-policies`."""
 

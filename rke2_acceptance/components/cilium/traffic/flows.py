@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Annotated
 
 from msgspec import Meta, field
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.json_models import Count, JsonModel, as_json, convert_json
 from rke2_acceptance.queries.results import ParseError, excerpt
@@ -51,7 +51,7 @@ class Flow(JsonModel, frozen=True, rename="lower"):
         return bool(self.verdict and int(self.source.identity) and int(self.destination.identity))
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Flows:
     """The parsed output of `hubble observe`.
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.traffic.flows import Flow, Flows, ProtoCount, parse_flows
 from rke2_acceptance.components.cilium.traffic.hubble_relay import run_hubble
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
@@ -60,7 +60,7 @@ class Hubble(Observer):
         )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HubbleStatus:
     """The status that hubble-relay reports.
 

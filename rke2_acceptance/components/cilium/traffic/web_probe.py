@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import math
 import re
+from dataclasses import dataclass
 from enum import StrEnum
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
@@ -46,7 +46,7 @@ class Reachability(StrEnum):
     OTHER = "neither reached nor timed out"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class WgetAttempt:
     """One run of wget. `message` quotes its exit status and last line, for use in findings."""
 

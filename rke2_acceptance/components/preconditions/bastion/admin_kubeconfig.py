@@ -7,10 +7,10 @@ evidence.
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
@@ -37,7 +37,7 @@ _STAT_HEADER_LINE = re.compile(rb"[0-7]{1,4} \S+ [a-z ]+\n")
 _COPY_AGAIN_HINT = Fix("copy it from cp01 again (runbook 0 item 9)")
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class KubeconfigSummary:
     """The public parts of a kubeconfig: the API URL, each certificate's SHA-256 and its mode."""
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 import shlex
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host import files
 from rke2_acceptance.queries.host.files import parse_sha256sum, quote_path
@@ -36,7 +36,7 @@ _STAT_LINE = re.compile(
 )
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class HostsJsonCopy:
     """The bastion's rendered Ansible inventory: its file type, origin and digests."""
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.components.preconditions import checkout
 from rke2_acceptance.components.preconditions.bastion import admin_kubeconfig, copied_files, tools
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, check_all
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.nodes import NodeList, build_node_list_request, parse_nodes
@@ -24,7 +23,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class BastionState:
     """The state of the bastion. Each part can be `Unknown` independently of the others.
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
@@ -40,7 +40,7 @@ _COMMAND_NOT_FOUND_LINE = re.compile(
 _EXIT_NOT_FOUND, _EXIT_TIMED_OUT = 127, 124
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ToolVersion:
     """A tool, named as in `versions:`, and its version, which is None if it is not installed."""
 

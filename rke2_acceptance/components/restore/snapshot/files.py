@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 import shlex
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import (
@@ -52,7 +52,7 @@ _DF_OUTPUT = re.compile(r"\s*\S+\n\s*(?P<bytes>\d{1,18})\s*")
 _REGULAR_FILE_KINDS = frozenset({"regular file", "regular empty file"})
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SnapshotFile:
     """The metadata and digests of one file, as computed on its host.
 
@@ -76,7 +76,7 @@ class SnapshotFile:
     trailer: str
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class CopyPermissions:
     """The owner and mode of a snapshot copy and of its directory, each None if it is missing."""
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Literal
 
 from msgspec import field
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import kubectl as kube
@@ -32,7 +32,7 @@ _RUN_ID = re.compile(r"[A-Za-z0-9-]{1,100}")
 _KUBECTL = f"{KUBECTL} -n default"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Marker:
     """A run's ConfigMap in the default namespace. `created` is on the server's clock."""
 

@@ -5,13 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.frozen import frozen_dataclass
-
 if TYPE_CHECKING:
     from rke2_acceptance.components.restore.snapshot.take import Snapshot
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class RestoreBaseline:
     """A node's clock, in epoch seconds, and its server's restart count when the restore began."""
 

@@ -7,11 +7,11 @@ does not know. It can fail silently, by exiting 0 without a `saved.` line.
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.restore.snapshot.files import COMPRESSED_MESSAGE
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import RKE2
@@ -52,7 +52,7 @@ _BYTES_PER_UNIT: dict[str | None, int] = {
 }
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SnapshotName:
     """The parts of a snapshot's name: `<base>-<node>-<epoch seconds on that node>[.zip]`."""
 
@@ -63,7 +63,7 @@ class SnapshotName:
     compressed: bool
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class SaveResult:
     """The result of one `etcd-snapshot save`.
 
@@ -90,7 +90,7 @@ class SaveResult:
         return parsed[0] if len(self.names) == len(parsed) == 1 else None
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class ListedSnapshot:
     """One listed snapshot. Its location is `file:///…` or `s3://…`, or empty if it failed."""
 

@@ -4,9 +4,7 @@ A program that exists only in containers is an async function `name(call, pod)` 
 listed in `container_programs`. An image that is not listed here has no programs.
 """
 
-from dataclasses import field
-
-from rke2_acceptance.frozen import frozen_dataclass
+from dataclasses import dataclass, field
 
 _COMMON_PROGRAMS = (
     "cat date echo env false grep head hostname id ls printf sleep sync tail test true wc"
@@ -14,7 +12,7 @@ _COMMON_PROGRAMS = (
 _SHELL_PROGRAMS = {"/bin/sh": "dash"} | {f"/bin/{name}": name for name in _COMMON_PROGRAMS.split()}
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Image:
     """The programs and the behaviour of a container image."""
 

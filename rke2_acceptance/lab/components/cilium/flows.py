@@ -4,14 +4,13 @@ from collections import deque
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.api.objects import KubeObject
 
 # This is hubble.eventBufferCapacity, the number of events that an agent retains.
 FLOW_BUFFER_CAPACITY = 4095
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class FlowEvent:
     """One TCP packet with the agent's verdict and the two pods as they were at that time."""
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
-
-from rke2_acceptance.frozen import frozen_dataclass
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -15,7 +14,7 @@ if TYPE_CHECKING:
 _FILE_NAME = "history.jsonl"
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class Action:
     """A completed action. The function that is registered under its `name` replays it."""
 
@@ -25,7 +24,7 @@ class Action:
     details: dict[str, Any]
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class History:
     """The actions in a directory. Without one, nothing is recorded, as during a replay."""
 

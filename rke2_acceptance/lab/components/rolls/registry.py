@@ -5,9 +5,9 @@ A module that uses them must be imported by a component's `*faults.py`, so that 
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 
-from rke2_acceptance.frozen import frozen_dataclass
 from rke2_acceptance.lab.components.rolls.history import Action
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
@@ -15,7 +15,7 @@ from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import Roll
 
 
-@frozen_dataclass
+@dataclass(frozen=True, slots=True)
 class StepRequest:
     """The step that the suite is about to run, with its node and whether it may change anything."""
 

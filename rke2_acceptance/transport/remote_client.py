@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import queue
-import sys
 import threading
 from collections import deque
 from dataclasses import replace
@@ -33,6 +32,7 @@ from rke2_acceptance.transport.errors import (
     TransportError,
     build_error_finding,
 )
+from rke2_acceptance.transport.kube.api_transport import KubeTransport
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.transport.streaming import stream_command, wait_for_queue_item
 from rke2_acceptance.transport.text import do_nothing
@@ -44,15 +44,11 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Request, Result
-    from rke2_acceptance.transport.kube.api_transport import KubeTransport
     from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 
 _MAX_THREADS = 48
 """The most requests in progress at once. A timeout starts when its request does."""
-_DEFAULT_SWITCH_SECONDS = sys.getswitchinterval()
-_LOGIN_SWITCH_SECONDS = 0.0003
-"""How soon a busy thread must let the login continue. The default makes it twice as slow."""
 
 
 class RemoteClient:
@@ -74,27 +70,16 @@ class RemoteClient:
         progress: Callable[[str], object] = do_nothing,
         register_secret: Callable[[str], object] = do_nothing,
     ) -> None:
-        self.cluster, self.bastion, bastion.show_progress = cluster, bastion, progress
+        self.cluster = cluster
+        self.bastion = bastion
         self.quiet = False
-        self._register_secret, self._kube_lock = register_secret, threading.Lock()
-        self._kube_transport: KubeTransport | None = None
+        self._kube = KubeTransport(cluster, bastion, register_secret)
+        bastion.show_progress = progress
         bastion.get_cluster_ca = lambda: self._kube.rke2_yaml.load()[0].authority
         self._cache: dict[Request, Result] = {}
         self._evidence: dict[tuple[Request, datetime], Result] = {}
         self.inconclusive_requests: dict[Request, str] = {}
         self._hosts_with_login_noise: set[str] = set()
-
-    @property
-    def _kube(self) -> KubeTransport:
-        """Return the transport for the API. It is imported late, while the login is in progress."""
-        with self._kube_lock:
-            if self._kube_transport is None:
-                from rke2_acceptance.transport.kube import api_transport  # noqa: PLC0415
-
-                self._kube_transport = api_transport.KubeTransport(
-                    self.cluster, self.bastion, self._register_secret
-                )
-            return self._kube_transport
 
     def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
         """Return the result of each request, sending those that are not cached in parallel.
@@ -119,25 +104,19 @@ class RemoteClient:
     def start_login(self, *, needs_api: bool = False) -> None:
         """Begin logging in to the admin host, so that the login overlaps with building a batch.
 
-        With `needs_api`, the API's credential is read and its first connections are opened too. A
-        failure is not raised here, because the first request reports it.
+        With `needs_api`, the API's credential is read too. A failure is not raised here, because
+        the first request reports it.
         """
         self.bastion.load_credentials()
 
         def log_in() -> None:
-            try:
-                with contextlib.suppress(TransportError):
-                    host = self.bastion.get_host(self.cluster.admin_host)
-                    host.get_connection(Deadline(self.cluster.limits.connect))
-                    if needs_api:
-                        self._kube.kubeconfig.load()
-            finally:
-                sys.setswitchinterval(_DEFAULT_SWITCH_SECONDS)
+            with contextlib.suppress(TransportError):
+                host = self.bastion.get_host(self.cluster.admin_host)
+                host.get_connection(Deadline(self.cluster.limits.connect))
+                if needs_api:
+                    self._kube.kubeconfig.load()
 
-        sys.setswitchinterval(_LOGIN_SWITCH_SECONDS)
         threading.Thread(target=log_in, name="start-login", daemon=True).start()
-        if needs_api:
-            self._kube.start_warm_up()
 
     def prefetch(self, requests: Sequence[Request]) -> None:
         """Fill the cache, bundling the short commands for each host into one."""
@@ -273,8 +252,7 @@ class RemoteClient:
     def clear_cache(self) -> None:
         """Discard all cached results, and allow reconnecting to hosts that failed."""
         self._cache.clear()
-        if self._kube_transport:
-            self._kube.reset_connections()
+        self._kube.reset_connections()
         self.bastion.allow_reconnect()
 
     def close(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -37,9 +37,6 @@ from rke2_acceptance.transport.kube.admin_credentials import (
     create_rke2_yaml_credential,
 )
 from rke2_acceptance.transport.kube.http_client import HttpReply, KubeHttpClient
-from rke2_acceptance.transport.kube.kubeconfig import create_empty_ssl_context
-from rke2_acceptance.transport.kube.tls_connection import TlsConnection
-from rke2_acceptance.transport.kube.warm_up import MAX_CONNECTIONS, WarmUp
 from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
@@ -74,21 +71,17 @@ class KubeTransport:
         self, cluster: Cluster, bastion: BastionTransport, register_secret: Callable[[str], object]
     ) -> None:
         self.kubeconfig_request = bastion_kubeconfig.build_kubeconfig_request(cluster)
-        self.kubeconfig = self.rke2_yaml = create_rke2_yaml_credential(bastion, register_secret)
+        self.rke2_yaml = create_rke2_yaml_credential(bastion, register_secret)
+        self.kubeconfig = self.rke2_yaml
         if self.kubeconfig_request:
             self.kubeconfig = create_kubeconfig_credential(
                 bastion, self.kubeconfig_request, register_secret
             )
-        self._cluster, self._bastion = cluster, bastion
+        self._cluster = cluster
+        self._bastion = bastion
         self._endpoints = routes.list_api_endpoints(cluster)
         self._slots = threading.Semaphore(cluster.limits.parallel_commands)
         self._clients: dict[tuple[Endpoint, ssl.SSLContext], KubeHttpClient] = {}
-        self._warm_up: WarmUp | None = None
-
-    def start_warm_up(self) -> None:
-        """Begin opening connections for the first requests."""
-        count = min(MAX_CONNECTIONS, self._cluster.limits.parallel_commands)
-        self._warm_up = WarmUp(self._add_idle_connection, count)
 
     def extend(self, cluster: Cluster) -> None:
         """Switch to a fuller description of the cluster, and keep a credential that works."""
@@ -113,7 +106,7 @@ class KubeTransport:
         while True:
             context = self.kubeconfig.get_ssl_context()
             self._bastion.connect_tunnel_origin()
-            with self._warm_up.wait_for_turn() if self._warm_up else nullcontext(), self._slots:
+            with self._slots:
                 if self._bastion.interruptions != interruptions:
                     raise TransportError("not sent: the run was interrupted")
                 result = self._send_once(self._choose_client(context, request.limit), request)
@@ -140,23 +133,6 @@ class KubeTransport:
         """Abort the requests that are in progress."""
         for client in list(self._clients.values()):
             client.close()
-
-    def _add_idle_connection(self) -> None:
-        """Open a connection for the pool. Its handshake begins while the credential is read."""
-        endpoint, timeout = self._endpoints[0], self._cluster.limits.connect
-        name = routes.get_tls_server_name(self._cluster, endpoint.host)
-        tunnel = self._bastion.open_tunnel(endpoint.host, endpoint.port, timeout)
-        try:
-            connection = TlsConnection(tunnel, create_empty_ssl_context(), name, Deadline(timeout))
-            connection.send_hello()
-            context = self.kubeconfig.get_ssl_context()
-        except (EndpointError, TransportError):
-            tunnel.close()
-            raise
-        connection.set_context(context)
-        client = self._get_pooled_client(endpoint, context)
-        with client.acquire_connection(Deadline(timeout), new=connection):
-            connection.reusable = True
 
     def _get_pooled_client(self, endpoint: Endpoint, ssl_context: ssl.SSLContext) -> KubeHttpClient:
         """Return the HTTP client that keeps connections to the endpoint open."""

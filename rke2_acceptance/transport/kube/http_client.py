@@ -136,24 +136,19 @@ class KubeHttpClient:
 
     @contextmanager
     def acquire_connection(
-        self, deadline: Deadline, max_bytes: int | None = None, *, new: TlsConnection | None = None
+        self, deadline: Deadline, max_bytes: int | None = None
     ) -> Iterator[TlsConnection]:
-        """Yield a verified connection, then pool it if it is reusable or else close it.
-
-        If `new` is given, its handshake is completed and it is used instead of a pooled connection.
-        """
+        """Yield a verified connection, then pool it if it is reusable or else close it."""
         idle = self._idle
-        pooled = None if new else self._pop_idle_connection()
-        connection = pooled or new or self._connect(deadline)
+        pooled = self._pop_idle_connection()
+        connection = pooled or self._connect(deadline)
         try:
             with self._lock:
                 self._busy.add(connection)
                 self.connections += pooled is None
-            connection.deadline, connection.remaining_bytes, connection.reusable = (
-                deadline,
-                max_bytes,
-                False,
-            )
+            connection.deadline = deadline
+            connection.remaining_bytes = max_bytes
+            connection.reusable = False
             if pooled is None:
                 connection.handshake()
             yield connection
@@ -161,11 +156,9 @@ class KubeHttpClient:
             with self._lock:
                 self._busy.discard(connection)
                 # `close_idle_connections` replaces the list, so older connections are not pooled.
-                if (
-                    is_pooled := connection.reusable
-                    and idle is self._idle
-                    and len(idle) < self._max_idle
-                ):
+                has_room = idle is self._idle and len(idle) < self._max_idle
+                is_pooled = connection.reusable and has_room
+                if is_pooled:
                     idle.append(connection)
             if not is_pooled:
                 connection.close()

@@ -90,7 +90,10 @@ class AdminCertificate:
 
     def create_ssl_context(self) -> ssl.SSLContext:
         """Return a TLS context that trusts only this CA and presents the client certificate."""
-        context = create_empty_ssl_context()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.minimum_version = ssl.TLSVersion.TLSv1_2
+        # Like kubectl, trust the kubeconfig's CA even if it is an intermediate without its root.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         try:
             context.load_verify_locations(cadata=self.authority)
             with _temporary_secret_file(self.certificate + "\n" + self.key) as path:
@@ -98,15 +101,6 @@ class AdminCertificate:
         except (ssl.SSLError, ValueError):
             raise TransportError(f"certificates and key in {self.where} do not match") from None
         return context
-
-
-def create_empty_ssl_context() -> ssl.SSLContext:
-    """Return a TLS context that verifies servers but has no CA yet, so it accepts none of them."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    # Like kubectl, trust the kubeconfig's CA even if it is an intermediate without its root.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    return context
 
 
 @contextmanager

@@ -58,19 +58,6 @@ class TlsConnection:
         """Perform the TLS handshake, verifying the server and presenting the client certificate."""
         self._run_tls_operation(self._tls.do_handshake)
 
-    def send_hello(self) -> None:
-        """Send the first message of the handshake, which needs neither a CA nor a certificate.
-
-        The server's reply is not read before `handshake`, so `set_context` may still supply them.
-        """
-        with suppress(ssl.SSLWantReadError):
-            self._tls.do_handshake()
-        self._run_tls_operation(self._flush_outgoing)
-
-    def set_context(self, ssl_context: ssl.SSLContext) -> None:
-        """Use the CA and the client certificate of this context for the rest of the handshake."""
-        self._tls.context = ssl_context
-
     def is_usable(self) -> bool:
         """Return whether the connection appears able to carry another request, without blocking."""
         while self._channel.recv_ready():

@@ -176,13 +176,23 @@ class RemoteClient:
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
         """Discard the cached results of these requests and send them again."""
+        self.forget(requests)
+        return self.send(requests)
+
+    def get_cached(self, request: Request) -> Result | None:
+        """Return the cached result of the request, without making it evidence."""
+        return self._cache.get(request)
+
+    def forget(self, requests: Sequence[Request]) -> None:
+        """Discard the cached results of these requests, and allow reconnecting to their hosts."""
+        if not requests:
+            return
         for request in requests:
             self._cache.pop(request, None)
         self._kube.kubeconfig.invalidate_if_failed()
         if self._kube.kubeconfig_request in requests:
             self._kube.kubeconfig.invalidate()
         self.bastion.allow_reconnect(set(map(_get_destination, requests)))
-        return self.send(requests)
 
     def send_uncached(self, request: Request) -> Result:
         """Send one request without using the cache or recording evidence.

@@ -10,9 +10,8 @@ from rke2_acceptance.gates import get_gate
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.query import BoundQueryMethod
-from rke2_acceptance.session.batch import list_gate_queries
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
-from selftests.components.world import ROOT, healthy
+from selftests.components.world import ROOT
 
 FILES = (
     "phase_b/test_gates.py",
@@ -126,11 +125,7 @@ def record_queries_used(world, gate, node, monkeypatch):
 
 def list_declared_queries(gate):
     """Return the queries that the phase's batch prefetches for the gate, as `fixture.query`."""
-    fixture_names = {get_observer_class(name): name for name in OBSERVERS}
-    return {
-        f"{fixture_names[query.owner]}.{query.name}"
-        for query, _ in list_gate_queries(get_gate(gate), None, healthy().cluster)
-    }
+    return set(get_gate(gate).queries)
 
 
 def get_check_verdict(judge):

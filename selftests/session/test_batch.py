@@ -1,9 +1,26 @@
 """Tests of the requests that a phase prefetches before its first gate."""
 
+import inspect
+
+import pytest
+
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.queries.query import QueryMethod
 from rke2_acceptance.queries.requests import HostCommand, is_secret
-from rke2_acceptance.session.batch import list_gate_requests, list_prefetch_requests
+from rke2_acceptance.session.batch import (
+    list_gate_queries,
+    list_gate_requests,
+    list_prefetch_requests,
+)
 from selftests.components.world import wetopi
+
+
+@pytest.mark.parametrize("gate", [gate for gate in GATES if gate.queries], ids=lambda gate: gate.id)
+def test_a_gate_declares_only_queries_that_take_nothing_or_a_node(gate):
+    assert len(set(gate.queries)) == len(gate.queries)
+    for query, _ in list_gate_queries(gate, None, wetopi()):
+        assert isinstance(query, QueryMethod)
+        assert list(inspect.signature(query.method).parameters) in (["self"], ["self", "node"])
 
 
 def test_secret_requests_are_not_prefetched():

@@ -13,7 +13,7 @@ class _MatchesEveryGate(type):
 
 
 class Gate(gates.Gate, metaclass=_MatchesEveryGate):
-    """A gate that keeps its `asks`. The batch is now derived from the gate's test instead."""
+    """A gate that keeps its `asks`. The batch is built from `queries` instead."""
 
     asks: tuple[str, ...] = ()
 
@@ -22,15 +22,3 @@ class Gate(gates.Gate, metaclass=_MatchesEveryGate):
             asks, args = args[5], (*args[:5], "", *args[6:])
         super().__init__(*args, **kwargs)
         object.__setattr__(self, "asks", asks)
-
-
-def queries_of(gate: gates.Gate) -> tuple[str, ...]:
-    """Return the cluster queries that the gate's test uses, as `fixture.method` strings."""
-    # Importing these loads pytest, which a script that only builds a gate does not need.
-    from rke2_acceptance.session import batch, observers  # noqa: PLC0415
-
-    if gates.find_gate(gate.id) is None:
-        return ()
-    fixture_of = {observers.get_observer_class(name): name for name in observers.OBSERVERS}
-    queries = batch._find_referenced_queries(batch.get_gate_test(gate.id))
-    return tuple(f"{fixture_of[query.owner]}.{query.name}" for query in queries)

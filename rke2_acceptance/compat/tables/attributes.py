@@ -305,7 +305,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "remedied": "has_cleanup_stop",
         "short": "short_title",
         "stated": "list_items_to_attest",
-        "asks": "compat.adapters.gates:queries_of",
+        "asks": "queries",
     },
     "inventory.cluster:Cluster": {"accepted": "waivers"},
     "inventory.document:YamlTable": {"spot": "location"},

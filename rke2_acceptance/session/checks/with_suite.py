@@ -15,10 +15,10 @@ import pytest
 from rke2_acceptance.gates import STEPS
 from rke2_acceptance.inventory.installation import SUITE_DIR
 from rke2_acceptance.session.arguments import invocation
-from rke2_acceptance.session.marks import get_gate
+from rke2_acceptance.session.marks import GATE_TESTS, get_gate
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
     from pathlib import Path
 
 _SUITE_TESTS_DIR: Final = SUITE_DIR / "tests"
@@ -31,19 +31,23 @@ class SuiteModule(pytest.Module):
     """A file of the suite in a run whose rootdir and import mode are another project's."""
 
     def _getobj(self) -> ModuleType:
-        """Import a built-in test module under a private name, with assertion rewriting."""
-        # Many of the suite's files share a base name, which pytest's default import mode refuses.
-        name = ".".join(
-            ["rke2_suite", *self.path.relative_to(_SUITE_TESTS_DIR).with_suffix("").parts]
-        )
-        rewriter = self.config.pluginmanager.rewrite_hook
-        loader = rewriter if hasattr(rewriter, "exec_module") else None
-        spec = importlib.util.spec_from_file_location(name, self.path, loader=loader)  # type: ignore[arg-type]
-        assert spec is not None
-        assert spec.loader is not None
-        module = sys.modules[name] = importlib.util.module_from_spec(spec)
-        spec.loader.exec_module(module)
-        return module
+        """Return the imported module."""
+        return _import_suite_file(self.path, self.config)
+
+
+def _import_suite_file(path: Path, config: pytest.Config) -> ModuleType:
+    """Import a built-in test module under a private name, with assertion rewriting."""
+    # Many of the suite's files share a base name, which pytest's default import mode refuses.
+    name = ".".join(["rke2_suite", *path.relative_to(_SUITE_TESTS_DIR).with_suffix("").parts])
+    rewriter = config.pluginmanager.rewrite_hook
+    loader = rewriter if hasattr(rewriter, "exec_module") else None
+    spec = importlib.util.spec_from_file_location(name, path, loader=loader)  # type: ignore[arg-type]
+    assert spec is not None
+    assert spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    sys.modules[name] = module
+    spec.loader.exec_module(module)
+    return module
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -87,6 +91,15 @@ def create_suite_collector(path: Path, parent: pytest.Collector) -> pytest.Modul
     if parent.config.inipath == _SUITE_PYPROJECT:
         return None
     return SuiteModule.from_parent(parent, path=path, nodeid=os.path.relpath(path, SUITE_DIR))
+
+
+def import_gate_test(config: pytest.Config, gate_id: str) -> Callable[..., None]:
+    """Return the test function of a gate, and import its file if pytest has not collected it."""
+    if gate_id not in GATE_TESTS:
+        files = _SUITE_TESTS_DIR.rglob("test_*.py")
+        path = next(file for file in files if f'@gate("{gate_id}")' in file.read_text("utf-8"))
+        _import_suite_file(path, config)
+    return GATE_TESTS[gate_id]
 
 
 def list_custom_checks(config: pytest.Config, items: list[pytest.Item]) -> list[pytest.Item]:

@@ -9,7 +9,7 @@ from pytest_dependency import DependencyItemStatus, DependencyManager
 
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.step import Step
-from rke2_acceptance.session.batch import get_gate_test
+from rke2_acceptance.session.checks.with_suite import import_gate_test
 from rke2_acceptance.session.marks import ADMIT, explain_unplannable, get_gate
 from rke2_acceptance.session.order import adopting, blocked
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
@@ -62,7 +62,7 @@ def _repeat_gate(
     session, later = current_item.session, get_gate(current_item)
     if later is None or session.shouldstop or session.shouldfail:
         return
-    test = get_gate_test(gate.id)
+    test = import_gate_test(session.config, gate.id)
     repeat = pytest.Function.from_parent(current_item.parent, name=test.__name__, callobj=test)
     repeat.stash[REPEAT_PHASE] = later.phase
     if (gate, None, gate.id) not in run.selected:

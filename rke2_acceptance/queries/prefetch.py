@@ -34,7 +34,7 @@ class BatchClient(Client, Protocol):
     def get_cached(self, request: Request) -> Result | None:
         """Return the cached result of the request, without making it evidence."""
 
-    def forget(self, requests: Sequence[Request]) -> None:
+    def discard(self, requests: Sequence[Request]) -> None:
         """Discard the cached results of the requests."""
 
     def send_uncached(self, request: Request) -> Result:
@@ -132,7 +132,7 @@ class _SpeculativeClient:
         """Return the result from the real client's cache."""
         return self._client.get_cached(request) if self._client else None
 
-    def forget(self, requests: Sequence[Request]) -> None:
+    def discard(self, requests: Sequence[Request]) -> None:
         """Do nothing, because a speculative run must not discard results."""
 
     def send_uncached(self, request: Request) -> Result:
@@ -149,26 +149,26 @@ class RefreshingClient:
 
     def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
         """Return the results, and send each request unless this retry has already done so."""
-        self.forget([request for request in requests if request not in self._current])
+        self.discard([request for request in requests if request not in self._current])
         return self._client.send(requests)
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
         """Send the requests again."""
-        self.forget(requests)
+        self.discard(requests)
         return self._client.send(requests)
 
     def prefetch(self, requests: Sequence[Request]) -> None:
         """Send the requests that this retry has not sent yet."""
-        self.forget([request for request in requests if request not in self._current])
+        self.discard([request for request in requests if request not in self._current])
         self._client.prefetch(requests)
 
     def get_cached(self, request: Request) -> Result | None:
         """Return the result of the request, if it is from this retry."""
         return self._client.get_cached(request) if request in self._current else None
 
-    def forget(self, requests: Sequence[Request]) -> None:
+    def discard(self, requests: Sequence[Request]) -> None:
         """Discard the cached results, so that the next ones are from this retry."""
-        self._client.forget(requests)
+        self._client.discard(requests)
         self._current.update(requests)
 
     def send_uncached(self, request: Request) -> Result:

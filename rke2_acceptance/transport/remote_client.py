@@ -176,14 +176,14 @@ class RemoteClient:
 
     def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
         """Discard the cached results of these requests and send them again."""
-        self.forget(requests)
+        self.discard(requests)
         return self.send(requests)
 
     def get_cached(self, request: Request) -> Result | None:
         """Return the cached result of the request, without making it evidence."""
         return self._cache.get(request)
 
-    def forget(self, requests: Sequence[Request]) -> None:
+    def discard(self, requests: Sequence[Request]) -> None:
         """Discard the cached results of these requests, and allow reconnecting to their hosts."""
         if not requests:
             return

@@ -44,58 +44,10 @@ _IMAGES = {
     "netpol_probe": "busybox:1.36",
     "ceph_writer": "nginx:alpine",
 }
-# Limits in seconds, scaled to the lab: commands respond immediately unless a fault delays them, a
-# drill takes seconds, and its undo timer must not fire when the drill succeeds.
-_RESPONSE_TIMEOUT_NAMES = ("connect", "command", "etcd", "kubectl", "ping")
-_LIMIT_SECONDS = (
-    (0.1, ("trial_poll",)),
-    (0.3, ("sampler_baseline",)),
-    (0.5, ("vip_holds",)),
-    (1.0, ("vip_settle", "netpol_probe", "ceph_port", "persist_failure", "journal_quiet")),
-    (1.0, ("ready_holds", "connectivity_end")),
-    (1.2, ("outage_longest",)),
-    (1.5, ("encryption_settles", "hubble_growth")),
-    (1.6, ("outage_window",)),
-    (1.8, ("outage_watch",)),
-    (2.0, ("sampler_request", "worker_registered", "reboot_residue", "argocd_sync")),
-    (3.0, ("dns_lookup", "trial_settles", "vip_failover", "server_stop", "cluster_reset", "drain")),
-    (3.0, ("cilium_status", "replicas_back", "nodes_ready", "pvc_bound", "argocd_self_heal")),
-    (4.0, ("api_request", "reboot")),
-    (
-        5.0,
-        (
-            *_RESPONSE_TIMEOUT_NAMES,
-            "dns_pod_ready",
-            "dns_utils_ready",
-            "api_port_open",
-            "snapshot_save",
-        ),
-    ),
-    (5.0, ("peer_rejoin", "pod_ready", "hubble", "cilium_status_call")),
-    (0.3, ("roll_settle",)),
-    (4.0, ("roll_recovery",)),
-    (6.0, ("roll_node",)),
-    (10.0, ("trial_removal", "snapshot_copy")),
-    (15.0, ("connectivity_test",)),
-    (20.0, ("undo_failover", "undo_outage", "undo_drain")),
-    (60.0, ("trial_lives",)),
-    (120.0, ("roll_idle",)),
-)
-_INTERVAL_SECONDS = (
-    (0.1, ("vip_poll", "authorization_countdown", "hubble_growth_poll", "roll_poll")),
-    (0.2, ("reconnect_backoff", "sampler_interval", "worker_registered_poll", "nodes_ready_poll")),
-)
-_SCENARIO_LIMIT_SECONDS = (
-    (2.0, (*_RESPONSE_TIMEOUT_NAMES, "api_request", "cilium_status_call")),
-    (0.6, ("vip_settle",)),
-    (2.0, ("roll_recovery",)),
-    (3.0, ("roll_node",)),
-    (6.0, ("roll_idle",)),
-)
 
 
 def write_inventory_files(
-    world: World, source: Cluster | None, folder: Path, port: int, *, has_scenario: bool, rtt: float
+    world: World, source: Cluster | None, folder: Path, port: int, limits: Mapping[str, float]
 ) -> Path:
     """Write the inventory and the SSH files, and return the inventory's path.
 
@@ -105,16 +57,12 @@ def write_inventory_files(
     write_private_file(folder / KEY_FILE, secret.decode())
     write_private_file(folder / f"{KEY_FILE}.pub", f"{public} operator@lab\n")
     write_host_files(world, folder, port)
-    rows = (*_LIMIT_SECONDS, *(_SCENARIO_LIMIT_SECONDS if has_scenario else ()))
-    # Allow for the round-trip time, so that latency alone does not cause a timeout.
-    limits = {name: round(seconds + 20 * rtt, 6) for seconds, names in rows for name in names}
-    limits |= {name: seconds for seconds, names in _INTERVAL_SECONDS for name in names}
     # Only these two tables are copied as they are, because they name no host and no file.
     original = yaml.safe_load(source.source.read_bytes()) if source else {}
     health = original.get("health") or {}
     health["accept"] = [*(health.get("accept") or ()), *world.faults.waivers]
     document = _build_inventory(world, source, port) | _build_part_tables(world)
-    document |= {"health": health, "limits": (original.get("limits") or {}) | limits | world.limits}
+    document |= {"health": health, "limits": {**(original.get("limits") or {}), **limits}}
     text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
     return write_private_file(folder / "inventory.yaml", text)
 

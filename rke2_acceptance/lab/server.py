@@ -21,6 +21,7 @@ from rke2_acceptance.lab.components.preconditions import workstation
 from rke2_acceptance.lab.components.rolls import persistence, steps
 from rke2_acceptance.lab.components.rolls.history import History
 from rke2_acceptance.lab.components.rolls.registry import StepRequest
+from rke2_acceptance.lab.limits import choose_limits
 from rke2_acceptance.lab.model.from_cluster import build_layout
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
@@ -95,13 +96,15 @@ class Lab:
 
     def _write_workstation_files(self, port: int) -> Path:
         """Write the workstation's files and the inventory, and return the inventory's path."""
-        scenarios, rtt = self.settings.scenarios, self.settings.rtt
+        scenarios = self.settings.scenarios
         files = (file for scenario in scenarios for file in scenario.files)
-        world, cluster, directory = self.world, self.settings.cluster, self.run_directory
+        world = self.world
+        directory = self.run_directory
         if self.layout.has(Part.RUNBOOK_SITE):
             workstation.create_workstation(directory, world, port, files)
+        limits = choose_limits(world, scenarios, self.settings.rtt)
         return inventory.write_inventory_files(
-            world, cluster, directory, port, has_scenario=bool(scenarios), rtt=rtt
+            world, self.settings.cluster, directory, port, limits
         )
 
     async def stop(self) -> None:

@@ -15,6 +15,7 @@ from rke2_acceptance.components.restore.seal import SEAL_DIR
 from rke2_acceptance.lab import inventory
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.preconditions import workstation
+from rke2_acceptance.lab.limits import choose_limits
 from rke2_acceptance.lab.model.delays import Delays
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.phase import Phase
@@ -150,7 +151,7 @@ class Outliving:
         self.world.delays = DELAYS
         workstation.create_workstation(self._folder, self.world, self.relay.port, ())
         self.inventory = inventory.write_inventory_files(
-            self.world, None, self._folder, self.relay.port, has_scenario=False, rtt=0.0
+            self.world, None, self._folder, self.relay.port, choose_limits(self.world, (), rtt=0.0)
         )
 
     async def _handle_control_command(self, reader, writer):

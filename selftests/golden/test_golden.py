@@ -19,10 +19,23 @@ LATE_ATTESTATIONS = {
     "F2.pre": "clusterID 6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64 is the fsid, "
     "pool kubernetes is dedicated",
 }
+# The plan quotes timeouts. A fault selects the lab's short deadlines, and the rest are set here.
+PLAN_LIMITS = """\
+name: the timeouts that the golden plan quotes
+faults:
+  - pace: 1
+  - limit: {name: connect, value: 5}
+  - limit: {name: command, value: 5}
+  - limit: {name: kubectl, value: 5}
+  - limit: {name: ping, value: 5}
+  - limit: {name: cilium_status_call, value: 5}
+"""
 
 
 def test_the_plan_of_the_whole_runbook(tmp_path):
-    result = suite("--lab", "--plan", f"--reports={tmp_path}")
+    scenario = tmp_path / "limits.yaml"
+    scenario.write_text(PLAN_LIMITS)
+    result = suite("--lab", "--plan", f"--reports={tmp_path}", f"--scenario={scenario}")
     assert result.status == 0, result.text
     plan = result.text[result.text.index("- reads, ") : result.text.rindex("\n\n=")]
     plan = re.sub(rf"{re.escape(str(tmp_path))}/\.lab/runs/[\w-]+", "LAB", plan)

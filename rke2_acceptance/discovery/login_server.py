@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
@@ -11,12 +10,12 @@ from rke2_acceptance.components.nodes.identity import (
     build_kube_system_command,
     parse_kube_system_uid,
 )
+from rke2_acceptance.components.nodes.rke2_config import KeySelection, merge_rke2_configs
 from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
 from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host, read_paths
 from rke2_acceptance.health.queries.objects import Struct, decode, read_pages, request_list
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
 from rke2_acceptance.queries.kube.objects import parse_response
@@ -26,18 +25,11 @@ from rke2_acceptance.queries.results import ParseError, require_executed
 if TYPE_CHECKING:
     from rke2_acceptance.health.queries.objects import Pager
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.queries.requests import CommandResult, Request
     from rke2_acceptance.transport.remote_client import RemoteClient
 
-# The files also hold the cluster's token, so only these settings leave the server. Rancher writes
-# its file as JSON, which may have the token on the same line.
-_SETTINGS_COMMAND: Final = (
-    "sudo -n grep -rsoE"
-    """ '(^|")(data-dir|write-kubeconfig|server|disable-apiserver)"?: *"?[^ ",}]+'"""
-    f" {RKE2_CONFIG}/config.yaml {RKE2_CONFIG}/config.yaml.d"
-)
-_SETTING_PATTERN: Final = re.compile(
-    rf'(?m)^{RKE2_CONFIG}/(config\.yaml(?:\.d/[^/\n]*\.ya?ml)?):"?([a-z-]+)"?: *(\S+)'
+_WANTED_KEYS: Final = KeySelection.from_keys(
+    "data-dir", "write-kubeconfig", "server", "disable-apiserver"
 )
 
 
@@ -84,7 +76,8 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
     """
     server = seed.first_control_plane
     facts_request = build_facts_request(seed, server.name)
-    settings_request = HostCommand(server.name, _SETTINGS_COMMAND, seed.limits.command)
+    settings_command = _WANTED_KEYS.build_all_files_command()
+    settings_request = HostCommand(server.name, settings_command, seed.limits.command)
     results = client.send([facts_request, settings_request, *_list_kubectl_requests(seed)])
     facts = read_host_facts(results[facts_request])
     if not (facts.has_installed("rke2-server") or facts.has_installed("rke2-agent")):
@@ -92,7 +85,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
         raise InconclusiveError(Finding(observed, hint=Fix("name one of the cluster's servers")))
     is_agent = facts.uses("rke2-agent") and not facts.uses("rke2-server")
     try:
-        settings = _parse_settings(require_executed(results[settings_request]).text)
+        settings = _read_settings(require_executed(results[settings_request]))
     except InconclusiveError as error:
         if is_agent:
             raise _build_wrong_role_error(server.name, "an agent", {}) from None
@@ -150,12 +143,16 @@ def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[ReportedNode]
         )
 
 
-def _parse_settings(text: str) -> dict[str, list[str]]:
-    """Return the values that grep found in the files that RKE2 reads, in RKE2's order."""
-    settings: dict[str, list[str]] = {}
-    for _, key, value in sorted(_SETTING_PATTERN.findall(text), key=lambda match: match[0]):
-        settings.setdefault(key, []).append(value.strip("\"'"))
-    return settings
+def _read_settings(output: CommandResult) -> dict[str, list[str]]:
+    """Return the server's settings, or none if its files cannot be read.
+
+    The settings only help to find kubectl. The Node objects then report each node's real paths.
+    """
+    try:
+        values = merge_rke2_configs(_WANTED_KEYS.read(output))
+    except InconclusiveError:
+        return {}
+    return {key: list(value) for key, value in values.items() if any(value)}
 
 
 def _build_wrong_role_error(

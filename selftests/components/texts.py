@@ -6,6 +6,7 @@ recognize exactly these strings.
 
 import json
 
+from rke2_acceptance.components.nodes.rke2_config import RUNBOOK_KEYS
 from rke2_acceptance.inventory.installation import SUITE_DIR
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.kube.pods import build_kubectl_pods_requests
@@ -56,11 +57,7 @@ RUN_CHECK = f"sudo -n {CHECK}"
 GETENT = "getent passwd keepalived_script"
 STAT_RKE2 = "sudo -n stat -c '%a %U %G %F' /etc/rancher/rke2"
 FIND_RKE2 = "sudo -n find /etc/rancher/rke2 -maxdepth 2 -name '*.y*ml'"
-SED = (
-    r"""sudo -n sed -E '/^[[:space:]]*["'"'"']?[[:alnum:]-]*"""
-    r"""(token|secret|password|access-key|datastore-endpoint)[[:alnum:]-]*["'"'"']?[[:space:]]*:|"""
-    r"""^[[:space:]]+["'"'"']?[[:alnum:]:]{16,}["'"'"']?[[:space:]]*$/d' """
-)
+SED = f"sudo -n sed -zE {RUNBOOK_KEYS.sed_script} "
 CONFIG = "/etc/rancher/rke2/config.yaml"
 
 

@@ -2,7 +2,6 @@
 
 import json
 import random
-import subprocess
 from ipaddress import ip_address, ip_network
 
 import msgspec
@@ -11,7 +10,7 @@ import pytest
 from rke2_acceptance.discovery.aliases import Aliases, read_aliases
 from rke2_acceptance.discovery.hosts import HostFacts, parse_host_facts
 from rke2_acceptance.discovery.keepalived import parse_virtual_addresses
-from rke2_acceptance.discovery.login_server import _SETTINGS_COMMAND, LoginServer, _parse_settings
+from rke2_acceptance.discovery.login_server import _WANTED_KEYS, LoginServer, _read_settings
 from rke2_acceptance.discovery.nodes import apply_host_facts, build_nodes
 from rke2_acceptance.health.detection import network
 from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host
@@ -20,6 +19,7 @@ from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.results import ParseError
+from selftests.components.real_shell import run_in_shell
 
 FACTS = """\
 0000000000000000000000000000000a
@@ -174,13 +174,10 @@ def test_the_configuration_files_are_read_as_rke2_reads_them_and_without_the_tok
     }
     for name, text in files.items():
         (tmp_path / name).write_text(text)
-    command = _SETTINGS_COMMAND.removeprefix("sudo -n ").replace(RKE2_CONFIG, str(tmp_path))
-    output = subprocess.check_output(["/bin/sh", "-c", command], text=True)
-    assert "SECRET" not in output
-    assert _parse_settings(output.replace(str(tmp_path), RKE2_CONFIG)) == {
-        "data-dir": ["/first", "/rancher", "/last"],
-        "disable-apiserver": ["true"],
-    }
+    command = _WANTED_KEYS.build_all_files_command()
+    output = run_in_shell(command.replace(RKE2_CONFIG, str(tmp_path)))
+    assert "SECRET" not in output.text
+    assert _read_settings(output) == {"data-dir": ["/last"], "disable-apiserver": ["true"]}
 
 
 def test_aliases_are_found_in_included_files_by_name_address_or_pattern(tmp_path):

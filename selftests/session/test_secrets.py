@@ -79,3 +79,14 @@ def test_error_messages_leak_no_secret(planted, faults):
     result = planted.run(f"--scenario={scenario}", *options)
     assert result.status == 1, result.text
     assert planted.found(result) == []
+
+
+def test_a_secret_on_the_line_after_its_key_reaches_no_output(planted):
+    secret = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYKEY"
+    planted.values["the S3 secret key"] = secret
+    entry = f"etcd-s3-secret-key:\\n  {secret}"
+    fault = f'  - config-line: {{node: rke-cp02, key: etcd-s3-secret-key, text: "{entry}"}}'
+    pass_all_before(planted.reports, Phase.B)
+    result = planted.run("--gate=B.8", f"--scenario={planted.scenario(fault)}")
+    assert result.status == 0, result.text
+    assert planted.found(result) == []

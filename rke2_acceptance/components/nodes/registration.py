@@ -51,7 +51,7 @@ def check_node_matches_inventory(
     if not set(addresses) <= set(node.ip_addresses):
         observed = f"{node.name} is registered with InternalIP {', '.join(map(str, addresses))}"
         expected = f"expected {', '.join(map(str, node.ip_addresses))}"
-        hint = f"on {node.name}: hostname; sudo grep -r node-ip {RKE2_CONFIG}"
+        hint = f"on {node.name}: hostname; sudo grep -rl node-ip {RKE2_CONFIG}"
         findings.append(Finding(observed, expected=expected, hint=Diagnose(hint)))
     for name, version in (
         ("rke2", registered_node.kubelet),

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.components.nodes.rke2_config import (
+    ALL_KEYS_EXCEPT_SECRETS,
+    CONFIG_PATH,
+    RUNBOOK_KEYS,
     ConfigValues,
+    KeySelection,
     list_config_files_in_load_order,
     merge_rke2_configs,
-    parse_rke2_config,
 )
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.commands import RKE2_CONFIG
@@ -26,9 +28,7 @@ from rke2_acceptance.queries.host.units import Unit, build_server_unit_request, 
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.results import (
     Unknown,
-    parse_stdout,
     require_executed,
-    require_success,
     value_or_unknown,
 )
 
@@ -39,16 +39,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import HostCommand
 
 T = TypeVar("T")
-_CONFIG_PATH = f"{RKE2_CONFIG}/config.yaml"
 _EXPECTED_CONFIG_DIRECTORY = FileStat(0o750, "root", "root", "directory")
 _CONFIG_HINT = Fix(
     "compare with the cluster facts, re-run the rke2-server role; do not edit by hand"
-)
-# The join token must never leave the host. It may also be alone on the line after its key.
-_DROP_SECRETS_SED_SCRIPT = (
-    r"""'/^[[:space:]]*["'"'"']?[[:alnum:]-]*(token|secret|password|access-key|datastore-endpoint)"""
-    r"""[[:alnum:]-]*["'"'"']?[[:space:]]*:|"""
-    r"""^[[:space:]]+["'"'"']?[[:alnum:]:]{16,}["'"'"']?[[:space:]]*$/d'"""
 )
 
 
@@ -166,7 +159,7 @@ class Rke2(Observer):
         values: ConfigValues
         values, _ = yield (
             self.query_config_values(node.name),
-            self._build_config_read_command(node.name, _CONFIG_PATH),
+            self._build_config_read_command(node.name, CONFIG_PATH),
         )
         return values
 
@@ -179,8 +172,8 @@ class Rke2(Observer):
         find = self.command_on(node, f"sudo -n find {RKE2_CONFIG} -maxdepth 1 -name config.yaml")
         output = require_executed((yield find))
         paths = output.text.splitlines()
-        if (output.rc == 0 and paths in ([], [_CONFIG_PATH])) or files.is_file_missing(output):
-            return _CONFIG_PATH in paths
+        if (output.rc == 0 and paths in ([], [CONFIG_PATH])) or files.is_file_missing(output):
+            return CONFIG_PATH in paths
         raise unexpected_result_error(output, "find could not determine whether config.yaml exists")
 
     def _query_node_config(self, node: str) -> Query[Rke2NodeConfig]:
@@ -190,25 +183,26 @@ class Rke2(Observer):
         return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
 
     def query_config_values(
-        self, node: str, parse: Callable[[str], ConfigValues] = parse_rke2_config
+        self, node: str, selection: KeySelection | Callable[[str], ConfigValues] = RUNBOOK_KEYS
     ) -> Query[ConfigValues]:
-        """Read a node's RKE2 configuration files, parse each, and merge them in load order."""
+        """Read the selected keys of a node's configuration files, and merge them in load order."""
+        if not isinstance(selection, KeySelection):
+            selection = replace(ALL_KEYS_EXCEPT_SECRETS, parse=selection)
         find = f"sudo -n find {RKE2_CONFIG} -maxdepth 2 -name '*.y*ml'"
         find_result = yield self.command_on(node, find)
         paths = self.or_placeholder(
             lambda: list(list_config_files_in_load_order(files.read_found_paths(find_result))),
-            [_CONFIG_PATH],
+            [CONFIG_PATH],
         )
-        texts = yield [self._build_config_read_command(node, path) for path in paths]
-        return merge_rke2_configs(
-            parse_stdout(require_success(result), parse, quote=False) for result in texts
-        )
+        results = yield [self._build_config_read_command(node, path, selection) for path in paths]
+        return merge_rke2_configs(values for result in results for values in selection.read(result))
 
-    def _build_config_read_command(self, node: str, path: str) -> HostCommand:
-        """Build a command that prints a configuration file without the lines that hold secrets."""
-        return self.command_on(
-            node, f"sudo -n sed -E {_DROP_SECRETS_SED_SCRIPT} {shlex.quote(path)}"
-        )
+    def _build_config_read_command(
+        self, node: str, path: str, selection: KeySelection = RUNBOOK_KEYS
+    ) -> HostCommand:
+        """Build a command that prints only the selected keys of a configuration file."""
+        request = self.command_on(node, selection.build_file_command(path))
+        return replace(request, secret=selection.is_secret)
 
 
 def check_rke2_config(configuration: Rke2ClusterConfig, cluster: Cluster) -> Findings:

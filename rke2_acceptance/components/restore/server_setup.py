@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -81,14 +81,18 @@ class ServerSetups(Observer):
     @query
     def on_node(self, node: Node) -> Query[ServerSetup]:
         """Return the unit file, variable names and token digest of the node's server."""
-        # Only names and a digest leave the host, because the files contain the token.
+        # Of the environment files and the token, only names and a digest leave the host.
         commands = (
             "systemctl cat rke2-server.service",
             f"sudo -n sed -nE 's/^([A-Za-z_][A-Za-z0-9_]*)=.*/\\1/p' {' '.join(ENVIRONMENT_FILES)}",
             f"sudo -n cut -d: -f4 {TOKEN_PATH} | tr -d '\\n' | sha256sum",
         )
+        requests = [self.command_on(node.name, command) for command in commands]
+        # A unit can set credentials, and a line of a quoted value can look like a variable's name.
         unit, environment, token = yield [
-            self.command_on(node.name, command) for command in commands
+            replace(requests[0], secret=True),
+            replace(requests[1], secret=True),
+            requests[2],
         ]
         variables = require_executed(environment)
         if variables.rc not in {0, 2} or not all(
@@ -175,8 +179,9 @@ def _check_unit_file(setup: ServerSetup) -> Iterator[str]:
     if not start_commands:
         raise InconclusiveError(Finding(unreadable, details=["it has no ExecStart"]))
     if len(start_commands) != 1 or not start_commands[0].endswith("/rke2 server"):
+        commands = "; ".join(map(_remove_flag_values, start_commands))
         yield Finding(
-            f"its unit starts {excerpt('; '.join(start_commands))}",
+            f"its unit starts {excerpt(commands)}",
             expected="expected only `rke2 server`",
         )
     if lost := sorted(
@@ -192,6 +197,13 @@ def _check_unit_file(setup: ServerSetup) -> Iterator[str]:
     }
     if others := sorted(files - set(ENVIRONMENT_FILES)):
         yield f"its unit reads {excerpt(', '.join(others))}, which the reset would not"
+
+
+def _remove_flag_values(command: str) -> str:
+    """Return a command line without the values of its flags, because one may be a credential."""
+    program, separator, arguments = command.partition(" -")
+    flags = re.findall(r"(?<!\S)--[a-z0-9-]+(?![^\s=])|^-[a-z]\b", f"-{arguments}")
+    return " ".join([program, *flags]) if separator else program
 
 
 def check_token_matches(setup: ServerSetup, token_path: Path | None) -> Findings:

@@ -101,7 +101,7 @@ def check_worker_joins_through_vip(
     expected_url = f"https://{cluster.network.vip}:{cluster.network.supervisor_port}"
     if (server := ", ".join(config_values.get("server", ())).removesuffix("/")) == expected_url:
         return ()
-    hint = Diagnose(f"on {node.name}: sudo grep -r ^server: /etc/rancher/rke2")
+    hint = Diagnose(f"on {node.name}: sudo grep -rl ^server: /etc/rancher/rke2")
     return (
         build_node_finding(
             node, f"has server {excerpt(server)}", f"expected {expected_url}", hint=hint
@@ -124,7 +124,7 @@ def check_worker_label(
         if value is None
         else f"`{label.key}={sanitize(value, _MAX_TEXT_LENGTH)}`"
     )
-    hint = Diagnose(f"on {node.name}: sudo grep -r {label.key} /etc/rancher/rke2")
+    hint = Diagnose(f"on {node.name}: sudo grep -rl {label.key} /etc/rancher/rke2")
     return (
         build_node_finding(
             node, f"has {observed_label}", f"expected {label.key}={label.value}", hint=hint

@@ -1,7 +1,5 @@
 """Tests that B.8 compares RKE2's effective configuration with the inventory."""
 
-import subprocess
-
 import pytest
 
 from selftests.components.gate_runner import run_gate
@@ -109,28 +107,3 @@ def test_an_enabled_unit_without_any_file_fails():
     world = healthy()
     world.say(CP, FIND_RKE2, Reply("/etc/rancher/rke2/rke2.yaml\n"))
     run_gate(world, "B.8").expect("FAIL", "cni is not set")
-
-
-SECRETS = """\
-token: "0123456789abcdef0123456789abcdef"
-agent-token: abc
-"token" : abc
-etcd-s3-secret-key: abc
-datastore-endpoint: mysql://u:abc@h
-tls-san:
-  - 10.72.0.20
-agent-token: >-
-  0123456789abcdef0123456789abcdef
-token: |
-    K10abc::server:0123456789abcdef0123456789abcdef
-cni: none
-"""
-
-
-def test_sed_takes_the_secrets_out_on_the_host(tmp_path):
-    """The literal command is run with a real shell and a real sed."""
-    file = tmp_path / "config.yaml"
-    file.write_text(SECRETS)
-    command = f"{SED}{file}".removeprefix("sudo -n ")
-    process = subprocess.run(["/bin/sh", "-c", command], capture_output=True, text=True, check=True)
-    assert process.stdout == "tls-san:\n  - 10.72.0.20\ncni: none\n"

@@ -6,12 +6,12 @@ It contains six runs on the embedded lab: the whole runbook, an interrupted run 
 import re
 import subprocess
 import sys
-import tarfile
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
+from selftests.kept.archives import extract
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite
 
@@ -20,10 +20,7 @@ HEAD = "430 838bc298e6383a215b1bb5dd39ff7e78b1ad80671a6478fde73a0cff20b8aeb2"
 
 @pytest.fixture
 def reports(tmp_path):
-    with tarfile.open(Path(__file__).with_name("format-1.tar.xz")) as archive:
-        archive.extraction_filter = lambda member, _: member
-        archive.extractall(tmp_path)
-    return tmp_path
+    return extract("format-1.tar.xz", tmp_path)
 
 
 def applylog(command, reports, *more):

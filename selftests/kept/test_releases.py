@@ -1,13 +1,13 @@
 """The tests, the manual's examples and the Python names of each earlier release still work.
 
-Each `release-*.tar.xz` holds that release's `tests/`, its examples, and `api.txt`, which lists
-the names, the calls and the attributes of results that it offered.
+Each `release-*.tar.xz` holds `api.txt`, which lists the names, the calls and the attributes of
+results that the release offered. Those of 0.1 and 0.2 also hold its `tests/` and its examples.
+Later releases promise only `rke2_acceptance.api` and the fixtures, so their `tests/` need not run.
 """
 
 import inspect
 import runpy
 import shutil
-import tarfile
 from importlib import import_module
 from operator import attrgetter
 from pathlib import Path
@@ -15,21 +15,15 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance.gates import GATES, Phase
+from selftests.kept.archives import HERE, extract
 from selftests.passed import pass_all_before, pass_also
 from selftests.project.tree import ROOT
 from selftests.session.suite import log_lines, suite, verdicts
 
-HERE = Path(__file__).parent
-RELEASES = ("0.1", "0.2")
+RELEASES_WITH_TESTS = ("0.1", "0.2")
+RELEASES = (*RELEASES_WITH_TESTS, "0.3.dev")
 OPERATOR = ("--authorize=Ana", "--operator=Ana")
 GREEN = {"PASS", "ATTESTED", "DEFERRED"}
-
-
-def extract(archive, directory):
-    with tarfile.open(HERE / archive) as opened:
-        opened.extraction_filter = lambda member, _: member
-        opened.extractall(directory)
-    return directory
 
 
 def checkout_of(release, directory):
@@ -74,7 +68,7 @@ def test_attributes_of_results(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", RELEASES_WITH_TESTS)
 def test_every_gate_except_drills(release, tmp_path):
     """The rehearsal runs the drills. Their old tests are imported here, but not run."""
     checkout = checkout_of(release, tmp_path)

@@ -51,7 +51,11 @@ def end_speculation(*_arguments: object, **_options: object) -> NoReturn:
 
 
 def prefetch(
-    client: Client, checks: Iterable[SpeculativeCheck], *, include_secrets: bool = False
+    client: Client,
+    checks: Iterable[SpeculativeCheck],
+    *,
+    include_secrets: bool = False,
+    bundle: bool = True,
 ) -> None:
     """Fill the client's cache with the results that the checks will ask for.
 
@@ -61,8 +65,11 @@ def prefetch(
             because its real run reports them.
         include_secrets: Whether to send requests with secret results too. Otherwise they wait until
             their check runs, so that a secret is in memory only briefly.
+        bundle: Whether a host's short commands may be sent as one. They then run in turn and time
+            out together. Commands that are not bundled become evidence, like any that are sent.
     """
     batch_client = cast("BatchClient", client)
+    send = batch_client.prefetch if bundle else batch_client.send
     pending = list(checks)
     sent: set[Request] = set()
     for _ in range(_MAX_ROUNDS):
@@ -80,7 +87,7 @@ def prefetch(
                 batch |= dict.fromkeys(unsent)
         if not batch:
             return
-        batch_client.prefetch(list(batch))
+        send(list(batch))
         sent.update(batch)
 
 

@@ -10,10 +10,10 @@ from rke2_acceptance.applylog.describe import ATTESTATION_FACT
 from rke2_acceptance.applylog.liveness import RunLock
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state import history
-from rke2_acceptance.components.nodes.identity import Identity, build_identity_requests
+from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
-from rke2_acceptance.session.batch import list_prefetch_requests
+from rke2_acceptance.session.batch import prefetch_phase
 from rke2_acceptance.session.health.recorder import Recorder
 from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
 from rke2_acceptance.session.order import attesting
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.procedure.step import Step
-    from rke2_acceptance.queries.requests import Request
     from rke2_acceptance.session.changes.drills import DrillManager
     from rke2_acceptance.session.outcomes import GateAttempt
 
@@ -70,19 +69,16 @@ class Run(RunState):
             unfinished_drills.recover_unfinished_drills(self)
             objects.remove_leftover_secrets(self)
             self.client.start_login(needs_api=self.graph.rules.has_api_access(phase))
-        requests: dict[Request, None] = dict.fromkeys(build_identity_requests(self.cluster))
-        for gate, node, _ in self.selected:
-            if gate.phase is phase:
-                requests |= dict.fromkeys(list_prefetch_requests(gate, node, self.cluster))
+        gates = [(gate, node) for gate, node, _ in self.selected if gate.phase is phase]
         namespace_requests = (
             () if self._namespaces_swept else objects.list_namespace_requests(phase, self.cluster)
         )
-        self.client.send([*requests, *namespace_requests])
+        prefetch_phase(self.client, self.cluster, gates, namespace_requests)
         if namespace_requests:
             self._namespaces_swept = True
             if objects.remove_leftover_namespaces(self):
                 self.client.clear_cache()
-                self.client.send(list(requests))
+                prefetch_phase(self.client, self.cluster, gates)
         if first:
             self.send_log_anchor()
         self.identify_cluster()

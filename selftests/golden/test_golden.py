@@ -4,9 +4,10 @@ import re
 
 import pytest
 
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.queries.commands import KUBECTL
 from selftests.golden.files import assert_matches_golden, read_golden_lines
+from selftests.golden.query_recorder import read_recorded_queries
 from selftests.scenarios.replay import SCENARIOS
 from selftests.session.planting import Planted
 from selftests.session.suite import Ended, log_lines, suite
@@ -52,7 +53,8 @@ def test_the_rehearsal_gives_its_verdicts_and_leaks_no_planted_secret(tmp_path):
     def rehearse(*selection, **attestations):
         attest_options = [f"--attest={gate}={text}" for gate, text in attestations.items()]
         by = ["--authorize=Ada Lovelace", "--operator=Ada Lovelace"]
-        results.append(planted.run(f"--scenario={scenario}", *by, *selection, *attest_options))
+        lab = [f"--scenario={scenario}", "-p", "selftests.golden.query_recorder"]
+        results.append(planted.run(*lab, *by, *selection, *attest_options))
 
     rehearse(
         "-m",
@@ -84,6 +86,14 @@ def test_the_rehearsal_gives_its_verdicts_and_leaks_no_planted_secret(tmp_path):
     )
     assert "the login shell prints text before each command" in output
     assert planted.found(Ended(0, output)) == []
+    assert_gates_declare_their_queries(read_recorded_queries(planted.reports))
+
+
+def assert_gates_declare_their_queries(recorded):
+    """Compare each gate's `queries` with those that its test made. A drill queries afresh."""
+    gates = [gate for gate in GATES if not gate.needs_authorization]
+    declared = {gate.id: set(gate.queries) for gate in gates}
+    assert {gate.id: recorded[gate.id] for gate in gates} == declared
 
 
 def test_every_scenario_has_golden_verdicts():

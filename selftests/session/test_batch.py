@@ -1,16 +1,19 @@
 """Tests of the requests that a phase prefetches before its first gate."""
 
 import inspect
+from datetime import UTC, datetime
+from itertools import chain
 
 import pytest
 
+from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.queries.query import QueryMethod
-from rke2_acceptance.queries.requests import HostCommand, is_secret
+from rke2_acceptance.queries.requests import HostCommand, NoResponse, is_secret
 from rke2_acceptance.session.batch import (
     list_gate_queries,
     list_gate_requests,
-    list_prefetch_requests,
+    prefetch_phase,
 )
 from selftests.components.world import wetopi
 
@@ -23,21 +26,32 @@ def test_a_gate_declares_only_queries_that_take_nothing_or_a_node(gate):
         assert list(inspect.signature(query.method).parameters) in (["self"], ["self", "node"])
 
 
-def test_secret_requests_are_not_prefetched():
+class RecordingClient:
+    """A client that records its batches, and to which no host responds."""
+
+    def __init__(self):
+        self.batches = []
+        self.cache = {}
+
+    def send(self, requests):
+        self.batches.append(requests)
+        for request in requests:
+            self.cache[request] = NoResponse(request, "silent", datetime.now(UTC), 0.0)
+
+    def get_cached(self, request):
+        return self.cache.get(request)
+
+
+def test_the_batch_is_one_round_with_all_first_requests_except_secret_ones():
     cluster = wetopi()
-    secret_requests = {
-        gate.id: [
-            request for request in list_gate_requests(gate, None, cluster) if is_secret(request)
-        ]
-        for gate in GATES
-    }
-    assert {"0.5", "F0.plan"} <= {gate for gate, requests in secret_requests.items() if requests}
-    for gate in GATES:
-        prefetched = list_prefetch_requests(gate, None, cluster)
-        assert not any(map(is_secret, prefetched))
-        assert len(prefetched) + len(secret_requests[gate.id]) == len(
-            list_gate_requests(gate, None, cluster)
-        )
+    requests = {gate.id: list_gate_requests(gate, None, cluster) for gate in GATES}
+    assert any(map(is_secret, requests["0.5"]))
+    assert any(map(is_secret, requests["F0.plan"]))
+    client = RecordingClient()
+    prefetch_phase(client, cluster, [(gate, None) for gate in GATES])
+    (batch,) = client.batches
+    expected = {*build_identity_requests(cluster), *chain(*requests.values())}
+    assert set(batch) == {request for request in expected if not is_secret(request)}
 
 
 def test_no_request_of_phase_0_prints_the_token():

@@ -46,8 +46,9 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 
-bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6, 24 and 100 nodes
+bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes
 	@.ci/step 'benchmark' $(python) -m bench
+	@.ci/step 'the page of a long log' $(python) -m bench.page_load
 	@.ci/step 'a health run' $(python) -m bench.health
 	@.ci/step 'a health run on 50,000 pods' $(python) -m bench.health_pods
 	@.ci/step 'discovery' $(python) -m bench.discovery

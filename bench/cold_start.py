@@ -1,50 +1,108 @@
-"""Measures the API queries and the node logins from process start, at 10 ms round-trip time."""
+"""Times the API queries and the logins to every node from the start of a process to its exit."""
 
 from __future__ import annotations
 
 import argparse
 from statistics import median
+from typing import TYPE_CHECKING, Final, TypeAlias
 
-from bench.figures import MAX_LOGIN_GROWTH, ROUND_TRIP_SECONDS, SUITE_NAME
+from bench.contestants import SUITE_NAME
+from bench.figures import ROUND_TRIP_SECONDS, format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
-from bench.turn import measure_cold_start
+from bench.turn import measure_cold_start, prepare_other_tools
 
-_TURNS = ((SUITE_NAME, "state"), ("testinfra ssh, shared", "state"), (SUITE_NAME, "every_node"))
-_MAX_TIME_RATIO = 1.0
-"""The longest that the suite may take for the API queries, relative to testinfra."""
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+Timings: TypeAlias = dict[tuple[str, str], list[float]]
+"""The durations on one cluster, by tool and action."""
+
+RIVAL_NAME: Final = "testinfra ssh, shared"
+_ACTION_LABELS: Final = {"state": "API queries", "every_node": "Logins to every node"}
+_MAX_TIME_RATIO: Final = 1.0
+"""The longest that the suite may take for the API queries, relative to its rival."""
+_MAX_GROWTH: Final = {"state": 2.0, "every_node": 4.0}
+"""How many times as long the suite may take on the largest cluster as on the smallest."""
 
 
 def main() -> int:
-    """Print the medians, and return 1 if a goal is missed.
-
-    The API queries must be no slower than with testinfra, and the time for the logins must not grow
-    too fast with the number of nodes.
-    """
+    """Print the medians, and return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="python -m bench.cold_start", description=__doc__)
-    # Single ratios scatter so widely that the median of 15 rounds varies by 0.06 between runs.
-    parser.add_argument("--rounds", type=int, default=60, help="number of rounds")
+    parser.add_argument("--nodes", type=int, nargs="+", default=[6, 100], help="cluster sizes")
+    parser.add_argument("--rounds", type=int, default=5, help="rounds of what the goals compare")
+    parser.add_argument("--only-goals", action="store_true", help="skip what no goal compares")
     options = parser.parse_args()
-    ratios, logins = [], []
-    for nodes in (6, 100):
-        with start_bench_lab(nodes, ROUND_TRIP_SECONDS) as (testbed, _):
-            rounds = [
-                [measure_cold_start(testbed, *turn) for turn in _TURNS]
-                for _ in range(options.rounds)
+    tools = [SUITE_NAME, *prepare_other_tools()]
+    if RIVAL_NAME not in tools:
+        return report_goals([f"the cold start cannot be compared with {RIVAL_NAME}"])
+    other_tools = [] if options.only_goals else tools
+    sizes = {nodes: _measure(nodes, options.rounds, other_tools) for nodes in options.nodes}
+    print(format_cold_starts(sizes, tools))
+    return report_goals(check_cold_start_goals(sizes))
+
+
+def format_cold_starts(sizes: Mapping[int, Timings], tools: Sequence[str]) -> str:
+    """Return a table of each tool's medians and their growth, and one of the ratio to the rival."""
+    rows = []
+    for action, label in _ACTION_LABELS.items():
+        for nodes, timings in sizes.items():
+            times = [timings.get((tool, action)) for tool in tools]
+            cells = [f"{median(seconds):.2f} s" if seconds else "-" for seconds in times]
+            rows.append([f"{label}, {nodes} nodes", *cells])
+        if len(sizes) > 1:
+            cells = [
+                f"{_compute_growth(sizes, tool, action):.1f}x" if seconds else "-"
+                for tool, seconds in zip(tools, times, strict=True)
             ]
-        suite_seconds, testinfra_seconds, login = map(median, zip(*rounds, strict=True))
-        # A machine's speed drifts, so each time is compared with the one from the same round.
-        ratios.append(median(suite / testinfra for suite, testinfra, _ in rounds))
-        logins.append(login)
-        print(
-            f"{nodes} nodes: API {suite_seconds:.2f} s, {ratios[-1]:.2f} times as long as "
-            f"testinfra's shared ssh ({testinfra_seconds:.2f} s), "
-            f"expected at most {_MAX_TIME_RATIO:g}; logins {login:.2f} s"
-        )
-    growth = logins[1] / logins[0]
-    print(
-        f"logins, 100 nodes instead of 6: {growth:.1f} times as long (at most {MAX_LOGIN_GROWTH:g})"
-    )
-    return int(max(ratios) > _MAX_TIME_RATIO or growth > MAX_LOGIN_GROWTH)
+            rows.append([f"{label}, {max(sizes)} nodes relative to {min(sizes)}", *cells])
+    ratios = [(nodes, f"{_compute_ratio(timings):.2f}") for nodes, timings in sizes.items()]
+    tables = [
+        format_markdown_table(["Cold start", *tools], rows),
+        format_markdown_table(["Nodes", f"API queries, relative to {RIVAL_NAME}"], ratios),
+    ]
+    return "\n".join(tables)
+
+
+def check_cold_start_goals(sizes: Mapping[int, Timings]) -> list[str]:
+    """Return the goals that the suite's medians miss."""
+    missed_goals = [
+        f"API queries on {nodes} nodes: no slower than {RIVAL_NAME}"
+        for nodes, timings in sizes.items()
+        if _compute_ratio(timings) > _MAX_TIME_RATIO
+    ]
+    missed_goals += [
+        f"{_ACTION_LABELS[action]}: at most {limit:g} times as long on {max(sizes)} nodes as on "
+        f"{min(sizes)}"
+        for action, limit in _MAX_GROWTH.items()
+        if _compute_growth(sizes, SUITE_NAME, action) > limit
+    ]
+    return missed_goals
+
+
+def _measure(nodes: int, rounds: int, other_tools: Sequence[str]) -> Timings:
+    """Time what the goals compare in every round, and the rest of the tools' actions once."""
+    repeated = [(SUITE_NAME, "state"), (RIVAL_NAME, "state"), (SUITE_NAME, "every_node")]
+    everything = [(tool, action) for tool in other_tools for action in _ACTION_LABELS]
+    turns = repeated * rounds + [turn for turn in everything if turn not in repeated]
+    timings: Timings = {}
+    with start_bench_lab(nodes, ROUND_TRIP_SECONDS) as (testbed, _):
+        for turn in turns:
+            timings.setdefault(turn, []).append(measure_cold_start(testbed, *turn))
+    return timings
+
+
+def _compute_ratio(timings: Timings) -> float:
+    """Return the suite's time for the API queries, relative to its rival's.
+
+    A machine's speed drifts, so each time is compared with the one from the same round.
+    """
+    pairs = zip(timings[SUITE_NAME, "state"], timings[RIVAL_NAME, "state"], strict=True)
+    return median(suite / rival for suite, rival in pairs)
+
+
+def _compute_growth(sizes: Mapping[int, Timings], tool: str, action: str) -> float:
+    """Return the tool's median time on the largest cluster, relative to that on the smallest."""
+    return median(sizes[max(sizes)][tool, action]) / median(sizes[min(sizes)][tool, action])
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from bench.lab_testbed import BenchLab
     from rke2_acceptance.queries.requests import Request, Result
 
+SUITE_NAME = "this suite"
 _SAMPLE_COMMAND = "hostname"
 _KUBECTL_RESOURCES = ("nodes", "pods -A", "leases -n kube-node-lease", "ciliumnodes")
 """The resources that D2's read-only gates query, as the runbook lists them on cp01."""
@@ -258,7 +259,7 @@ class AnsibleContestant:
 
 
 CONTESTANTS: dict[str, Callable[[BenchLab], Contestant]] = {
-    "this suite": SuiteContestant,
+    SUITE_NAME: SuiteContestant,
     "testinfra ssh": lambda testbed: TestinfraContestant(testbed, "ssh"),
     "testinfra ssh, shared": lambda testbed: TestinfraContestant(testbed, "ssh", shared=True),
     "testinfra paramiko": lambda testbed: TestinfraContestant(testbed, "paramiko"),

@@ -11,6 +11,7 @@ from typing import Final
 
 import yaml
 
+from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 
 _MAX_EXTRA_ROUND_TRIPS: Final = 6
@@ -29,9 +30,8 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=3, help="counts to take the lowest of")
     options = parser.parse_args()
     extra = {nodes: _count_extra_round_trips(nodes, options.rounds) for nodes in options.nodes}
-    if is_missed := extra[min(extra)] > _MAX_EXTRA_ROUND_TRIPS:
-        print(f"goal missed: health --ssh adds at most {_MAX_EXTRA_ROUND_TRIPS} round trips")
-    return int(is_missed)
+    goal = f"health --ssh adds at most {_MAX_EXTRA_ROUND_TRIPS} round trips"
+    return report_goals([goal] if extra[min(extra)] > _MAX_EXTRA_ROUND_TRIPS else [])
 
 
 def _count_extra_round_trips(nodes: int, rounds: int) -> int:
@@ -42,24 +42,28 @@ def _count_extra_round_trips(nodes: int, rounds: int) -> int:
         del inventory["limits"]
         lab.inventory.write_text(yaml.safe_dump(inventory), "utf-8")
         # With a ProxyCommand, OpenSSH's own handshake would be counted instead of the suite's.
-        config, text = lab.folder / "ssh_config_jump", lab.ssh_config.read_text("utf-8")
+        config = lab.folder / "ssh_config_jump"
+        text = lab.ssh_config.read_text("utf-8")
         config.write_text(re.sub(r"ProxyCommand .* ", "ProxyJump ", text), "utf-8")
         ssh = [f"--ssh={lab.cluster.first_control_plane.name}", f"--ssh-config={config}"]
 
-        def count(code: str, target: list[str]) -> int:
+        def count(code: str, target: list[str], repetitions: int) -> int:
             reports = f"--reports={lab.folder / 'reports'}"
             command = [sys.executable, "-c", code, "health", *target, reports]
             run = partial(subprocess.check_output, command)
-            return min(relay.count_round_trips(run) for _ in range(rounds))
+            return min(relay.count_round_trips(run) for _ in range(repetitions))
 
-        baseline = count(_MAIN, [f"--inventory={lab.inventory}"])
-        extra = count(_MAIN, ssh) - baseline
-        extra_at_same_limit = count(_USE_INVENTORY_LIMIT + _MAIN, ssh) - baseline
-    print(
-        f"health on {nodes} nodes: {baseline} round trips with an inventory, {extra:+} with --ssh, "
-        f"and {extra_at_same_limit:+} with --ssh at the inventory's limit of concurrent commands"
-    )
-    return extra
+        with_inventory = count(_MAIN, [f"--inventory={lab.inventory}"], rounds)
+        with_ssh = count(_MAIN, ssh, rounds)
+        # No goal depends on this count.
+        at_same_limit = count(_USE_INVENTORY_LIMIT + _MAIN, ssh, 1)
+    rows = [
+        ("With an inventory", with_inventory),
+        ("With `--ssh`", with_ssh),
+        ("With `--ssh`, at the inventory's limit of concurrent commands", at_same_limit),
+    ]
+    print(format_markdown_table([f"Health run on {nodes} nodes", "Round trips"], rows))
+    return with_ssh - with_inventory
 
 
 if __name__ == "__main__":

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 import yaml
 
+from bench.figures import format_markdown_table, report_goals
 from rke2_acceptance.lab.api.objects import copy_json
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.scenario import Scenario
@@ -27,12 +28,13 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.lab.model.world import World
 
+_MAX_MEGABYTES = 250
 # The lab takes seconds to list so many pods, which must not end the run early.
 _TIMEOUTS = dict.fromkeys(("connect", "command", "etcd", "kubectl", "api_request"), 120.0)
 
 
-def main() -> None:
-    """Run all health checks once, and print what the runner's process used."""
+def main() -> int:
+    """Run all health checks once, print what they used, and return 1 if it is too much."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("checkout", nargs="?", type=Path, default=Path(__file__).parents[1])
     parser.add_argument("--pods", type=int, default=50_000)
@@ -55,7 +57,10 @@ def main() -> None:
         sys.exit(f"the health run exited {runner.returncode}, so its figures do not count")
     megabytes = usage.ru_maxrss / (1024**2 if sys.platform == "darwin" else 1024)
     seconds = usage.ru_utime + usage.ru_stime
-    print(f"health on {options.pods:,} pods: {megabytes:.0f} MB, {seconds:.1f} s of CPU")
+    row = (f"{options.pods:,} pods", f"{megabytes:.0f} MB", f"{seconds:.1f} s")
+    print(format_markdown_table(["Health run on", "Peak memory", "CPU time"], [row]))
+    goal = f"a health run needs at most {_MAX_MEGABYTES} MB"
+    return report_goals([goal] if megabytes > _MAX_MEGABYTES else [])
 
 
 def _serve(reports: Path, pods: int, sender: Connection) -> None:
@@ -83,4 +88,4 @@ def _serve(reports: Path, pods: int, sender: Connection) -> None:
 
 
 if __name__ == "__main__":
-    main()
+    raise SystemExit(main())

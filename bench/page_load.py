@@ -8,14 +8,18 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from statistics import median
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from bench import synthetic_log
 from bench.browser import Browser, find_chromium, start_browser
+from bench.figures import format_markdown_table, report_goals
 from rke2_acceptance.applylog.chain import read_log_lines
 from rke2_acceptance.applylog.state.excerpt import LogExcerpt
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.report.pages import render
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 LONG_LOG_ENTRIES: Final = 10_000
 SHORT_LOG_ENTRIES: Final = 100
@@ -66,10 +70,18 @@ class PageTimings:
         return median(map(sum, zip(self.load_seconds, self.search_seconds, strict=True)))
 
 
-def measure_pages() -> list[PageTimings] | None:
-    """Time the HTML page of a short and a long apply log; return None without Chromium."""
+def main() -> int:
+    """Print the timings of both pages, and return 1 if the long one misses a goal."""
     if find_chromium() is None:
-        return None
+        print("apply-log.html is not measured: chromium is not installed")
+        return 0
+    pages = measure_pages()
+    print(format_comparison(pages))
+    return report_goals(check_page_goals(pages[-1]))
+
+
+def measure_pages() -> list[PageTimings]:
+    """Time the HTML page of a short and a long apply log."""
     with tempfile.TemporaryDirectory(prefix="rke2-bench-") as directory, start_browser() as tab:
         tab.set_viewport(1280, 900)
         return [
@@ -78,30 +90,21 @@ def measure_pages() -> list[PageTimings] | None:
         ]
 
 
-def format_comparison(short_log: PageTimings, long_log: PageTimings) -> list[str]:
-    """Return a line with the timings of each page, and a line with their ratios."""
-    longer, slower, larger = (
-        long_log.entries // short_log.entries,
-        long_log.seconds_until_usable / short_log.seconds_until_usable,
-        long_log.page_bytes / short_log.page_bytes,
-    )
-    ratio = f"{slower:.1f} times as long to open, {larger:.1f} times as large"
-    return [
-        *map(_format_timings, (short_log, long_log)),
-        f"{longer} times as many entries: {ratio}",
+def format_comparison(pages: Sequence[PageTimings]) -> str:
+    """Return a table with the sizes and the median times of each page."""
+    heading = ["Verdicts", "Log", "Page", "Rendered in", "Loaded in", "Usable after"]
+    rows = [
+        [
+            f"{page.entries:,}",
+            f"{page.log_bytes / 1e6:.1f} MB",
+            f"{page.page_bytes / 1e6:.1f} MB",
+            f"{page.render_seconds:.1f} s",
+            f"{median(page.load_seconds) * 1000:.0f} ms",
+            f"{page.seconds_until_usable * 1000:.0f} ms",
+        ]
+        for page in pages
     ]
-
-
-def _format_timings(timings: PageTimings) -> str:
-    """Return one line with the load time, search time and size of the apply log's page."""
-    return (
-        f"apply-log.html of {timings.entries:,} entries: usable after "
-        f"{timings.seconds_until_usable * 1000:.0f} ms "
-        f"({median(timings.load_seconds) * 1000:.0f} ms loaded, then "
-        f"{median(timings.search_seconds) * 1000:.0f} ms "
-        f"for the first search); page {timings.page_bytes / 1e6:.1f} MB of a log of "
-        f"{timings.log_bytes / 1e6:.1f} MB, rendered in {timings.render_seconds:.1f} s"
-    )
+    return format_markdown_table(heading, rows)
 
 
 def check_page_goals(timings: PageTimings) -> list[str]:
@@ -127,7 +130,8 @@ def _measure_page(tab: Browser, directory: Path, entries: int) -> PageTimings:
         log.add_line(line)
     page = render.write_log_page(directory, log, datetime.now(UTC))
     render_seconds = time.perf_counter() - started
-    load_times, search_times = [], []
+    load_times = []
+    search_times = []
     for _ in range(_REPETITIONS):
         tab.open("about:blank")
         tab.open(page)
@@ -138,3 +142,7 @@ def _measure_page(tab: Browser, directory: Path, entries: int) -> PageTimings:
     return PageTimings(
         entries, log_bytes, size, render_seconds, tuple(load_times), tuple(search_times)
     )
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

@@ -8,13 +8,15 @@ from __future__ import annotations
 import argparse
 import json
 import resource
+import shutil
+import signal
 import subprocess
 import sys
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from bench.contestants import CONTESTANTS, BenchError
+from bench.contestants import CONTESTANTS, SUITE_NAME, BenchError
 from bench.lab_testbed import BenchLab
 
 if TYPE_CHECKING:
@@ -47,6 +49,22 @@ def main() -> int:
         contestant.close()
     print(json.dumps({"seconds": seconds, "mib": _get_peak_memory_mib()}))
     return 0
+
+
+def prepare_other_tools() -> list[str]:
+    """Return the names of the other tools that are installed, and print which are not."""
+    # `ssh` stops its ProxyCommand with SIGHUP. Under nohup, child processes inherit that the signal
+    # is ignored, so the ProxyCommand would never exit.
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
+    if shutil.which("ssh") is None:
+        print("only the suite is measured: the other tools need `ssh`, which is not installed")
+        return []
+    names = [name for name in CONTESTANTS if name != SUITE_NAME]
+    if not Path(sys.executable).with_name("ansible").exists():
+        print("ansible is not measured: it is not installed here; `make bench` installs it")
+        names.remove("ansible")
+    return names
 
 
 def run_turn(testbed: BenchLab, name: str, arguments: list[str]) -> dict[str, Any]:

@@ -1,81 +1,83 @@
 """The benchmark reports medians, ratios, round trips and missed goals."""
 
+from bench.cold_start import RIVAL_NAME, check_cold_start_goals, format_cold_starts
+from bench.contestants import SUITE_NAME
 from bench.figures import (
-    GROWTH_LIMITS,
-    SUITE_NAME,
+    ACTION_LABELS,
     Measurements,
-    Samples,
     check_performance_goals,
-    compute_growth,
-    format_table,
+    format_comparison,
+    format_markdown_table,
 )
 
 
-def build_measurements(name, near, far, *, connections=1, trips=(2, 40)):
-    measurements = Measurements(
-        name, connections=[connections, 1], peak_memory_mib=[50.0, 60.0, 900.0]
+def build_measurements(name, seconds, *, connections=1, trips=(2, 40)):
+    return Measurements(
+        name,
+        seconds={action: [seconds, seconds, seconds * 9] for action in ACTION_LABELS},
+        round_trips={action: list(trips) for action in ACTION_LABELS},
+        connections=[connections, 1],
+        peak_memory_mib=[50.0, 60.0, 900.0],
     )
-    for action in ("command", "quorum", "all_d2_queries", *GROWTH_LIMITS):
-        measurements.samples[action] = Samples([near, near, near * 9], [far] * 3, list(trips))
-    return measurements
 
 
-def test_the_table_shows_the_spread_of_times_and_round_trips():
-    text = format_table(6, [build_measurements(SUITE_NAME, 0.002, 0.022)])
-    assert "2 to 18" in text
-    assert "2 to 40" in text
+def build_cold_starts(*, api=0.8, logins=1.0):
+    """Return timings in which one round of the suite is an outlier."""
+    return {
+        (SUITE_NAME, "state"): [api, api, 9.0],
+        (RIVAL_NAME, "state"): [2.0, 2.0, 2.0],
+        (SUITE_NAME, "every_node"): [logins, logins, 9.0],
+    }
 
 
-def test_the_table_shows_ratios_to_the_first_contestant():
-    text = format_table(
-        6, [build_measurements(SUITE_NAME, 0.002, 0.022), build_measurements("other", 0.010, 0.110)]
-    )
-    assert "6 nodes" in text
-    assert "2 (1.0x)" in text
-    assert "10 (5.0x)" in text
-    assert "60 (1.0x)" in text
+def test_a_table_is_markdown():
+    assert format_markdown_table(["a", "b"], [[1, "x"]]) == "\n| a | b |\n|---|---|\n| 1 | x |"
 
 
-def test_an_unsupported_action_is_shown_as_a_dash():
-    other = build_measurements("other", 0.010, 0.110)
-    del other.samples["all_d2_queries"]
-    (row,) = (
-        line
-        for line in format_table(
-            6, [build_measurements(SUITE_NAME, 0.002, 0.022), other]
-        ).splitlines()
-        if line.startswith("read-only gates of D2, +0 ms")
-    )
-    assert row.split()[-1] == "-"
+def test_the_comparison_shows_the_spread_of_the_suite_and_the_ratios_of_the_others():
+    other = build_measurements("other", 0.010, connections=7)
+    del other.seconds["all_d2_queries"]
+    lines = format_comparison(6, [build_measurements(SUITE_NAME, 0.002), other]).splitlines()
+    assert lines[1] == "| 6 nodes | Round trips of this suite | this suite | other |"
+    assert "| One command | 2 to 40 | 2 ms (2 to 18) | 10 ms (5.0x) |" in lines
+    assert "| Read-only gates of D2 | 2 to 40 | 2 ms (2 to 18) | - |" in lines
+    assert "| Connections to the bastion |  | 1 | 7 |" in lines
+    assert "| Peak memory |  | 60 MiB | 60 MiB |" in lines
 
 
 def test_missed_goals_are_reported():
-    slow = build_measurements(SUITE_NAME, 0.001, 0.201, connections=3, trips=(13, 14))
+    slow = build_measurements(SUITE_NAME, 0.001, connections=3, trips=(13, 14))
     assert check_performance_goals({6: slow}) == [
-        "round trips of one command: at most 2",
-        "round trips of read-only gates of C: at most 12",
-        "round trips of read-only gates of D2: at most 12",
-        "bastion connections: exactly 1",
+        "One command: at most 2 round trips",
+        "Read-only gates of C: at most 12 round trips",
+        "Read-only gates of D2: at most 12 round trips",
+        "Connections to the bastion: exactly 1",
+    ]
+
+
+def test_a_count_that_load_has_raised_is_not_a_miss():
+    assert check_performance_goals({6: build_measurements(SUITE_NAME, 0.001)}) == []
+
+
+def test_the_cold_start_may_be_as_slow_as_the_rival_but_no_slower():
+    assert check_cold_start_goals({6: build_cold_starts(api=2.0)}) == []
+    assert check_cold_start_goals({6: build_cold_starts(api=2.1)}) == [
+        "API queries on 6 nodes: no slower than testinfra ssh, shared"
     ]
 
 
 def test_growth_beyond_the_goals_is_reported():
-    small, large = (
-        build_measurements(SUITE_NAME, 0.001, 0.010),
-        build_measurements(SUITE_NAME, 0.001, 0.030),
-    )
-    assert compute_growth(small, large, "cold state") == 3
-    assert check_performance_goals({6: small, 100: large}) == [
-        "cold start, API queries: 100 nodes take 3.0 times as long as 6 nodes, expected at most 2"
+    small = build_cold_starts()
+    assert check_cold_start_goals({6: small, 100: build_cold_starts(api=1.6, logins=4.0)}) == []
+    assert check_cold_start_goals({6: small, 100: build_cold_starts(api=1.7, logins=4.1)}) == [
+        "API queries: at most 2 times as long on 100 nodes as on 6",
+        "Logins to every node: at most 4 times as long on 100 nodes as on 6",
     ]
-    assert check_performance_goals({6: small, 100: small}) == []
 
 
-def test_measurements_that_noise_has_raised_are_not_a_miss():
-    small, large = (
-        build_measurements(SUITE_NAME, 0.001, 0.010),
-        build_measurements(SUITE_NAME, 0.001, 0.045),
-    )
-    for action in GROWTH_LIMITS:
-        large.get_samples(action).far.append(0.019)
-    assert check_performance_goals({6: small, 100: large}) == []
+def test_the_table_of_cold_starts_shows_medians_growth_and_ratios():
+    sizes = {6: build_cold_starts(), 100: build_cold_starts(logins=3.0)}
+    lines = format_cold_starts(sizes, [SUITE_NAME, RIVAL_NAME]).splitlines()
+    assert "| API queries, 6 nodes | 0.80 s | 2.00 s |" in lines
+    assert "| Logins to every node, 100 nodes relative to 6 | 3.0x | - |" in lines
+    assert "| 100 | 0.40 |" in lines

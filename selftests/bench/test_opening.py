@@ -27,10 +27,12 @@ def test_the_log_has_the_requested_number_of_verdicts_and_verifies(tmp_path):
     assert anchors.verify_log(tmp_path / "lab").problems == ()
 
 
-def test_the_median_is_reported_with_its_ratio():
-    lines = format_comparison(build_timings(100, 0.1), build_timings(10_000, 0.5))
-    assert "10,000 entries: usable after 600 ms (500 ms loaded, then 100 ms" in lines[1]
-    assert lines[2].startswith("100 times as many entries: 3.0 times as long to open, 1.0 times")
+def test_the_medians_are_reported():
+    table = format_comparison([build_timings(100, 0.1), build_timings(10_000, 0.5)])
+    assert table.splitlines()[-2:] == [
+        "| 100 | 9.0 MB | 4.0 MB | 1.0 s | 100 ms | 200 ms |",
+        "| 10,000 | 9.0 MB | 4.0 MB | 1.0 s | 500 ms | 600 ms |",
+    ]
 
 
 def test_a_missed_goal_is_reported():
@@ -46,4 +48,4 @@ def test_a_missed_goal_is_reported():
 @pytest.mark.external
 def test_a_page_is_measured_and_reported(monkeypatch):
     monkeypatch.setattr(page_load, "LONG_LOG_ENTRIES", page_load.SHORT_LOG_ENTRIES)
-    assert "MB of a log of" in page_load.format_comparison(*page_load.measure_pages())[0]
+    assert "\n| 100 | " in format_comparison(page_load.measure_pages())

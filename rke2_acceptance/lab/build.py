@@ -9,10 +9,10 @@ from rke2_acceptance.lab.cluster.manager import ClusterManager
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import storage
 from rke2_acceptance.lab.components.ceph.network import CephLan
-from rke2_acceptance.lab.components.etcd import databases
+from rke2_acceptance.lab.components.etcd import membership
 from rke2_acceptance.lab.components.etcd.etcd import build_etcd_cluster
-from rke2_acceptance.lab.components.health import proc, steady_state
-from rke2_acceptance.lab.components.nodes import node_heartbeat
+from rke2_acceptance.lab.components.health import steady_state
+from rke2_acceptance.lab.components.nodes import controllers
 from rke2_acceptance.lab.components.nodes.servers import (
     AGENT_PROCESSES,
     UNIT_PROCESSES,
@@ -21,7 +21,7 @@ from rke2_acceptance.lab.components.nodes.servers import (
 from rke2_acceptance.lab.components.preconditions import proxmox
 from rke2_acceptance.lab.components.vip.election import KubeVipElection, VipElection
 from rke2_acceptance.lab.contents.populate import populate_cluster
-from rke2_acceptance.lab.model import configs, journal, provision
+from rke2_acceptance.lab.model import journal, provision
 from rke2_acceptance.lab.model.filesystem import FileSystem
 from rke2_acceptance.lab.model.host import Host, SystemdUnit, VrrpSettings
 from rke2_acceptance.lab.model.layout import Layout, Machine
@@ -73,7 +73,7 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
         ceph_lan=CephLan.from_phase(phase),
         proxmox=proxmox.build_proxmox_state(seed, layout),
     )
-    node_heartbeat.register_heartbeat_views(world, world.objects)
+    controllers.register_heartbeat_views(world, world.objects)
     for order, host in enumerate(joined):
         _join_server(world, host, order)
     for host in agents:
@@ -93,7 +93,7 @@ def build_world(seed: Seed, layout: Layout, phase: Phase, server_count: int | No
     gitops.set_up_argocd(world)
     if phase.has_reached(Phase.D):
         steady_state.set_up_steady_state(world)
-    proc.write_proc_files(world)
+    steady_state.write_proc_files(world)
     return world
 
 
@@ -115,7 +115,7 @@ def _join_server(world: World, host: Host, join_index: int) -> None:
     host.processes |= UNIT_PROCESSES | get_static_pod_processes(host)
     host.certificate_names = layout.list_certificate_names(machine)
     if layout.has(Part.KEEPALIVED) and machine.has_api_server:
-        host.vrrp = VrrpSettings(configs.get_vrrp_priority(layout, machine))
+        host.vrrp = VrrpSettings(provision.get_vrrp_priority(layout, machine))
         host.units[KEEPALIVED_UNIT] = _KEEPALIVED_TEMPLATE.as_running(since, 2301)
         provision.provision_keepalived(world, host)
     host.units[SERVER_UNIT] = _SERVER_TEMPLATE.as_running(started, 2877)
@@ -126,5 +126,5 @@ def _join_server(world: World, host: Host, join_index: int) -> None:
     host.files.update_entry(f"{host.data_dir}/server", created=started.timestamp())
     for member in world.etcd[0].members:
         if member.node == host.name:
-            databases.create_database(host, world.etcd[0], member)
+            membership.create_database(host, world.etcd[0], member)
     journal.write_startup_journal(world, host, since)

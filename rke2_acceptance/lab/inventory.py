@@ -16,7 +16,7 @@ from rke2_acceptance.inventory.parts import LISTED_PARTS, Part
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
-from rke2_acceptance.lab.components.ceph import storage, tofu_plan
+from rke2_acceptance.lab.components.ceph import storage, tofu
 from rke2_acceptance.lab.components.preconditions import checkouts, proxmox, workstation
 from rke2_acceptance.lab.components.preconditions.bastion_state import TOOL_VERSIONS
 from rke2_acceptance.lab.model.layout import (
@@ -29,11 +29,11 @@ from rke2_acceptance.lab.ssh.client_files import (
     KEY_FILE,
     KNOWN_HOSTS_FILE,
     SSH_CONFIG_FILE,
+    derive_ssh_key_pair,
     format_known_hosts,
     format_ssh_config,
     get_ssh_target,
 )
-from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
 
 _CLIENT_FILES = {"key": KEY_FILE, "known_hosts": KNOWN_HOSTS_FILE}
 _IMAGES = {
@@ -199,7 +199,7 @@ def _build_part_tables(world: World) -> dict[str, Any]:
             "pool": storage.CEPH_POOL,
             "storage_class": storage.STORAGE_CLASS,
         }
-        tables["tofu"] = tofu_plan.INVENTORY_VALUES
+        tables["tofu"] = tofu.INVENTORY_VALUES
     if layout.has(Part.ARGOCD):
         names |= gitops.INVENTORY_VALUES
     return _drop_empty(tables | {"names": names})

@@ -22,8 +22,7 @@ from rke2_acceptance.lab.components.rolls import persistence, steps
 from rke2_acceptance.lab.components.rolls.history import History
 from rke2_acceptance.lab.components.rolls.registry import StepRequest
 from rke2_acceptance.lab.limits import choose_limits
-from rke2_acceptance.lab.model.from_cluster import build_layout
-from rke2_acceptance.lab.model.layout import Layout
+from rke2_acceptance.lab.model.layout import Layout, build_layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import SSH_PORT, World

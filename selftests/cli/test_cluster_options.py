@@ -7,7 +7,7 @@ from rke2_acceptance.cli import catalog
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.installation import EXAMPLES_DIR
 from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.lab.model import from_cluster
+from rke2_acceptance.lab.model import layout
 from rke2_acceptance.report import command
 from rke2_acceptance.session.checks import hosts
 
@@ -43,7 +43,7 @@ def test_the_nodes_marker_takes_the_roles_of_the_inventory(role, nodes):
         ([], CLUSTER.name),
         ([f"--inventory={EXAMPLE}"], CLUSTER.name),
         (["--lab"], "lab"),
-        (["--lab", f"--lab-inventory={EXAMPLE}"], from_cluster._derive_name(CLUSTER)),
+        (["--lab", f"--lab-inventory={EXAMPLE}"], layout._derive_name(CLUSTER)),
     ],
 )
 def test_the_log_is_chosen_like_the_cluster_of_a_run(tmp_path, monkeypatch, options, expected):

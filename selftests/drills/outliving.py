@@ -16,9 +16,9 @@ from rke2_acceptance.lab import inventory
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.preconditions import workstation
 from rke2_acceptance.lab.limits import choose_limits
-from rke2_acceptance.lab.model.delays import Delays
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.timeline import Delays
 from rke2_acceptance.lab.server import Lab, LabSettings
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Streams

@@ -17,7 +17,7 @@ from rke2_acceptance.lab.__main__ import main
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.faults.registry import FaultError
 from rke2_acceptance.lab.model import actions
-from rke2_acceptance.lab.model.from_cluster import build_layout
+from rke2_acceptance.lab.model.layout import build_layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import TcpOutcome
 from rke2_acceptance.lab.server import Lab, LabSettings

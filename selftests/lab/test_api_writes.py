@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import pytest
 
-from rke2_acceptance.lab.api import lists as apilists
+from rke2_acceptance.lab.api import server as apilists
 from selftests.lab.live_world import LiveWorld, send_api_request
 from selftests.lab.world import world_at
 

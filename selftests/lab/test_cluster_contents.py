@@ -14,13 +14,13 @@ from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab import build
 from rke2_acceptance.lab.api import server
-from rke2_acceptance.lab.cluster import cni, connections
-from rke2_acceptance.lab.cluster.connections import PodConnectionOutcome
+from rke2_acceptance.lab.cluster import cni, networking
+from rke2_acceptance.lab.cluster.networking import PodConnectionOutcome
 from rke2_acceptance.lab.cluster.pod_index import is_pod_finished, is_pod_ready
 from rke2_acceptance.lab.cluster.replicas import reconcile_workload
 from rke2_acceptance.lab.cluster.scheduler import get_unschedulable_reason
 from rke2_acceptance.lab.faults.catalog import FAULTS
-from rke2_acceptance.lab.model.from_cluster import build_layout
+from rke2_acceptance.lab.model.layout import build_layout
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import TcpOutcome
@@ -222,7 +222,7 @@ def test_flannel_ignores_a_policy_that_canal_enforces(name, outcome):
         request(world, "POST", path, {"metadata": {"name": "deny"}, "spec": {"podSelector": {}}})
         client = world.objects.select("Pod", labels={"k8s-app": "kube-dns"})[0]
         address = web["status"]["podIP"]
-        connection = connections.connect_from_pod(world, world.objects, client, address, 80)
+        connection = networking.connect_from_pod(world, world.objects, client, address, 80)
         assert connection.outcome is outcome
 
     run_live(world, test)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from rke2_acceptance.lab.api.builders import build_metadata
+from rke2_acceptance.lab.api.objects import build_metadata
 from rke2_acceptance.lab.components.pods.in_container import run_in_pod
 from rke2_acceptance.lab.components.pods.objects import PodTemplate, build_pod
 from rke2_acceptance.lab.shell.interpreter import Shell

@@ -5,7 +5,7 @@ from ipaddress import ip_address, ip_network
 import pytest
 
 from rke2_acceptance.lab.api.selectors import get_nested_field
-from rke2_acceptance.lab.cluster.kubelet import pod_status
+from rke2_acceptance.lab.cluster import pod_status
 from selftests.lab.live_world import POD, get_condition, live_test
 
 WORKERS = {"rke-platform01", "rke-platform02", "rke-platform03"}

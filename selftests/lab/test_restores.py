@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from rke2_acceptance.lab.components.etcd import databases
+from rke2_acceptance.lab.components.etcd import membership
 from selftests.lab.live_faults import live_fault_test
 from selftests.lab.live_world import DB, SERVER
 
@@ -197,7 +197,7 @@ async def test_a_database_removed_without_a_restore_finds_its_name_taken(lab):
     await start_until_crash(lab, THREE)
     journal = await lab.run_checked(THREE, f"sudo -n journalctl -u {SERVER} --no-pager -o cat")
     assert "duplicate node name found" in journal
-    assert databases.read_database(lab.world.hosts[THREE]) is None
+    assert membership.read_database(lab.world.hosts[THREE]) is None
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from itertools import count
 import pytest
 
 from rke2_acceptance.inventory.ownership import MANAGED_BY_LABEL, RUN_LABEL_KEY
-from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill, Runners
@@ -31,7 +31,7 @@ def populate(lab):
 
     def put():
         for name, labels in UNRELATED_NAMESPACES.items():
-            item = builders.build_namespace(lab.world.seed, name, lab.world.now())
+            item = objects.build_namespace(lab.world.seed, name, lab.world.now())
             item["metadata"]["labels"] |= labels
             lab.world.objects.put(item)
 

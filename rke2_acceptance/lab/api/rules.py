@@ -3,9 +3,9 @@
 import re
 from dataclasses import dataclass
 
-from rke2_acceptance.lab.api.paths import RequestTarget
-from rke2_acceptance.lab.api.responses import (
+from rke2_acceptance.lab.api.protocol import (
     ApiResponse,
+    RequestTarget,
     build_failure_response,
     build_status_details,
 )

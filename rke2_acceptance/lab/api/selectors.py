@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
-from rke2_acceptance.lab.api.responses import bad_request_error
+from rke2_acceptance.lab.api.protocol import bad_request_error
 
 _SELECTOR_TERM_PATTERN = re.compile(
     r"(?P<key>[^\s,!=()]+)\s+(?P<word>in|notin)\s+\((?P<values>[^()]*)\)"

@@ -1,34 +1,70 @@
-"""The kube-apiserver of one control-plane node, used by the TLS server and local tools.
+"""The kube-apiserver of one control-plane node: it authorizes requests, and serves objects.
+
+The lab has no roles or bindings, so it behaves like a new cluster: the group system:masters may do
+everything, and ordinary users and default service accounts may only discover the API and review
+themselves. Kubernetes' own components and other service accounts have roles that the lab does not
+model. It answers 501 for them, because a guess could make a check pass.
 
 Messages follow a real v1.36.3 with `--anonymous-auth=false` (captures: kube-1.36.3.out).
 """
 
 import json
+import re
+from base64 import urlsafe_b64encode
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
+from weakref import WeakKeyDictionary
 
-from rke2_acceptance.lab.api import authorization, lists, paths, writes
-from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, KubeObject, ObjectStore
-from rke2_acceptance.lab.api.paths import RequestTarget
-from rke2_acceptance.lab.api.responses import (
+from rke2_acceptance.lab.api import protocol, writes
+from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, KubeObject, ObjectStore, get_object_key
+from rke2_acceptance.lab.api.protocol import (
     PLAIN_TEXT_CONTENT_TYPE,
     SUCCESS_STATUS,
     ApiResponse,
+    RequestTarget,
     StatusError,
     bad_request_error,
     build_failure_response,
     build_json_response,
     require_existing_object,
 )
-from rke2_acceptance.lab.cluster import disruption
-from rke2_acceptance.lab.cluster.kubelet import logs
+from rke2_acceptance.lab.api.rules import build_forbidden_response
+from rke2_acceptance.lab.api.selectors import list_matching_objects
+from rke2_acceptance.lab.cluster import disruption, logs
 from rke2_acceptance.lab.components.health import metrics
-from rke2_acceptance.lab.components.secrets.key_rotation import can_read_secrets
+from rke2_acceptance.lab.components.secrets.encryption import can_read_secrets
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity
 from rke2_acceptance.lab.model.world import World
+
+_MAX_CONTINUE_TOKENS = 64
+_TOKEN_EXPIRED_MESSAGE = (
+    "The provided continue parameter is too old to display a consistent list result. You can start "
+    "a new list without the continue parameter, or use the continue token in this response to "
+    "retrieve the remainder of the results. Continuing with the provided token results in an "
+    "inconsistent list - objects that were created, modified, or deleted between the time the "
+    "first chunk was returned and now may show up in the list."
+)
+# The remaining items of each paginated list by continue token, as of its first page.
+_REMAINING_ITEMS_BY_TOKEN: WeakKeyDictionary[
+    ObjectStore, dict[str, tuple[int, list[KubeObject]]]
+] = WeakKeyDictionary()
+
+_MASTERS, _AUTHENTICATED = "system:masters", "system:authenticated"
+_DEFAULT_ACCOUNT = re.compile(r"system:serviceaccount:([^:]+):default")
+_PUBLIC_PATH = re.compile(r"/(healthz|livez|readyz|version/?|(api|apis|openapi)(/.*)?)")
+_REVIEW_PATH = re.compile(
+    r"/apis/(auth(?:oriz|entic)ation\.k8s\.io/v1)/(?:namespaces/[^/]+/)?(\w+reviews)"
+)
+_REVIEW_KINDS = {
+    f"{kind.lower()}s": kind
+    for kind in (
+        *("SubjectAccessReview", "LocalSubjectAccessReview"),
+        *("SelfSubjectAccessReview", "SelfSubjectReview"),
+    )
+}
 
 _HEALTH_CHECKS = (
     "ping",
@@ -88,6 +124,155 @@ UNKNOWN_KEY_MESSAGE = (
 UNKNOWN_PATH_MESSAGE = "the server could not find the requested resource"
 
 
+def _handle_list_request(store: ObjectStore, target: RequestTarget) -> ApiResponse:
+    """Return the response with the requested list, or the requested page of it."""
+    token, limit = target.get_parameter("continue"), target.get_parameter("limit") or "0"
+    selectors = target.get_parameter("labelSelector"), target.get_parameter("fieldSelector")
+    remaining_by_token, resource = _REMAINING_ITEMS_BY_TOKEN.setdefault(store, {}), target.resource
+    if not limit.isdigit():
+        raise bad_request_error(f'strconv.ParseInt: parsing "{limit}": invalid syntax')
+    if token and not token.startswith("eyJ2"):  # `{"v` in base64
+        message = "continue key is not valid: illegal base64 data at input byte 0"
+        raise bad_request_error(f"invalid continue token: {message}")
+    if token and token not in remaining_by_token:
+        raise StatusError(410, "Expired", _TOKEN_EXPIRED_MESSAGE)
+    if token:
+        version, items = remaining_by_token[token]
+    else:
+        version, items = (
+            store.version,
+            list_matching_objects(store, resource.kind, target.namespace, *selectors),
+        )
+        if target.get_parameter("watch").lower() in {"true", "1"}:
+            # A server may end a watch at any time. This one ends it after the existing objects.
+            events = (json.dumps({"type": "ADDED", "object": item}) + "\n" for item in items)
+            return ApiResponse(200, "".join(events))
+    metadata: KubeObject = {"resourceVersion": str(version)}
+    if 0 < (size := int(limit)) < len(items):
+        items, remaining = items[:size], items[size:]
+        start = "/".join(get_object_key(remaining[0])[1:]) + "\0"
+        token_json = json.dumps({"v": "meta.k8s.io/v1", "rv": version, "start": start})
+        metadata["continue"] = urlsafe_b64encode(token_json.encode()).decode().rstrip("=")
+        remaining_by_token[metadata["continue"]] = version, remaining
+        if len(remaining_by_token) > _MAX_CONTINUE_TOKENS:
+            del remaining_by_token[next(iter(remaining_by_token))]
+        if not any(selectors):
+            metadata["remainingItemCount"] = len(remaining)
+    head = {"kind": f"{resource.kind}List", "apiVersion": resource.group_version}
+    # Items of a typed list carry neither kind nor version on the wire.
+    untyped_items = [
+        {key: value for key, value in item.items() if key not in head} for item in items
+    ]
+    return build_json_response(200, {**head, "metadata": metadata, "items": untyped_items})
+
+
+def expire_continue_tokens(store: ObjectStore) -> None:
+    """Invalidate all continue tokens of the store, as an etcd compaction does."""
+    _REMAINING_ITEMS_BY_TOKEN.pop(store, None)
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """The identity that a request is authorized as."""
+
+    name: str
+    groups: tuple[str, ...]
+
+    def is_administrator(self) -> bool:
+        """Return whether the user may do everything; raise 501 if its roles are not modelled."""
+        if _MASTERS in self.groups:
+            return True
+        built_in = self.name.startswith("system:") and not _DEFAULT_ACCOUNT.fullmatch(self.name)
+        known_groups = (_AUTHENTICATED, "system:serviceaccounts")
+        if built_in or any(
+            group.startswith("system:") and not group.startswith(known_groups)
+            for group in self.groups
+        ):
+            raise not_modelled_error(f"the roles of {self.name}")
+        return False
+
+
+def not_modelled_error(feature: str) -> StatusError:
+    """Return the 501 error for a feature of the real API server that the lab lacks."""
+    return StatusError(501, "NotImplemented", f"the embedded lab does not model {feature}")
+
+
+def _get_effective_user(client: ClientIdentity, headers: Iterable[tuple[str, str]]) -> User:
+    """Return the impersonated user, or else the administrator that the certificate names."""
+    lowercase_headers = [(name.lower(), value) for name, value in headers]
+    name = next((value for key, value in lowercase_headers if key == "impersonate-user"), "")
+    groups = [value for key, value in lowercase_headers if key == "impersonate-group"]
+    if not name:
+        if any(key.startswith("impersonate-") and value for key, value in lowercase_headers):
+            raise bad_request_error(
+                "requested groups, extra fields or a UID without impersonating a user"
+            )
+        return User(client.user, (_MASTERS, _AUTHENTICATED))
+    if not groups and (account := _DEFAULT_ACCOUNT.fullmatch(name)):
+        groups = ["system:serviceaccounts", f"system:serviceaccounts:{account[1]}"]
+    return User(name, tuple(dict.fromkeys([*groups, _AUTHENTICATED])))
+
+
+def _find_rbac_denial(user: User, method: str, path: str) -> ApiResponse | None:
+    """Return the 403 that RBAC gives to the request, or None if it is allowed."""
+    review = _REVIEW_PATH.fullmatch(urlsplit(path).path)
+    if user.is_administrator() or (review and review[2].startswith("self")):
+        return None
+    target = protocol.parse_request_target(path)
+    if target is None:
+        raise not_modelled_error(f"{method} {path} for {user.name}")
+    return build_forbidden_response(target, method, ClientIdentity(user.name, is_valid=True))
+
+
+def _is_review_request(method: str, path: str) -> bool:
+    """Return whether the request creates an access review or a token review."""
+    return method == "POST" and bool(_REVIEW_PATH.fullmatch(urlsplit(path).path))
+
+
+def _handle_review_request(user: User, path: str, body: KubeObject) -> ApiResponse:
+    """Return the response to a review request from `user`."""
+    match = _REVIEW_PATH.fullmatch(urlsplit(path).path)
+    assert match is not None
+    if not (kind := _REVIEW_KINDS.get(match[2])):
+        raise not_modelled_error(match[2])
+    result: KubeObject = {"kind": kind, "apiVersion": match[1], "metadata": {}}
+    if kind == "SelfSubjectReview":
+        identity = {"username": user.name, "groups": user.groups}
+        return build_json_response(201, result | {"status": {"userInfo": identity}})
+    spec = body.get("spec") or {}
+    if not kind.startswith("Self"):
+        user = User(spec.get("user") or "", tuple(spec.get("groups") or ()))
+    if not (user.name or user.groups):
+        raise _invalid_review_error(
+            kind, "spec.user", "at least one of user or group must be specified"
+        )
+    if ("resourceAttributes" in spec) == ("nonResourceAttributes" in spec):
+        message = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
+        raise _invalid_review_error(kind, "spec.resourceAttributes", message)
+    allowed = user.is_administrator() or (_AUTHENTICATED in user.groups and _is_public(spec))
+    return build_json_response(201, result | {"spec": spec, "status": {"allowed": allowed}})
+
+
+def _is_public(spec: KubeObject) -> bool:
+    """Return whether the roles system:discovery and system:basic-user allow what is reviewed."""
+    if url := spec.get("nonResourceAttributes"):
+        return url.get("verb") == "get" and bool(_PUBLIC_PATH.fullmatch(url.get("path", "")))
+    resource = spec.get("resourceAttributes") or {}
+    return resource.get("verb") == "create" and (
+        f"{resource.get('resource')}.{resource.get('group')}"
+        in {
+            "selfsubjectaccessreviews.authorization.k8s.io",
+            "selfsubjectrulesreviews.authorization.k8s.io",
+            "selfsubjectreviews.authentication.k8s.io",
+        }
+    )
+
+
+def _invalid_review_error(kind: str, field: str, reason: str) -> StatusError:
+    """Return the HTTP 422 error for an access review that has an invalid field."""
+    return StatusError(422, "Invalid", f'{kind} "" is invalid: {field}: Invalid value: {reason}')
+
+
 def handle_api_request(
     world: World,
     host: Host,
@@ -118,9 +303,9 @@ def handle_api_request(
     try:
         if not (metrics_response or world.is_etcd_available(host)):
             return build_failure_response(504, "Timeout", TIMEOUT_MESSAGE)
-        user = authorization.get_effective_user(client, headers)
+        user = _get_effective_user(client, headers)
         return (
-            authorization.find_rbac_denial(user, method, path)
+            _find_rbac_denial(user, method, path)
             or metrics_response
             or _handle_if_review(user, method, path, body)
             or _handle_resource_request(world, host, method, path, body)
@@ -129,23 +314,17 @@ def handle_api_request(
         return error.response
 
 
-def _handle_if_review(
-    user: authorization.User, method: str, path: str, raw_body: bytes
-) -> ApiResponse | None:
+def _handle_if_review(user: User, method: str, path: str, raw_body: bytes) -> ApiResponse | None:
     """Return the response to an access or token review, or None for any other request."""
-    is_review = authorization.is_review_request(method, path)
-    return (
-        authorization.handle_review_request(user, path, _parse_request_body(raw_body))
-        if is_review
-        else None
-    )
+    is_review = _is_review_request(method, path)
+    return _handle_review_request(user, path, _parse_request_body(raw_body)) if is_review else None
 
 
 def _handle_resource_request(
     world: World, host: Host, method: str, path: str, raw_body: bytes
 ) -> ApiResponse:
     """Return the response to an API request for a Kubernetes resource, such as a pod."""
-    target = paths.parse_request_target(path)
+    target = protocol.parse_request_target(path)
     if target is None or not target.resource.is_served(world.layout, world.phase, world.objects):
         groups = [
             f"/apis/{resource.group}/"
@@ -196,12 +375,12 @@ def _handle_collection_request(
 ) -> ApiResponse | None:
     """Handle a GET or DELETE of a collection; return None for an unsupported request."""
     if method == "DELETE" and target.get_parameter("labelSelector"):
-        response = lists.handle_list_request(store, target)
+        response = _handle_list_request(store, target)
         for listed_item in response.json_body["items"]:
             if item := store.get_current(listed_item | {"kind": target.resource.kind}):
                 writes.delete_object(world, store, item, body)
         return response
-    return lists.handle_list_request(store, target) if method == "GET" else None
+    return _handle_list_request(store, target) if method == "GET" else None
 
 
 def _handle_object_request(

@@ -4,21 +4,21 @@ import re
 from datetime import timedelta
 
 from rke2_acceptance.lab.api.admission import ADMISSION_HOOKS, DELETION_BLOCKERS
-from rke2_acceptance.lab.api.builders import format_timestamp
 from rke2_acceptance.lab.api.objects import (
     RESOURCE_TYPES_BY_KIND,
     KubeObject,
     ObjectStore,
     ResourceType,
     apply_merge_patch,
+    format_timestamp,
     get_object_key,
     is_owner,
     is_terminating,
 )
-from rke2_acceptance.lab.api.paths import RequestTarget
-from rke2_acceptance.lab.api.responses import (
+from rke2_acceptance.lab.api.protocol import (
     SUCCESS_STATUS,
     ApiResponse,
+    RequestTarget,
     StatusError,
     bad_request_error,
     build_json_response,
@@ -27,7 +27,7 @@ from rke2_acceptance.lab.api.responses import (
     require_existing_object,
 )
 from rke2_acceptance.lab.api.selectors import get_nested_field
-from rke2_acceptance.lab.components.maintenance.removal import handle_node_deletion
+from rke2_acceptance.lab.components.rolls.replacement import handle_node_deletion
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 

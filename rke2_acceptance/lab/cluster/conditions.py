@@ -2,8 +2,7 @@
 
 from datetime import datetime
 
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.api.objects import KubeObject, format_timestamp
 
 
 def set_condition(

@@ -3,9 +3,14 @@
 import math
 
 from rke2_acceptance.lab.api import writes
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, get_object_key, is_terminating
-from rke2_acceptance.lab.api.responses import StatusError, require_existing_object
+from rke2_acceptance.lab.api.objects import (
+    KubeObject,
+    ObjectStore,
+    format_timestamp,
+    get_object_key,
+    is_terminating,
+)
+from rke2_acceptance.lab.api.protocol import StatusError, require_existing_object
 from rke2_acceptance.lab.api.selectors import matches_label_selector
 from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.cluster.pod_index import (

@@ -1,10 +1,12 @@
 """The Events that the scheduler, kubelets and controllers record."""
 
-from rke2_acceptance.lab.api.builders import build_object, build_object_reference, format_timestamp
 from rke2_acceptance.lab.api.objects import (
     KubeObject,
     ObjectStore,
     apply_merge_patch,
+    build_object,
+    build_object_reference,
+    format_timestamp,
     get_object_key,
 )
 from rke2_acceptance.lab.model.world import World

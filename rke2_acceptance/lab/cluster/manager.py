@@ -9,10 +9,9 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, has_labels, is_terminating
 from rke2_acceptance.lab.api.selectors import get_nested_field
-from rke2_acceptance.lab.cluster import disruption, namespaces, nodes, replicas, scheduler
+from rke2_acceptance.lab.cluster import disruption, kubelet, namespaces, nodes, replicas, scheduler
+from rke2_acceptance.lab.cluster.admission import WORKLOAD_KINDS
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
-from rke2_acceptance.lab.cluster.defaults import WORKLOAD_KINDS
-from rke2_acceptance.lab.cluster.kubelet import pod_lifecycle, reboot_recovery
 from rke2_acceptance.lab.cluster.pod_index import (
     PodIndex,
     get_owning_controller,
@@ -24,7 +23,7 @@ from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.ceph import volumes
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods import services
-from rke2_acceptance.lab.components.upgrade_controller import controller
+from rke2_acceptance.lab.components.rolls import upgrade_controller
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -67,14 +66,14 @@ class ClusterManager:
         for item in store.iterate("Namespace"):
             namespaces.create_default_service_account(world, store, item["metadata"]["name"])
         gitops.start_drift_detection(world)
-        controller.watch_plans(world)
+        upgrade_controller.watch_plans(world)
 
     def resume_kubelet(self, host: Host) -> None:
         """Run the steps that were deferred while the host's kubelet could not reach the API."""
         if self._world is not None:
             for step in self.deferred_kubelet_steps.pop(host.name, ()):
                 step()
-            reboot_recovery.start_reboot_recovery(self._world, host)
+            kubelet.start_reboot_recovery(self._world, host)
 
 
 def _handle_object_change(
@@ -103,19 +102,19 @@ def _handle_object_change(
     elif kind == "PodDisruptionBudget" and after:
         schedule_action(world, 0.0, disruption.update_budget_status, world.objects, namespace, name)
     elif kind == "CiliumNode" and after:
-        pod_lifecycle.resume_pods_awaiting_network(world, name)
+        kubelet.resume_pods_awaiting_network(world, name)
 
 
 def _handle_pod_change(world: World, pod: KubeObject, *, deleted: bool) -> None:
     """Notify the simulated kubelet, scheduler and controllers that a pod has changed."""
     store, (_, namespace, name) = world.objects, get_object_key(pod)
     if deleted:
-        pod_lifecycle.handle_pod_removal(world, pod)
+        kubelet.handle_pod_removal(world, pod)
     elif pod["spec"].get("nodeName"):
-        pod_lifecycle.handle_bound_pod_change(world, pod)
+        kubelet.handle_bound_pod_change(world, pod)
         cni = world.layout.cni
         if cni is not Cni.CILIUM and CNI_AGENTS[cni].owns(pod) and is_pod_ready(pod):
-            pod_lifecycle.resume_pods_awaiting_network(world, pod["spec"]["nodeName"])
+            kubelet.resume_pods_awaiting_network(world, pod["spec"]["nodeName"])
     elif not is_terminating(pod) and not is_pod_finished(pod):
         schedule_action(world, world.delays.pod_scheduling, scheduler.schedule_pod, namespace, name)
     if deleted or is_pod_finished(pod):

@@ -2,11 +2,12 @@
 
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.admission import DELETION_BLOCKERS, admission_hook
-from rke2_acceptance.lab.api.builders import activate_namespace, build_object
 from rke2_acceptance.lab.api.objects import (
     RESOURCE_TYPES,
     KubeObject,
     ObjectStore,
+    activate_namespace,
+    build_object,
     get_object_key,
     is_terminating,
 )

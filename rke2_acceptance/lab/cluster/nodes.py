@@ -5,14 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.parts import Cni
-from rke2_acceptance.lab.api.builders import (
+from rke2_acceptance.lab.api.objects import (
     CNI_NOT_INITIALIZED_MESSAGE,
     NO_PRESSURE_CONDITIONS,
     READY_CONDITION,
 )
-from rke2_acceptance.lab.cluster import conditions
+from rke2_acceptance.lab.cluster import conditions, pod_status
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
-from rke2_acceptance.lab.cluster.kubelet import pod_status
 from rke2_acceptance.lab.cluster.pod_index import is_pod_finished
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.components.nodes import taints

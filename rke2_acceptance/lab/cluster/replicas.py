@@ -5,16 +5,17 @@ from typing import Any
 
 from rke2_acceptance.lab.api import writes
 from rke2_acceptance.lab.api.admission import ADMISSION_HOOKS
-from rke2_acceptance.lab.api.builders import build_object, build_object_reference
 from rke2_acceptance.lab.api.objects import (
     KubeObject,
     apply_merge_patch,
+    build_object,
+    build_object_reference,
     copy_json,
     get_object_key,
     is_owner,
     is_terminating,
 )
-from rke2_acceptance.lab.api.responses import StatusError
+from rke2_acceptance.lab.api.protocol import StatusError
 from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster import events
 from rke2_acceptance.lab.cluster.pod_index import is_pod_finished, is_pod_ready

@@ -6,9 +6,8 @@ from ipaddress import ip_network
 from typing import Final
 
 from rke2_acceptance.inventory.parts import Cni, Part
-from rke2_acceptance.lab.api.builders import build_object, format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject
-from rke2_acceptance.lab.components.cilium.releases import HelmRelease
+from rke2_acceptance.lab.api.objects import KubeObject, build_object, format_timestamp
+from rke2_acceptance.lab.components.preconditions.bastion_state import HelmRelease
 from rke2_acceptance.lab.model.layout import (
     BUNDLED_CILIUM_VERSION,
     CEPH_CSI_VERSION,

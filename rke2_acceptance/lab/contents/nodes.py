@@ -3,11 +3,11 @@
 import json
 from datetime import datetime
 
-from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import KubeObject
-from rke2_acceptance.lab.model.configs import get_rke2_settings
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Layout, Machine, MachineRole
+from rke2_acceptance.lab.model.provision import get_rke2_settings
 from rke2_acceptance.lab.model.world import World
 
 _ETCD_VOTER_CONDITION = ("MemberNotLearner", "Node is a voting member of the etcd cluster")
@@ -33,7 +33,7 @@ def build_node(
     if not ready:
         key = "node.kubernetes.io/not-ready"
         taints += [{"effect": effect, "key": key} for effect in ("NoSchedule", "NoExecute")]
-    item = builders.build_object(
+    item = objects.build_object(
         "Node",
         "",
         host.name,
@@ -71,15 +71,15 @@ def build_node(
 
 def _build_conditions(since: datetime, *, ready: bool, is_voter: bool) -> list[KubeObject]:
     """Return the conditions of a node that is healthy apart from a CNI that may be missing."""
-    states = {kind: ("False", *texts) for kind, texts in builders.NO_PRESSURE_CONDITIONS.items()}
+    states = {kind: ("False", *texts) for kind, texts in objects.NO_PRESSURE_CONDITIONS.items()}
     states["Ready"] = (
-        ("True", *builders.READY_CONDITION)
+        ("True", *objects.READY_CONDITION)
         if ready
-        else ("False", "KubeletNotReady", builders.CNI_NOT_INITIALIZED_MESSAGE)
+        else ("False", "KubeletNotReady", objects.CNI_NOT_INITIALIZED_MESSAGE)
     )
     if is_voter:
         states["EtcdIsVoter"] = ("True", *_ETCD_VOTER_CONDITION)
-    timestamp = builders.format_timestamp(since)
+    timestamp = objects.format_timestamp(since)
     timestamps = {"lastHeartbeatTime": timestamp, "lastTransitionTime": timestamp}
     return [
         timestamps | {"message": message, "reason": reason, "status": status, "type": kind}
@@ -98,9 +98,9 @@ def _build_labels(layout: Layout, machine: Machine) -> dict[str, str]:
         "node.kubernetes.io/instance-type": "rke2",
     }
     if machine.runs_api_server:
-        labels[builders.CONTROL_PLANE_ROLE_KEY] = "true"
+        labels[objects.CONTROL_PLANE_ROLE_KEY] = "true"
     if machine.runs_etcd:
-        labels[builders.ETCD_ROLE_KEY] = "true"
+        labels[objects.ETCD_ROLE_KEY] = "true"
     if machine.role is MachineRole.WORKER and layout.worker_label:
         labels.update([layout.worker_label])
     return labels

@@ -4,16 +4,15 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
 from rke2_acceptance.inventory.parts import Cni, Part
-from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import cni
-from rke2_acceptance.lab.cluster.pod_security import ENFORCE_LABEL
+from rke2_acceptance.lab.cluster.admission import ENFORCE_LABEL
 from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
-from rke2_acceptance.lab.components.cilium import cilium, custom_resources
+from rke2_acceptance.lab.components.cilium import cilium
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.components.pods import services
-from rke2_acceptance.lab.components.pods.objects import build_pod
-from rke2_acceptance.lab.components.pods.owners import build_pod_owners
+from rke2_acceptance.lab.components.pods.objects import build_pod, build_pod_owners
 from rke2_acceptance.lab.contents import charts
 from rke2_acceptance.lab.contents.nodes import build_node
 from rke2_acceptance.lab.contents.workloads import Workloads
@@ -30,7 +29,7 @@ def populate_cluster(world: World, servers: list[Host], agents: list[Host]) -> N
     seed, layout, store = world.seed, world.layout, world.objects
     first = seed.created_at - timedelta(minutes=39)
     for name in _iterate_namespaces(layout, world.phase):
-        namespace = builders.build_namespace(seed, name, first)
+        namespace = objects.build_namespace(seed, name, first)
         if name == "calico-system":
             namespace["metadata"]["labels"][ENFORCE_LABEL] = "privileged"
         store.put(namespace)
@@ -51,7 +50,7 @@ def populate_new_cluster(world: World, host: Host, cluster: EtcdCluster) -> None
     assert store is not None
     now = datetime.now(UTC)
     for name in _BUILT_IN_NAMESPACES:
-        namespace = builders.build_namespace(world.seed, name, now)
+        namespace = objects.build_namespace(world.seed, name, now)
         namespace["metadata"]["uid"] = world.seed.derive_uuid("namespace", name, cluster.key)
         store.put(namespace)
     member = next(candidate.name for candidate in cluster.members if candidate.node == host.name)
@@ -61,7 +60,7 @@ def populate_new_cluster(world: World, host: Host, cluster: EtcdCluster) -> None
     )
     node["metadata"]["uid"] = world.seed.derive_uuid("node", host.name, cluster.key)
     store.put(node)
-    store.put(builders.build_node_lease(world.seed, host.name, now))
+    store.put(objects.build_node_lease(world.seed, host.name, now))
 
 
 def _iterate_namespaces(layout: Layout, phase: Phase) -> Iterator[str]:
@@ -92,11 +91,9 @@ def _register_nodes(world: World, servers: list[Host], agents: list[Host], first
             pod_cidrs=pod_cidrs,
         )
         world.objects.put(node)
-        world.objects.put(builders.build_node_lease(world.seed, host.name, created))
+        world.objects.put(objects.build_node_lease(world.seed, host.name, created))
         if cilium.is_installed(world):
-            world.objects.put(
-                custom_resources.build_cilium_node(world.seed, host, pod_cidrs, created)
-            )
+            world.objects.put(cilium.build_cilium_node(world.seed, host, pod_cidrs, created))
 
 
 def _create_workloads(
@@ -110,8 +107,8 @@ def _create_workloads(
     for template in templates:
         pod, address = build_pod(seed, template, created), template.host_address
         store.put(pod)
-        if has_cilium and address and custom_resources.is_on_pod_network(pod):
-            store.put(custom_resources.build_cilium_endpoint(seed, pod, address, created))
+        if has_cilium and address and cilium.is_on_pod_network(pod):
+            store.put(cilium.build_cilium_endpoint(seed, pod, address, created))
     for item in build_pod_owners(seed, templates, created):
         store.put(item)
     for item in services.build_built_in_services(world, servers, created):
@@ -127,9 +124,7 @@ def _build_cis_network_policies(world: World, created: datetime) -> Iterator[Kub
     def build(namespace: str, name: str, selector: KubeObject, rule: KubeObject) -> KubeObject:
         uid = world.seed.derive_uuid("networkpolicy", namespace, name)
         spec = {"ingress": [rule], "podSelector": selector, "policyTypes": ["Ingress"]}
-        return builders.build_object("NetworkPolicy", namespace, name, created, uid) | {
-            "spec": spec
-        }
+        return objects.build_object("NetworkPolicy", namespace, name, created, uid) | {"spec": spec}
 
     for namespace in ("default", "kube-public", charts.SYSTEM_NAMESPACE):
         yield build(namespace, "default-network-policy", {}, {"from": [{"podSelector": {}}]})

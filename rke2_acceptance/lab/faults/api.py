@@ -5,7 +5,7 @@ import re
 from base64 import b64encode
 from typing import Any
 
-from rke2_acceptance.lab.api.responses import ApiResponse
+from rke2_acceptance.lab.api.protocol import ApiResponse
 from rke2_acceptance.lab.api.rules import ApiFaultRule
 from rke2_acceptance.lab.faults.registry import FaultError, compile_command_pattern, fault
 from rke2_acceptance.lab.model.world import World

@@ -12,7 +12,7 @@ from rke2_acceptance.lab.faults.registry import (
     require_host,
 )
 from rke2_acceptance.lab.model import transient_units
-from rke2_acceptance.lab.model.jobs import TransientService
+from rke2_acceptance.lab.model.host import TransientService
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import PendingLinkCut
 

@@ -1,21 +1,43 @@
-"""The registry of faults. A fault is a function that changes the world."""
+"""The registry of faults, with what each requires of a cluster. A fault changes the world."""
 
 from __future__ import annotations
 
 import inspect
 import re
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.faults.requirements import find_missing_part, find_missing_role
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.lab.model.layout import MachineRole
 from rke2_acceptance.lab.replies import CutLocation
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection
 
     from rke2_acceptance.lab.model.host import Host
+    from rke2_acceptance.lab.model.layout import Layout, Machine
     from rke2_acceptance.lab.model.world import World
 
+_FAULT_PATTERNS = {
+    Part.KEEPALIVED: (
+        "keepalived-* check-script-* priority-chain leftover-undo vip-moves-to-the-wrong-peer "
+        "vip-never-comes-back vip-stays-after-stop vip-two-holders-on-failover"
+    ),
+    Part.CILIUM: (
+        "cilium-* ciliumnode-* agent-ails agent-down agent-not-serving endpoint-health-off "
+        "health-checking-off tunnel-blocked foreign-cni unmanaged-pod"
+    ),
+    Part.CILIUM_CLI: "connectivity-*",
+    Part.HUBBLE: "hubble-* flows-* port-forward-refused",
+    Part.CEPH: "ceph-* csi-* rbd-* volumes-* volume-stays nat-everywhere strangers-filtered tofu-*",
+    Part.ETCD: "etcd-* snapshot-* cluster-reset peer-rejoins learner-stays roll-snapshot",
+    Part.ARGOCD: "gitops-*",
+    Part.PROXMOX: "vm-* proxmox-*",
+    Part.RUNBOOK_SITE: "ops-checkout ops-hosts-json-missing ops-tool-version tofu-*",
+    Part.WORKER_LABEL: "label-*",
+    Part.SERVER_TAINT: "cp-taint-missing",
+}
 
 FAULTS: dict[str, Fault] = {}
 # Faults name these machines by default. Other layouts use the machine in the same place.
@@ -31,6 +53,34 @@ _PARAMETER_TYPES = {
     "bool": ((bool,), "true or false"),
     "list[str]": ((list,), "a list of names"),
 }
+
+
+def _find_missing_part(layout: Layout, fault_name: str) -> str | None:
+    """Describe a part that the fault needs and the cluster lacks, or return None."""
+    for part, patterns in _FAULT_PATTERNS.items():
+        if not layout.has(part) and _matches(fault_name, patterns):
+            return part.description
+    if layout.vip is None and fault_name.startswith(("vip-", "ping-loses")):
+        return "VIP"
+    return None
+
+
+def _find_missing_role(machine: Machine, fault_name: str) -> str | None:
+    """Describe what the fault needs on its node and the machine does not run, or return None."""
+    roles = (
+        ("etcd member", machine.runs_etcd, "etcd-* api-not-ready"),
+        ("API server", machine.runs_api_server, "api-* keepalived-* check-script-*"),
+        ("rke2-server", machine.role is MachineRole.CONTROL_PLANE, "server-* supervisor-down"),
+    )
+    missing = (
+        name for name, runs, patterns in roles if not runs and _matches(fault_name, patterns)
+    )
+    return next(missing, None)
+
+
+def _matches(fault_name: str, patterns: str) -> bool:
+    """Return whether the name matches one of the space-separated glob patterns."""
+    return any(fnmatchcase(fault_name, pattern) for pattern in patterns.split())
 
 
 class FaultError(ValueError):
@@ -60,7 +110,7 @@ class Fault:
 
         `arguments` is None, a mapping, or the value of the first parameter.
         """
-        if missing := find_missing_part(world.layout, self.name):
+        if missing := _find_missing_part(world.layout, self.name):
             raise FaultError(f"`{self.name}` does not apply: this cluster has no {missing}")
         parameters = self._get_parameters()
         if not isinstance(arguments, dict):
@@ -81,7 +131,7 @@ class Fault:
             elif key in ("node", "host") and parameter.default in _RUNBOOK_MACHINES:
                 arguments = arguments | {key: self._find_counterpart(world, parameter.default)}
         node = world.hosts.get(str(arguments.get("node", "")))
-        if node and (missing := find_missing_role(node.machine, self.name)):
+        if node and (missing := _find_missing_role(node.machine, self.name)):
             raise FaultError(f"`{self.name}` does not apply: {node.name} runs no {missing}")
         self.function(world, **arguments)
 
@@ -128,3 +178,19 @@ def parse_cut_location(where: str) -> CutLocation:
     if where.upper() not in CutLocation.__members__:
         raise FaultError(f"`where` is bastion or node, not `{where}`")
     return CutLocation[where.upper()]
+
+
+def register_simple_fault(world_attribute: str, name: str, summary: str, **values: object) -> None:
+    """Register a parameterless fault that sets `values` on a part of the lab's state."""
+
+    @fault(name, summary)
+    def apply(world: World) -> None:
+        for key, value in values.items():
+            setattr(getattr(world, world_attribute), key, value)
+
+
+def require_choice(parameter: str, value: str, choices: Collection[str]) -> str:
+    """Return the value, or raise FaultError if it is not one of the choices."""
+    if value not in choices:
+        raise FaultError(f"`{parameter}` is one of {', '.join(choices)}, not `{value}`")
+    return value

@@ -5,13 +5,13 @@ from itertools import pairwise
 
 from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.objects import KubeObject
-from rke2_acceptance.lab.api.responses import PLAIN_TEXT_CONTENT_TYPE, StatusError
+from rke2_acceptance.lab.api.protocol import PLAIN_TEXT_CONTENT_TYPE, StatusError
 from rke2_acceptance.lab.api.server import TIMEOUT_MESSAGE, UNKNOWN_PATH_MESSAGE
-from rke2_acceptance.lab.cluster.kubelet import logs
+from rke2_acceptance.lab.cluster import logs
 from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
 from rke2_acceptance.lab.components.pods.in_container import run_kubectl_exec
-from rke2_acceptance.lab.kubectl import changes, labels_and_taints, tables
-from rke2_acceptance.lab.kubectl.drain import kubectl_cordon, kubectl_drain
+from rke2_acceptance.lab.kubectl import changes, get
+from rke2_acceptance.lab.kubectl.changes import kubectl_cordon, kubectl_drain
 from rke2_acceptance.lab.kubectl.get import kubectl_get, kubectl_wait
 from rke2_acceptance.lab.kubectl.kubeconfig import (
     KubectlError,
@@ -105,7 +105,7 @@ async def _dispatch_verb(session: KubectlSession, verb: str, arguments: list[str
         case "logs", pod:
             _kubectl_logs(session, session.get_object("Pod", pod), container)
         case "describe", kind, name:
-            call.write(tables.format_node_description(session.get_object("Node", f"{kind}/{name}")))
+            call.write(get.format_node_description(session.get_object("Node", f"{kind}/{name}")))
         case _:
             return await _dispatch_write_verb(session, verb, arguments)
     return 0
@@ -123,7 +123,7 @@ async def _dispatch_write_verb(session: KubectlSession, verb: str, arguments: li
         case "expose", kind, name if "--port" in session.options:
             changes.kubectl_expose(session, session.get_object("Pod", f"{kind}/{name}"))
         case "label" | "taint", _, _, *_:
-            labels_and_taints.kubectl_label_or_taint(session, verb, arguments)
+            changes.kubectl_label_or_taint(session, verb, arguments)
         case "cordon" | "uncordon", node:
             kubectl_cordon(
                 session, session.get_object("Node", node), unschedulable=verb == "cordon"

@@ -12,16 +12,23 @@ from rke2_acceptance.lab.api.objects import (
     ObjectStore,
     find_resource_type,
 )
-from rke2_acceptance.lab.api.responses import require_existing_object
+from rke2_acceptance.lab.api.protocol import require_existing_object
 from rke2_acceptance.lab.cluster import conditions
 from rke2_acceptance.lab.model.filesystem import NO_SUCH_FILE, FileError
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity, parse_client_identity
 from rke2_acceptance.lab.model.world import TcpOutcome
+from rke2_acceptance.lab.shell.streams import Streams
 from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
 
 # kubectl's timeout for API discovery.
 _DISCOVERY_TIMEOUT_SECONDS = 32.0
+# This maps a phrase in kubectl's connection errors to the Go client's wording.
+_GO_DIAL_ERRORS = {
+    "refused": "connect: connection refused",
+    "no route": "connect: no route to host",
+    "timeout": "i/o timeout",
+}
 
 
 class KubectlError(Exception):
@@ -139,3 +146,20 @@ async def _connect_to_server(call: Invocation, server: str) -> Host:
         hint = "did you specify the right host or port?"
         raise KubectlError(f"The connection to the server {endpoint} was refused - {hint}")
     raise KubectlError(f"Unable to connect to the server: dial tcp {endpoint}: connect: {reason}")
+
+
+async def connect_to_object_store(call: Invocation, path: str) -> ObjectStore | str:
+    """Return the object store of the API server that KUBECONFIG names.
+
+    If the connection fails, return the error message for a request to `path` instead.
+    """
+    quiet = Invocation(call.shell, call.argv, Streams())
+    api = await open_kubectl_session(quiet, ParsedOptions({}, []))
+    if api is not None:
+        return call.world.get_host_store(api.host)
+    stderr = bytes(quiet.streams.err).decode()
+    if "Unauthorized" in stderr:
+        return "Unauthorized"
+    reason = next((error for phrase, error in _GO_DIAL_ERRORS.items() if phrase in stderr), "EOF")
+    address = call.world.layout.api_endpoint
+    return f'Get "https://{address}{path}": dial tcp {address}: {reason}'

@@ -1,16 +1,22 @@
-"""A host's files: mode, owner and content, with the permission checks a real kernel makes."""
+"""A host's files, with a real kernel's permission checks, and directories that labs share."""
 
 from __future__ import annotations
 
+import os
 import posixpath
 import stat
-from dataclasses import dataclass, replace
+import tempfile
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from pathlib import Path
 
+
+if TYPE_CHECKING:
     Content: TypeAlias = bytes | Callable[[], bytes]
 
 
@@ -73,7 +79,7 @@ NO_SUCH_FILE = "No such file or directory"
 PERMISSION_DENIED = "Permission denied"
 # A deleted binary that is still running stays under this name, which no directory lists.
 DELETED_SUFFIX = " (deleted)"
-FILE_EXISTS = "File exists"
+_FILE_EXISTS = "File exists"
 IS_A_DIRECTORY = "Is a directory"
 NOT_A_DIRECTORY = "Not a directory"
 
@@ -119,7 +125,7 @@ class FileSystem:
     def require_new_name(self, path: str, user: str) -> None:
         """Raise `FileError` unless the path is unused and `user` may create it."""
         if path in self._entries:
-            raise FileError(path, FILE_EXISTS)
+            raise FileError(path, _FILE_EXISTS)
         self.require_writable_parent(path, user)
 
     def update_entry(self, path: str, **fields: object) -> None:
@@ -242,3 +248,80 @@ def format_ls_mode(entry: FileEntry) -> str:
         FileType.DEVICE: "c",
     }
     return letters[entry.kind] + stat.filemode(stat.S_IFREG | entry.mode)[1:]
+
+
+@dataclass(slots=True)
+class SharedDirectory:
+    """Mirrors the regular files of a simulated directory in a real one.
+
+    Attributes:
+        files: The file system of the simulated host.
+        path: The simulated directory.
+        owner: The user who owns it.
+        storage: The real directory, which is created when it is first needed.
+    """
+
+    files: FileSystem
+    path: str
+    owner: str
+    storage: Path
+    _contents: dict[str, bytes] = field(default_factory=dict)
+
+    def synchronize(self) -> None:
+        """Store this lab's changes, and then load those of the other labs."""
+        local = self._read_simulated_files()
+        for name in self._contents.keys() - local.keys():
+            (self.storage / name).unlink(missing_ok=True)
+        for name, content in local.items():
+            if self._contents.get(name) != content:
+                os.replace(self._write_draft(content), self.storage / name)  # noqa: PTH105
+        self._contents = self.read_stored_files()
+        for name in local.keys() - self._contents.keys():
+            self.files.remove(f"{self.path}/{name}")
+        for name, content in self._contents.items():
+            if local.get(name) != content:
+                self._make_directory(self.path)
+                self.files.add_file(f"{self.path}/{name}", content, 0o600, self.owner)
+
+    def create_exclusively(self, name: str, content: bytes) -> None:
+        """Create a file, or raise `FileError` if any lab has created one of that name."""
+        draft = self._write_draft(content)
+        try:
+            os.link(draft, self.storage / name)
+        except FileExistsError:
+            raise FileError(f"{self.path}/{name}", _FILE_EXISTS) from None
+        finally:
+            os.unlink(draft)  # noqa: PTH108
+            self.synchronize()
+
+    def read_stored_files(self) -> dict[str, bytes]:
+        """Return the content of each file in the real directory, by name."""
+        contents = {}
+        for path in self.storage.iterdir() if self.storage.is_dir() else ():
+            # Another lab may remove a file at any time.
+            with suppress(FileNotFoundError):
+                contents[path.name] = path.read_bytes()
+        return contents
+
+    def _read_simulated_files(self) -> dict[str, bytes]:
+        """Return the content of each regular file in the simulated directory, by name."""
+        if not self.files.exists(self.path):
+            return {}
+        entries = {
+            name: self.files.get_entry(f"{self.path}/{name}", follow=False)
+            for name in self.files.list_directory(self.path)
+        }
+        return {name: item.read() for name, item in entries.items() if item.kind is FileType.FILE}
+
+    def _write_draft(self, content: bytes) -> str:
+        """Write a file beside the real directory, where no lab reads it, and return its path."""
+        self.storage.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with tempfile.NamedTemporaryFile(dir=self.storage.parent, delete=False) as draft:
+            draft.write(content)
+        return draft.name
+
+    def _make_directory(self, path: str) -> None:
+        """Create a simulated directory and its missing parents for the owner."""
+        if not self.files.exists(path):
+            self._make_directory(posixpath.dirname(path))
+            self.files.add_directory(path, 0o700, self.owner)

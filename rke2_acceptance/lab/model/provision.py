@@ -1,23 +1,65 @@
-"""Installs each machine's files: the base system, keepalived and RKE2."""
+"""Installs each machine's files: the base system, keepalived, RKE2 and their configuration."""
 
 import posixpath
 from base64 import b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, replace
 from functools import partial
 
-from rke2_acceptance.inventory.access import Endpoint
-from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.lab.components.ceph.kernel import render_proc_netstat
-from rke2_acceptance.lab.components.maintenance.certificates import write_certificates
+from rke2_acceptance.inventory.access import Endpoint, Rke2Paths
+from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.lab.components.ceph.tools import render_proc_netstat
 from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.preconditions import bastion as operations
-from rke2_acceptance.lab.model import configs
+from rke2_acceptance.lab.components.rolls.certificates import write_certificates
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
+from rke2_acceptance.lab.model.layout import RUNBOOK_KEEPALIVED, Layout, Machine, MachineRole
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.pki import IssuedCertificate, Pki
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools import UBUNTU_PROGRAM_PATHS
+
+_DEFAULT_SETTINGS = {
+    "cluster-cidr": "10.42.0.0/16",
+    "service-cidr": "10.43.0.0/16",
+    "cluster-domain": "cluster.local",
+    "cni": "canal",
+    "data-dir": Rke2Paths().data_dir,
+    "write-kubeconfig": Rke2Paths().kubeconfig,
+}
+
+# Runbook, "keepalived design facts": the local API with certificates, and the supervisor's port.
+CHECK_SCRIPT_TEXT = """\
+#!/bin/bash
+TLS=/var/lib/rancher/rke2/server/tls
+curl -sf --max-time 2 --cacert "$TLS/server-ca.crt" \\
+  --cert "$TLS/client-kube-apiserver.crt" --key "$TLS/client-kube-apiserver.key" \\
+  https://127.0.0.1:6443/readyz >/dev/null || exit 1
+timeout 2 bash -c '</dev/tcp/127.0.0.1/9345' 2>/dev/null || exit 1
+"""
+
+# What many administrators write: any HTTP response of the local API server counts.
+_ORDINARY_CHECK_SCRIPT_TEXT = """\
+#!/bin/sh
+curl -sk --max-time 2 -o /dev/null https://127.0.0.1:6443/ || exit 1
+"""
+
+_KEEPALIVED_UNIT_FILE = """\
+[Unit]
+Description=Keepalive Daemon (LVS and VRRP)
+After=network-online.target
+ConditionFileNotEmpty=/etc/keepalived/keepalived.conf
+
+[Service]
+Type=notify
+EnvironmentFile=-/etc/default/keepalived
+ExecStart=/usr/sbin/keepalived --dont-fork $DAEMON_ARGS
+ExecReload=/bin/kill -HUP $MAINPID
+
+[Install]
+WantedBy=multi-user.target
+"""
 
 KEEPALIVED_CONF_PATH = "/etc/keepalived/keepalived.conf"
 RKE2_CONFIG_PATH = "/etc/rancher/rke2/config.yaml"
@@ -50,6 +92,210 @@ VERSION_CODENAME=noble
 ID=ubuntu
 ID_LIKE=debian
 """
+
+
+def get_vrrp_priority(layout: Layout, machine: Machine) -> int:
+    """Return a server's keepalived priority. Without one in the inventory, earlier servers win."""
+    return machine.priority or max(1, 100 - 10 * layout.control_planes.index(machine))
+
+
+def get_check_script_path(layout: Layout) -> str:
+    """Return the path of keepalived's check script."""
+    return layout.keepalived.script if layout.keepalived else "/etc/keepalived/check_apiserver.sh"
+
+
+def _render_check_script(layout: Layout, machine: Machine) -> str:
+    """Return keepalived's check script."""
+    if layout.keepalived is None:
+        return _ORDINARY_CHECK_SCRIPT_TEXT
+    return CHECK_SCRIPT_TEXT.replace(Rke2Paths().data_dir, machine.paths.data_dir)
+
+
+def render_keepalived_conf(
+    layout: Layout, machine: Machine, peers: Sequence[str] = (), **changes: object
+) -> str:
+    """Return a server's keepalived.conf, with `changes` to the cluster's settings.
+
+    Without settings in the inventory it is an ordinary one, with multicast and a password.
+    """
+    settings = layout.keepalived or replace(RUNBOOK_KEEPALIVED, vrid=80, script_interval=3, fall=2)
+    values: dict[str, object] = {
+        **asdict(settings),
+        "interval": settings.script_interval,
+        "priority": get_vrrp_priority(layout, machine),
+        "prefix": layout.vip_prefix_length,
+        "source": machine.address,
+        "script_user": "root",
+        **changes,
+    }
+    user = f"    script_user {values['script_user']}\n" if values["script_user"] else ""
+    weight = f"    weight {values['weight']}\n" if "weight" in values else ""
+    nopreempt = "    nopreempt\n" if values.get("nopreempt") else ""
+    header, script, state = "# Managed by Ansible", "check_rke2_api", "BACKUP"
+    others = peers or [other.address for other in layout.api_servers if other is not machine]
+    peer_lines = "".join(f"        {peer}\n" for peer in others)
+    transport = f"unicast_src_ip {values['source']}\n    unicast_peer {{\n{peer_lines}    }}"
+    if layout.keepalived is None:
+        header, script = "! Configuration File for keepalived", "check_apiserver"
+        state = "MASTER" if machine is layout.api_servers[0] else "BACKUP"
+        transport = "authentication {\n        auth_type PASS\n        auth_pass lab-only\n    }"
+    return f"""\
+{header}
+global_defs {{
+    router_id {machine.name}
+{user}    enable_script_security
+}}
+
+vrrp_script {script} {{
+    script "{get_check_script_path(layout)}"
+    interval {values["interval"]}
+    fall {values["fall"]}
+    rise {values["rise"]}
+{weight}}}
+
+vrrp_instance VI_1 {{
+    state {state}
+    interface {values["interface"]}
+    virtual_router_id {values["vrid"]}
+    priority {values["priority"]}
+    advert_int {values["advert_int"]}
+{nopreempt}    {transport}
+    virtual_ipaddress {{
+        {layout.vip}/{values["prefix"]}
+    }}
+    track_script {{
+        {script}
+    }}
+}}
+"""
+
+
+def get_rke2_settings(layout: Layout, machine: Machine) -> dict[str, str | bool | list[str]]:
+    """Return the contents of a node's config.yaml, without the token and without defaults."""
+    is_site = layout.has(Part.RUNBOOK_SITE)
+    settings: dict[str, str | bool | list[str]] = {}
+    if machine is not layout.bootstrap_server:
+        settings["server"] = f"https://{layout.join_endpoint}"
+    if machine.role is MachineRole.CONTROL_PLANE:
+        taint = None if is_site else layout.server_taint
+        settings |= {
+            "tls-san": list(layout.tls_san),
+            "cluster-cidr": ",".join(filter(None, (layout.pod_cidr, layout.pod_cidr_v6))),
+            "service-cidr": ",".join(filter(None, (layout.service_cidr, layout.service_cidr_v6))),
+            "cluster-domain": layout.domain,
+            "cni": "none" if is_site or layout.cni is Cni.OTHER else layout.cni.value,
+            "write-kubeconfig": machine.paths.kubeconfig,
+            "disable-etcd": not machine.has_etcd,
+            "disable-apiserver": not machine.has_api_server,
+            "disable-controller-manager": not machine.has_api_server,
+            "disable-scheduler": not machine.has_api_server,
+            "disable-kube-proxy": not layout.has(Part.KUBE_PROXY),
+            "disable": [] if layout.has(Part.METRICS_SERVER) else ["rke2-metrics-server"],
+            "node-taint": ["{}={}:{}".format(*taint)] if taint else [],
+        }
+    elif layout.worker_label:
+        settings["node-label"] = ["=".join(layout.worker_label)]
+    settings |= {
+        "node-ip": ",".join(machine.ip_addresses) if machine.other_addresses else "",
+        "data-dir": machine.paths.data_dir,
+        "profile": "cis" if layout.cis_profile else "",
+    }
+    # The runbook's template states the ranges even if they are the defaults.
+    stated = ("cluster-cidr", "service-cidr") if is_site else ()
+    return {
+        key: value
+        for key, value in settings.items()
+        if value and (key in stated or value != _DEFAULT_SETTINGS.get(key))
+    }
+
+
+def _render_rke2_config(layout: Layout, machine: Machine, token: str) -> str:
+    """Return a node's /etc/rancher/rke2/config.yaml."""
+    lines = ["# Managed by Ansible"] if layout.has(Part.RUNBOOK_SITE) else []
+    lines.append(f"token: {token}")
+    for key, value in get_rke2_settings(layout, machine).items():
+        if isinstance(value, list):
+            lines += [f"{key}:", *(f"  - {item}" for item in value)]
+        else:
+            lines.append(f"{key}: {'true' if value is True else value}")
+    return "\n".join([*lines, ""])
+
+
+def _render_kubeconfig(server_url: str, ca_certificate: str, certificate: str, key: str) -> str:
+    """Return an admin kubeconfig. The certificates and the key must be base64-encoded."""
+    return f"""\
+apiVersion: v1
+clusters:
+- cluster:
+    certificate-authority-data: {ca_certificate}
+    server: {server_url}
+  name: default
+contexts:
+- context:
+    cluster: default
+    user: default
+  name: default
+current-context: default
+kind: Config
+users:
+- name: default
+  user:
+    client-certificate-data: {certificate}
+    client-key-data: {key}
+"""
+
+
+def _render_rke2_unit(role: str, prefix: str) -> str:
+    """Return the systemd unit file for the RKE2 role `server` or `agent`."""
+    return f"""\
+[Unit]
+Description=Rancher Kubernetes Engine v2 ({role})
+Documentation=https://github.com/rancher/rke2#readme
+Wants=network-online.target
+After=network-online.target
+
+[Install]
+WantedBy=multi-user.target
+
+[Service]
+Type=notify
+EnvironmentFile=-/etc/default/%N
+EnvironmentFile=-/etc/sysconfig/%N
+EnvironmentFile=-{prefix}/lib/systemd/system/%N.env
+KillMode=process
+Delegate=yes
+LimitNOFILE=1048576
+LimitNPROC=infinity
+LimitCORE=infinity
+TasksMax=infinity
+TimeoutStartSec=0
+Restart=always
+RestartSec=5s
+ExecStart={prefix}/bin/rke2 {role}
+"""
+
+
+def _render_pss(layout: Layout) -> bytes:
+    """Return rke2-pss.yaml, the Pod Security configuration that RKE2 writes at every start."""
+    level, exempt = "privileged", ""
+    if layout.cis_profile:
+        level, exempt = "restricted", "kube-system, compliance-operator-system, tigera-operator"
+    return f"""\
+apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins:
+- name: PodSecurity
+  configuration:
+    apiVersion: pod-security.admission.config.k8s.io/v1beta1
+    kind: PodSecurityConfiguration
+    defaults:
+      enforce: "{level}"
+      enforce-version: "latest"
+    exemptions:
+      usernames: []
+      runtimeClasses: []
+      namespaces: [{exempt}]
+""".encode()
 
 
 def provision_base_system(host: Host) -> None:
@@ -130,7 +376,7 @@ def provision_control_plane(world: World, host: Host, pki: Pki | None = None) ->
         files.add_file(f"{tls_dir}/{name}.crt", lambda: issuer.client_ca.certificate)
     for name in ("server-ca", "peer-ca"):
         files.add_file(f"{tls_dir}/etcd/{name}.crt", lambda: issuer.etcd_ca.certificate)
-    files.add_file("/etc/rancher/rke2/rke2-pss.yaml", configs.render_pss(world.layout), 0o600)
+    files.add_file("/etc/rancher/rke2/rke2-pss.yaml", _render_pss(world.layout), 0o600)
     write_certificates(world, host)
 
 
@@ -163,7 +409,7 @@ def _render_admin_kubeconfig(world: World, pki: Pki, endpoint: Endpoint) -> byte
     admin = pki.issue_admin_certificate(expired=world.admin_expired)
     pems = (pki.server_ca.certificate, admin.certificate, admin.key)
     data = (b64encode(pem).decode() for pem in pems)
-    return configs.render_kubeconfig(f"https://{endpoint}", *data).encode()
+    return _render_kubeconfig(f"https://{endpoint}", *data).encode()
 
 
 def get_join_secret(world: World) -> str:
@@ -180,14 +426,12 @@ def _get_server_token(world: World) -> str:
 def provision_keepalived(world: World, host: Host) -> None:
     """Add keepalived's binary, configuration, check script and unit file to the host."""
     files, layout = host.files, world.layout
-    conf = configs.render_keepalived_conf(layout, host.machine)
+    conf = render_keepalived_conf(layout, host.machine)
     files.add_file(KEEPALIVED_CONF_PATH, conf.encode())
-    script = configs.render_check_script(layout, host.machine)
-    files.add_file(configs.get_check_script_path(layout), script.encode(), 0o755)
+    script = _render_check_script(layout, host.machine)
+    files.add_file(get_check_script_path(layout), script.encode(), 0o755)
     files.add_binary("/usr/sbin/keepalived", "keepalived")
-    files.add_file(
-        "/usr/lib/systemd/system/keepalived.service", configs.KEEPALIVED_UNIT_FILE.encode()
-    )
+    files.add_file("/usr/lib/systemd/system/keepalived.service", _KEEPALIVED_UNIT_FILE.encode())
 
 
 def list_installed_roles(host: Host, role: str) -> tuple[str, ...]:
@@ -199,7 +443,7 @@ def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     """Add RKE2's binaries, configuration file and unit files to the simulated host."""
     files, machine, prefix = host.files, host.machine, host.machine.paths.prefix
     files.add_directory("/etc/rancher/rke2", 0o750)
-    config = configs.render_rke2_config(world.layout, machine, _get_server_token(world))
+    config = _render_rke2_config(world.layout, machine, _get_server_token(world))
     files.add_file(RKE2_CONFIG_PATH, config.encode(), 0o600)
     layers.extract_runtime(world, host)
     layers.write_manifests(world, host)
@@ -211,5 +455,5 @@ def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     files.add_binary(f"{prefix}/bin/rke2", "rke2", size=104_857_600)
     files.add_binary(f"{prefix}/bin/rke2-killall.sh", "rke2-killall.sh", size=5_120)
     for installed in list_installed_roles(host, role):
-        unit = configs.render_rke2_unit(installed, prefix)
+        unit = _render_rke2_unit(installed, prefix)
         files.add_file(f"{machine.unit_directory}/rke2-{installed}.service", unit.encode())

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from _typeshed import ReadableBuffer
 
-    from rke2_acceptance.lab.model.jobs import TransientService
+    from rke2_acceptance.lab.model.host import TransientService
     from rke2_acceptance.lab.model.world import World
 
 _DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

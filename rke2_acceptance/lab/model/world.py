@@ -12,26 +12,26 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.lab.cluster.kubelet.containers import ContainerRuntime
+from rke2_acceptance.lab.cluster.containers import ContainerRuntime
 from rke2_acceptance.lab.components.argocd.state import ArgoCdState
 from rke2_acceptance.lab.components.ceph.network import CephLan, is_ceph_address, is_gateway
 from rke2_acceptance.lab.components.ceph.storage import StorageState
 from rke2_acceptance.lab.components.cilium.cilium import HUBBLE_PORT, CiliumState, is_hubble_serving
-from rke2_acceptance.lab.components.cilium.connectivity import ConnectivityFaults
-from rke2_acceptance.lab.components.cilium.flows import FlowState
-from rke2_acceptance.lab.components.maintenance.state import MaintenanceState
-from rke2_acceptance.lab.components.nodes import node_heartbeat
+from rke2_acceptance.lab.components.cilium.traffic import ConnectivityFaults, FlowState
+from rke2_acceptance.lab.components.nodes import controllers
 from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
 from rke2_acceptance.lab.components.preconditions.bastion_state import BastionState
 from rke2_acceptance.lab.components.preconditions.proxmox import ProxmoxState
-from rke2_acceptance.lab.components.rolls.state import RollState
-from rke2_acceptance.lab.components.upgrade_controller.state import UpgradeControllerState
+from rke2_acceptance.lab.components.rolls.state import (
+    MaintenanceState,
+    RollState,
+    UpgradeControllerState,
+)
 from rke2_acceptance.lab.components.vip.election import VipElection
-from rke2_acceptance.lab.model.delays import Delays
-from rke2_acceptance.lab.model.from_cluster import normalize_ip_address
 from rke2_acceptance.lab.model.host import Host, LinkState, SshdState
 from rke2_acceptance.lab.model.injected_faults import InjectedFaults
-from rke2_acceptance.lab.model.timeline import Timeline
+from rke2_acceptance.lab.model.layout import normalize_ip_address
+from rke2_acceptance.lab.model.timeline import Delays, Timeline
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -233,7 +233,7 @@ class World:
         """Return the etcd cluster's own store of Kubernetes objects, or else the main store."""
         store = self.objects if cluster.objects is None else cluster.objects
         if not store.read_hooks:
-            node_heartbeat.register_heartbeat_views(self, store)
+            controllers.register_heartbeat_views(self, store)
         return store
 
     def get_host_store(self, host: Host) -> ObjectStore:

@@ -7,9 +7,8 @@ import re
 from functools import lru_cache, partial
 
 from rke2_acceptance.lab.shell import compound
-from rke2_acceptance.lab.shell.compound import ShellCommand
+from rke2_acceptance.lab.shell.compound import Redirect, ShellCommand, run_with_redirects
 from rke2_acceptance.lab.shell.expansion import ALL_ARGUMENTS, Word, WordPart, expand_variable
-from rke2_acceptance.lab.shell.redirects import Redirect, run_with_redirects
 
 _SKIP_BLANKS = r"(?>(?:[ \t\r]|\\\n|#.*)*)"
 _SKIP_BLANK_LINES = r"(?>(?:[ \t\r\n]|\\\n|#.*)*)"

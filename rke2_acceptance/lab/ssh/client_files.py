@@ -1,14 +1,27 @@
-"""The known_hosts file and the SSH configuration with which a client reaches the lab's hosts."""
+"""The keys, known_hosts file and SSH configuration with which a client reaches the lab's hosts."""
 
 from pathlib import Path
 
+from cryptography.hazmat.primitives import serialization as forms
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
 from rke2_acceptance.lab.model.layout import Layout, Machine, MachineRole
+from rke2_acceptance.lab.model.seed import Seed
 from rke2_acceptance.lab.model.world import SSH_PORT, World
-from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
 
 KEY_FILE = "id_ed25519"
 KNOWN_HOSTS_FILE = "known_hosts"
 SSH_CONFIG_FILE = "ssh_config"
+
+
+def derive_ssh_key_pair(seed: Seed, host: str = "", generation: int = 0) -> tuple[bytes, str]:
+    """Return the private and public key of a host, or of the operator if `host` is empty."""
+    names = ("host", host, str(generation)) if host else ("user",)
+    key = Ed25519PrivateKey.from_private_bytes(seed.derive_bytes("ssh", *names))
+    return (
+        key.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption()),
+        key.public_key().public_bytes(forms.Encoding.OpenSSH, forms.PublicFormat.OpenSSH).decode(),
+    )
 
 
 def get_ssh_target(layout: Layout, machine: Machine, front_door_port: int) -> tuple[str, int]:

@@ -1,4 +1,4 @@
-"""The lab's machines over SSH: the front door on a loopback port, and all others behind it.
+"""The lab's machines over SSH: one listens on a loopback port, and all others are behind it.
 
 Every host accepts `direct-tcpip` channels, which lead only to other simulated hosts: their SSH
 servers and API servers run on sockets inside this process. No name is ever looked up for real.
@@ -7,8 +7,8 @@ servers and API servers run on sockets inside this process. No name is ever look
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.model.host import LinkState, SshdState
@@ -16,9 +16,7 @@ from rke2_acceptance.lab.model.world import API_PORT, TcpOutcome, WorldProvider
 from rke2_acceptance.lab.replies import CutLocation
 from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ssh_command_batch
 from rke2_acceptance.lab.shell.streams import Stdin
-from rke2_acceptance.lab.ssh.keys import derive_ssh_key_pair
-from rke2_acceptance.lab.ssh.pipes import ChannelPipe, open_channel_pipe
-from rke2_acceptance.lab.ssh.relay import relay_with_delay
+from rke2_acceptance.lab.ssh.client_files import derive_ssh_key_pair
 from rke2_acceptance.lab.ssh.sshlib import asyncssh
 
 if TYPE_CHECKING:
@@ -39,6 +37,136 @@ _NO_INTERACTIVE_SHELL_MESSAGE = (
     "This is a host of the embedded lab: it runs commands (ssh HOST COMMAND), no interactive "
     "shell.\r\n"
 )
+
+
+async def _relay_with_delay(source: socket.socket, target: socket.socket, delay: float) -> None:
+    """Copy data from `source` to `target`, delaying each chunk without limiting bandwidth."""
+    loop = asyncio.get_running_loop()
+    queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
+
+    async def deliver() -> None:
+        while True:
+            due, data = await queue.get()
+            await asyncio.sleep(max(0.0, due - loop.time()))
+            if not data:
+                with suppress(OSError):
+                    target.shutdown(socket.SHUT_WR)
+                return
+            await loop.sock_sendall(target, data)
+
+    delivery = asyncio.create_task(deliver())
+    try:
+        while data := await loop.sock_recv(source, 1 << 16):
+            queue.put_nowait((loop.time() + delay, data))
+        queue.put_nowait((loop.time() + delay, b""))
+        await delivery
+    except OSError:
+        delivery.cancel()
+        for end in (source, target):
+            with suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
+
+
+class _SocketProtocol(asyncio.Protocol):
+    """The socket end of a pipe. It reads nothing until the channel is open."""
+
+    channel: asyncssh.SSHTCPChannel[bytes] | None = None
+
+    def data_received(self, data: bytes) -> None:
+        """Forward data from the socket to the SSH channel."""
+        if self.channel and not self.channel.is_closing():
+            self.channel.write(data)
+
+    def eof_received(self) -> bool:
+        """Forward end-of-file to the SSH channel and keep the socket open for writing."""
+        if self.channel and not self.channel.is_closing():
+            self.channel.write_eof()
+        return True
+
+    def connection_lost(self, _exc: Exception | None) -> None:
+        """Close the SSH channel when the socket closes."""
+        if self.channel:
+            self.channel.close()
+
+    def pause_writing(self) -> None:
+        """Stop reading from the SSH channel while the socket's write buffer is full."""
+        if self.channel:
+            self.channel.pause_reading()
+
+    def resume_writing(self) -> None:
+        """Resume reading from the SSH channel once the socket's write buffer has drained."""
+        if self.channel:
+            self.channel.resume_reading()
+
+
+class _ChannelPipe(asyncssh.SSHTCPSession[bytes]):
+    """A direct-tcpip channel whose other end is a socket of this process."""
+
+    def __init__(self, transport: asyncio.Transport, socket_protocol: _SocketProtocol) -> None:
+        self._transport, self._socket_protocol = transport, socket_protocol
+        self._buffered_data: list[bytes] | None = None
+        transport.pause_reading()
+
+    @property
+    def is_closed(self) -> bool:
+        """Return whether the pipe is closed or closing."""
+        return self._transport.is_closing()
+
+    def suspend(self) -> None:
+        """Hold back traffic while the address is unreachable, as TCP retransmission would."""
+        self._buffered_data = self._buffered_data or []
+        self._transport.pause_reading()
+
+    def resume(self) -> None:
+        """Deliver the buffered data now that the peer is reachable again."""
+        buffered, self._buffered_data = self._buffered_data, None
+        if buffered is not None and self._socket_protocol.channel and not self.is_closed:
+            self._transport.resume_reading()
+            self._transport.write(b"".join(buffered))
+
+    def reset(self) -> None:
+        """Abort the connection, as a new owner of the address would with a TCP RST."""
+        if self._socket_protocol.channel:
+            self._socket_protocol.channel.abort()
+        self._transport.abort()
+
+    def connection_made(self, chan: asyncssh.SSHTCPChannel[bytes]) -> None:
+        """Attach the opened channel and start reading from the socket."""
+        self._socket_protocol.channel = chan
+        if self.is_closed:
+            chan.close()
+        elif self._buffered_data is None:
+            self._transport.resume_reading()
+
+    def data_received(self, data: bytes, _datatype: int | None) -> None:
+        """Forward data from the SSH client to the socket, or buffer it while suspended."""
+        (self._transport.write if self._buffered_data is None else self._buffered_data.append)(data)
+
+    def eof_received(self) -> bool:
+        """Forward the client's EOF to the socket."""
+        self._transport.write_eof()
+        return True
+
+    def connection_lost(self, _exc: Exception | None) -> None:
+        """Close the socket when the channel closes."""
+        self._transport.close()
+
+    def pause_writing(self) -> None:
+        """Stop reading from the socket while the client cannot keep up."""
+        self._transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        """Resume reading from the socket."""
+        self._transport.resume_reading()
+
+
+async def _open_channel_pipe() -> tuple[_ChannelPipe, socket.socket]:
+    """Return a new pipe and the socket at its other end."""
+    near, far = socket.socketpair()
+    far.setblocking(False)
+    return _ChannelPipe(
+        *await asyncio.get_running_loop().create_connection(_SocketProtocol, sock=near)
+    ), far
 
 
 class _HostSshServer(asyncssh.SSHServer):
@@ -143,7 +271,7 @@ class SshServers:
         )
         self._tasks: set[asyncio.Task[None]] = set()
         self._options: dict[tuple[str, int], asyncssh.SSHServerConnectionOptions] = {}
-        self._api_pipes: dict[ChannelPipe, tuple[str, str, int, str]] = {}
+        self._api_pipes: dict[_ChannelPipe, tuple[str, str, int, str]] = {}
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=128)
 
     async def listen(self) -> int:
@@ -185,14 +313,14 @@ class SshServers:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
             client.close()
         elif silent:
-            with client, contextlib.suppress(OSError):
+            with client, suppress(OSError):
                 while await asyncio.get_running_loop().sock_recv(client, 4096):
                     pass
         elif self._rtt:
             inner, relay_socket = socket.socketpair()
             relay_socket.setblocking(False)
-            self._start_task(relay_with_delay(client, relay_socket, self._rtt / 2))
-            self._start_task(relay_with_delay(relay_socket, client, self._rtt / 2))
+            self._start_task(_relay_with_delay(client, relay_socket, self._rtt / 2))
+            self._start_task(_relay_with_delay(relay_socket, client, self._rtt / 2))
             await self._serve(door, inner)
         else:
             await self._serve(door, client)
@@ -200,7 +328,7 @@ class SshServers:
     async def _serve(self, host: Host, sock: socket.socket) -> None:
         """Run the simulated host's SSH server on a connected socket."""
         options = await self._get_server_options(host)
-        with contextlib.suppress(asyncssh.Error, OSError):
+        with suppress(asyncssh.Error, OSError):
             await asyncssh.run_server(sock, options=options)
 
     async def _get_server_options(self, host: Host) -> asyncssh.SSHServerConnectionOptions:
@@ -244,11 +372,11 @@ class SshServers:
             raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, reason)
         host = attempt.host
         if attempt.port == host.machine.port and host.ssh is not SshdState.SILENT:
-            pipe, far = await open_channel_pipe()
+            pipe, far = await _open_channel_pipe()
             self._start_task(self._serve(host, far))
             return pipe
         if attempt.port == API_PORT and not host.api_hangs:
-            pipe, far = await open_channel_pipe()
+            pipe, far = await _open_channel_pipe()
             await self._api_server.serve(host.name, far)
             balancer = world.layout.load_balancer
             if balancer and world.resolve(address) == balancer.address:

@@ -5,14 +5,13 @@ import re
 from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api import server as apiserver
-from rke2_acceptance.lab.api.responses import ApiResponse, build_failure_response
+from rke2_acceptance.lab.api.protocol import ApiResponse, build_failure_response
 from rke2_acceptance.lab.components.health.tools import render_etcd_health, render_etcd_metrics
-from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import parse_client_identity
 from rke2_acceptance.lab.model.world import API_PORT, SUPERVISOR_PORT, TcpOutcome
-from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions
+from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, format_compact_json
 from rke2_acceptance.lab.tools.network import SYN_TIMEOUT_SECONDS
 
 _HELP_HINT = "\ncurl: try 'curl --help' or 'curl --manual' for more information"

@@ -1,10 +1,31 @@
-"""ping and nc on the simulated network (captures: net.out)."""
+"""ip, ping and nc on the simulated network (captures: net.out, ka.out)."""
 
 import asyncio
+from ipaddress import ip_interface
+from typing import Any
 
-from rke2_acceptance.lab.model.host import LinkState
-from rke2_acceptance.lab.model.world import TcpOutcome
-from rke2_acceptance.lab.tools.call import INVALID_OPTION_TEMPLATE, Invocation, UsageError
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.lab.components.ceph import network as ceph_lan
+from rke2_acceptance.lab.model.host import Host, InterfaceAddress, LinkState
+from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.model.world import TcpOutcome, World
+from rke2_acceptance.lab.tools.call import (
+    INVALID_OPTION_TEMPLATE,
+    Invocation,
+    ParsedOptions,
+    UsageError,
+    format_compact_json,
+)
+
+_INFINITE_LIFETIMES = {"valid_life_time": 4294967295, "preferred_life_time": 4294967295}
+_ETHERNET_PROPERTIES = ("BROADCAST,MULTICAST,UP,LOWER_UP", 1500, "fq_codel", "UP")
+_INTERFACES = {
+    "lo": (1, "LOOPBACK,UP,LOWER_UP", 65536, "noqueue", "UNKNOWN"),
+    "eth0": (2, *_ETHERNET_PROPERTIES),
+    ceph_lan.WAN_INTERFACE: (3, *_ETHERNET_PROPERTIES),
+    ceph_lan.CEPH_INTERFACE: (4, *_ETHERNET_PROPERTIES),
+    "cilium_host": (4, "BROADCAST,MULTICAST,NOARP,UP,LOWER_UP", 1500, "noqueue", "UP"),
+}
 
 SYN_TIMEOUT_SECONDS = 127.0
 """How long the kernel retransmits a lost SYN, in seconds."""
@@ -13,6 +34,143 @@ CONNECT_ERROR_MESSAGES = {
     TcpOutcome.NO_ROUTE: "No route to host",
     TcpOutcome.DROPPED: "Connection timed out",
 }
+
+
+def list_host_addresses(world: World, host: Host) -> list[InterfaceAddress]:
+    """Return all addresses of the host, starting with loopback and its primary address."""
+    layout, addresses = world.layout, [InterfaceAddress("127.0.0.1", 8, "lo")]
+    addresses += [
+        InterfaceAddress(address, layout.get_subnet(address).prefixlen)
+        for address in host.machine.ip_addresses
+    ]
+    if layout.vip and world.has_vip(host):
+        # kube-vip adds the VIP as a host address.
+        prefix = 32 if layout.has(Part.KUBE_VIP) else layout.vip_prefix_length
+        addresses.append(InterfaceAddress(layout.vip, prefix))
+    addresses += host.addresses
+    if ceph_lan.is_gateway(host):
+        addresses.append(InterfaceAddress("203.0.113.31", 24, ceph_lan.WAN_INTERFACE))
+        if world.ceph_lan.has_interface:
+            addresses.append(
+                InterfaceAddress(world.ceph_lan.gateway_address, 20, ceph_lan.CEPH_INTERFACE)
+            )
+    if layout.has(Part.CILIUM) and world.phase.has_reached(Phase.E) and host.processes:
+        node = world.objects.get("Node", "", host.name)
+        if node:
+            network = node["spec"]["podCIDR"].partition("/")[0]
+            addresses.append(
+                InterfaceAddress(network.rpartition(".")[0] + ".117", 32, "cilium_host")
+            )
+    return addresses
+
+
+async def ip(call: Invocation) -> None:
+    """Emulate `ip addr show`, `ip route show` and `ip route get`, as text or JSON."""
+    error_template = 'Option "{flag}" is unknown, try "ip -help".'
+    options = call.parse_options(
+        "-4 -6 -j|-json -o|-oneline -br|-brief -d -s -p", "", error_template, 255
+    )
+    family, *words = options.positional or [""]
+    if family and "address".startswith(family):
+        entries, format_entry = _list_interfaces(call, words, options), _format_interface
+    elif family and "route".startswith(family):
+        entries, format_entry = _list_routes(call, words), _format_route
+    else:
+        raise UsageError(f'Object "{family}" is unknown, try "ip help".')
+    if "-j" in options and not call.rc:
+        call.print_lines(format_compact_json(entries))
+    else:
+        call.print_lines(*(line for entry in entries for line in format_entry(entry, options)))
+
+
+def _list_interfaces(
+    call: Invocation, arguments: list[str], options: ParsedOptions
+) -> list[dict[str, Any]]:
+    """Return the network interfaces that `ip addr` lists for these arguments."""
+    requested_name = next(
+        (word for word in arguments if word not in ("show", "list", "ls", "s", "dev")), None
+    )
+    interfaces, addresses = [], list_host_addresses(call.world, call.host)
+    addresses = [
+        item for item in addresses if ("-4" if ":" in item.address else "-6") not in options
+    ]
+    for key, row in _INTERFACES.items():
+        index, flags, mtu, qdisc, state = row
+        name = ceph_lan.get_lan_interface(call.world, call.host) if key == "eth0" else key
+        if key == ceph_lan.CEPH_INTERFACE and call.world.ceph_lan.unplugged:
+            flags, state = "NO-CARRIER,BROADCAST,MULTICAST,UP", "DOWN"
+        link_addresses = [address for address in addresses if address.interface == key]
+        if link_addresses and requested_name in (None, name):
+            link = {"ifindex": index, "ifname": name, "flags": flags.split(","), "mtu": mtu}
+            link |= {"qdisc": qdisc, "operstate": state, "group": "default", "txqlen": 1000}
+            interfaces.append(link | {"addr_info": _build_address_info(name, link_addresses)})
+    if requested_name and not interfaces:
+        call.fail(f'Device "{requested_name}" does not exist.')
+    return interfaces
+
+
+def _build_address_info(label: str, addresses: list[InterfaceAddress]) -> list[dict[str, Any]]:
+    """Return the `addr_info` entries. Later addresses in the same network are secondary."""
+    entries, networks = [], set()
+    for address in addresses:
+        network = ip_interface(f"{address.address}/{address.prefix}").network
+        family = "inet" if network.version == 4 else "inet6"
+        info = {"family": family, "local": address.address, "prefixlen": address.prefix}
+        if address.prefix < 32 and network not in networks and address.interface == "eth0":
+            info["broadcast"] = str(network.broadcast_address)
+        info["scope"] = "host" if address.interface == "lo" else "global"
+        if address.prefix < 32 and network in networks:
+            info["secondary"] = True
+        networks.add(network)
+        entries.append({**info, "label": label, **_INFINITE_LIFETIMES})
+    return entries
+
+
+def _format_interface(link: dict[str, Any], options: ParsedOptions, /) -> list[str]:
+    """Return the lines that `ip addr` prints for one network interface."""
+    name, state = link["ifname"], link["operstate"]
+    if "-br" in options:
+        listed = "".join(
+            f"{address['local']}/{address['prefixlen']} " for address in link["addr_info"]
+        )
+        return [f"{name:<17}{state:<15}{listed}"]
+    lines = []
+    for address in link["addr_info"]:
+        broadcast = f" brd {address['broadcast']}" if "broadcast" in address else ""
+        scope = address["scope"] + (" secondary" if "secondary" in address else "")
+        lines.append(
+            f"    {address['family']} {address['local']}/{address['prefixlen']}{broadcast} "
+            f"scope {scope} {name}\n"
+            "       valid_lft forever preferred_lft forever"
+        )
+    head = f"{link['ifindex']}: {name}"
+    if "-o" in options:
+        return [head + line.replace("\n", "\\") for line in lines]
+    head += f": <{','.join(link['flags'])}> mtu {link['mtu']} qdisc {link['qdisc']}"
+    return [f"{head} state {state} group default qlen 1000", *lines]
+
+
+def _list_routes(call: Invocation, arguments: list[str]) -> list[dict[str, Any]]:
+    """Return the routes that `ip route show` or `ip route get` reports."""
+    verb, *destinations = arguments or ["show"]
+    if verb == "get" and destinations:
+        return [
+            ceph_lan.get_route(
+                call.world, call.host, destinations[0], 0 if call.user == "root" else 1000
+            )
+        ]
+    if verb not in ("show", "list", "ls") or destinations[1:]:
+        raise UsageError(f'Command "{" ".join(arguments)}" is unknown, try "ip route help".', 255)
+    routes = ceph_lan.list_routes(call.world, call.host)
+    return [route for route in routes if not destinations or route["dst"] == destinations[0]]
+
+
+def _format_route(route: dict[str, Any], _options: ParsedOptions, /) -> list[str]:
+    """Return the lines that `ip route` prints for one route."""
+    names = {"gateway": "via", "dev": "dev", "protocol": "proto", "scope": "scope"}
+    names |= {"prefsrc": "src", "uid": "uid"}
+    words = [f"{word} {route[key]}" for key, word in names.items() if key in route]
+    return [" ".join([route["dst"], *words, ""]), *(["    cache "] if "cache" in route else [])]
 
 
 async def ping(call: Invocation) -> int:

@@ -12,9 +12,9 @@ from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
 from rke2_acceptance.components.ceph.tofu.changes import summarize_tofu_plan
 from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
-from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.ceph.network import CephLan
-from rke2_acceptance.lab.components.ceph.nft import build_gateway_ruleset
+from rke2_acceptance.lab.components.ceph.tools import build_gateway_ruleset
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.ceph.test_forwarding import (
     BACK,
@@ -38,7 +38,7 @@ from selftests.components.fuzzing import replace_random_json_value
 from selftests.components.gate_runner import get_check_verdict
 from selftests.lab.world import world_at
 
-PLAN = tofu_plan.build_plan_document(world_at("f"))
+PLAN = tofu.build_plan_document(world_at("f"))
 RULES = json.loads(
     ruleset_text(
         GENERAL,

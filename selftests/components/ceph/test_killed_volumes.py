@@ -5,7 +5,7 @@ import json
 import pytest
 
 from rke2_acceptance.components.ceph.csi.volumes import CLAIM_STEP
-from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.api.objects import build_namespace
 from rke2_acceptance.lab.model.phase import Phase
 from selftests.drills.killed import lab_and_runners
 from selftests.drills.runners import Kill
@@ -28,7 +28,7 @@ def populate(lab):
 
     def put():
         world = lab.world
-        world.objects.put(builders.build_namespace(world.seed, TENANT, world.now()))
+        world.objects.put(build_namespace(world.seed, TENANT, world.now()))
         metadata = {"name": "data", "namespace": TENANT, "uid": world.seed.derive_uuid("theirs")}
         spec = {"accessModes": ["ReadWriteOnce"], "storageClassName": "ceph-rbd"}
         claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata}

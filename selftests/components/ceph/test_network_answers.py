@@ -26,7 +26,7 @@ from rke2_acceptance.components.ceph.network.rp_filter import (
 )
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
 from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan
-from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.queries.host.tcp import TcpResult
 from rke2_acceptance.queries.results import ParseError
 from selftests.lab.world import world_at
@@ -207,7 +207,7 @@ def test_a_missing_interface_does_not_hide_the_others():
 
 
 def test_configured_attributes_are_read_from_modules():
-    document = tofu_plan.build_plan_document(world_at("f"))
+    document = tofu.build_plan_document(world_at("f"))
     plan = parse_tofu_plan(json.dumps(document))
     assert (
         "initialization"

@@ -6,7 +6,7 @@ import pytest
 
 from machines import tofu
 from machines.tofu_cases import CASES
-from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.lab.components.ceph.tofu import build_plan_document
 from selftests.components.ceph.real_plans import (
     PLANS_DIRECTORY,
     PRODUCTION,
@@ -51,7 +51,7 @@ def test_the_planted_password_is_in_the_plan():
 
 
 def test_the_lab_plan_has_the_structure_of_a_real_one():
-    real, simulated = load_recorded_plan(), tofu_plan.build_plan_document(world_at("f"))
+    real, simulated = load_recorded_plan(), build_plan_document(world_at("f"))
     assert set(simulated) == set(real) | OMITTED_KEYS
     assert simulated["format_version"] == real["format_version"]
     assert simulated["terraform_version"] == real["terraform_version"]

@@ -18,7 +18,7 @@ from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
 from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan
 from rke2_acceptance.inventory.attestations import Attestation
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.lab.components.ceph import tofu
 from selftests.components.gate_runner import get_check_verdict
 from selftests.components.world import wetopi
 from selftests.lab.world import world_at
@@ -28,7 +28,7 @@ SHA = "ab" * 32
 
 
 def build_plan(change=lambda _: None):
-    document = tofu_plan.build_plan_document(world_at("f"))
+    document = tofu.build_plan_document(world_at("f"))
     change(document)
     return read(json.dumps(document))
 
@@ -65,14 +65,14 @@ def test_the_expected_plan_passes():
     ],
 )
 def test_other_plans_fail(variant, message):
-    plan_json = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), variant))
+    plan_json = tofu.extract_plan_json(tofu.build_plan_file(world_at("f"), variant))
     assert plan_json is not None
     findings = check_plan_adds_one_nic(read(plan_json.decode()), CLUSTER, None)
     assert message in "; ".join(findings)
 
 
 def test_cloud_init_may_get_the_allocated_address_and_no_other():
-    plan_json = tofu_plan.extract_plan_json(tofu_plan.build_plan_file(world_at("f"), "cloud-init"))
+    plan_json = tofu.extract_plan_json(tofu.build_plan_file(world_at("f"), "cloud-init"))
     assert plan_json is not None
     plan = read(plan_json.decode())
     assert check_plan_adds_one_nic(plan, CLUSTER, None) == ()

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.lab.components.maintenance import rebuild
+from rke2_acceptance.lab.components.rolls import replacement
 from rke2_acceptance.lab.components.rolls.operator import wait_until_settled
 from rke2_acceptance.lab.model.provision import get_join_secret
 from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster, explain_refusal
@@ -16,7 +16,7 @@ FIRST = "rke-cp01"
 
 
 def set_setting(key, value):
-    return lambda world: rebuild.set_setting(world.hosts[FIRST], key, value)
+    return lambda world: replacement.set_setting(world.hosts[FIRST], key, value)
 
 
 def test_a_dead_first_server_is_replaced(tmp_path):

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rke2_acceptance.lab.components.rolls import operator, snapshots
+from rke2_acceptance.lab.components.rolls import operator
 from rke2_acceptance.lab.components.rolls.registry import StepRequest
-from rke2_acceptance.lab.components.upgrade_controller.faults import apply_plans
+from rke2_acceptance.lab.components.rolls.upgrade_controller_faults import apply_plans
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.rules import order_nodes
 from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
@@ -120,7 +120,7 @@ class WatchedLab:
 
     def take_snapshot(self, name="post-upgrade"):
         """Take a snapshot and copy it off its node."""
-        self.apply(lambda world: snapshots.take_snapshot(world, name))
+        self.apply(lambda world: operator.take_snapshot(world, name))
 
     def read_log(self, kind, workstation="ann"):
         """Return the lines of one kind in a workstation's log, which may not exist yet."""

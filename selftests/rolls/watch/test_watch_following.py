@@ -9,8 +9,8 @@ import pytest
 
 from rke2_acceptance.drills.availability import continuous
 from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind
+from rke2_acceptance.lab.components.nodes import power
 from rke2_acceptance.lab.components.rolls import operator
-from rke2_acceptance.lab.components.workers import power
 from rke2_acceptance.lab.model import actions
 from rke2_acceptance.lab.model.world import SERVER_UNIT
 from rke2_acceptance.queries.requests import TcpConnected, TcpProbe

@@ -3,15 +3,18 @@
 import json
 from datetime import timedelta
 
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, format_timestamp
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
 from rke2_acceptance.lab.components.ceph.storage import create_pending_secret
-from rke2_acceptance.lab.components.cilium.cli.command import connect_to_object_store
-from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.components.secrets.kube_secret import decode_secret_value
-from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
+from rke2_acceptance.lab.kubectl.kubeconfig import connect_to_object_store
+from rke2_acceptance.lab.tools.call import (
+    Invocation,
+    ParsedOptions,
+    UsageError,
+    format_compact_json,
+)
 
 _FATAL_EXIT_CODE = 20
 _BUILD_COMMIT = "1a2b3c4"

@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from rke2_acceptance.lab.api.builders import format_timestamp
+from rke2_acceptance.lab.api.objects import format_timestamp
 from rke2_acceptance.lab.components.argocd import gitops
 from rke2_acceptance.lab.components.argocd.manifest import ARGOCD_MANIFEST_PATH
 from rke2_acceptance.lab.components.argocd.state import ARGOCD_VERSION

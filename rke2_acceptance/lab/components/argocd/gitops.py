@@ -7,8 +7,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.lab.api.builders import build_object, format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject, apply_merge_patch, copy_json, get_object_key
+from rke2_acceptance.lab.api.objects import (
+    KubeObject,
+    apply_merge_patch,
+    build_object,
+    copy_json,
+    format_timestamp,
+    get_object_key,
+)
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.components.argocd.manifest import (
     ARGOCD_MANIFEST_PATH,

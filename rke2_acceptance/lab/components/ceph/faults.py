@@ -5,12 +5,16 @@ from collections.abc import Mapping
 from datetime import timedelta
 from functools import partial
 
-from rke2_acceptance.lab.api.builders import build_object, format_timestamp
+from rke2_acceptance.lab.api.objects import build_object, format_timestamp
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
-from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.ceph.storage import CSI_SECRET, STORAGE_CLASS
-from rke2_acceptance.lab.components.fault_helpers import register_simple_fault, require_choice
-from rke2_acceptance.lab.faults.registry import FaultError, fault
+from rke2_acceptance.lab.faults.registry import (
+    FaultError,
+    fault,
+    register_simple_fault,
+    require_choice,
+)
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
@@ -163,18 +167,16 @@ def inject_ceph_monitor_down(world: World, monitor: str = ceph_lan.MONITOR_ADDRE
 @fault("tofu-plan-missing", "there is no saved plan on ops01")
 def inject_tofu_plan_missing(world: World) -> None:
     """Remove the saved plan, as if `tofu plan` had been run without -out."""
-    world.bastion.files.remove(tofu_plan.get_plan_path(world))
+    world.bastion.files.remove(tofu.get_plan_path(world))
 
 
-@fault(
-    "tofu-plan", f"the saved plan is one of these variants: {', '.join(tofu_plan.PLAN_VARIANTS)}"
-)
+@fault("tofu-plan", f"the saved plan is one of these variants: {', '.join(tofu.PLAN_VARIANTS)}")
 def inject_tofu_plan_variant(world: World, how: str) -> None:
     """Replace the saved plan with one made from other variables or another state."""
-    require_choice("how", how, tofu_plan.PLAN_VARIANTS)
+    require_choice("how", how, tofu.PLAN_VARIANTS)
     world.bastion.files.add_file(
-        tofu_plan.get_plan_path(world),
-        tofu_plan.build_plan_file(world, how),
+        tofu.get_plan_path(world),
+        tofu.build_plan_file(world, how),
         0o600,
         world.bastion.machine.user,
     )

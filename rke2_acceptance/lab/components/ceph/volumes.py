@@ -5,10 +5,9 @@ from functools import partial
 
 from rke2_acceptance.lab.api import writes as apiwrites
 from rke2_acceptance.lab.api.admission import admission_hook
-from rke2_acceptance.lab.api.builders import build_metadata
-from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, build_metadata
 from rke2_acceptance.lab.cluster import events
-from rke2_acceptance.lab.cluster.kubelet.containers import Container
+from rke2_acceptance.lab.cluster.containers import Container
 from rke2_acceptance.lab.cluster.work_queue import WorkQueue, find_ready_api_server
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL, CSI_DRIVER
 from rke2_acceptance.lab.model.filesystem import FileSystem

@@ -3,8 +3,7 @@
 import json
 from datetime import timedelta
 
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.api.objects import KubeObject, format_timestamp
 from rke2_acceptance.lab.components.cilium.cilium import is_agent_serving
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.tools.call import Invocation, UsageError

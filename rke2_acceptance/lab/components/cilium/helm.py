@@ -1,8 +1,12 @@
 """A simulation of Helm v3 on ops01, which reports its version and lists releases."""
 
-from rke2_acceptance.lab.components.cilium.cli.command import connect_to_object_store
-from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
-from rke2_acceptance.lab.tools.call import Invocation, UsageError
+from rke2_acceptance.lab.kubectl.kubeconfig import connect_to_object_store
+from rke2_acceptance.lab.tools.call import (
+    Invocation,
+    UsageError,
+    format_compact_json,
+    parse_go_flags,
+)
 
 _LIST_COLUMNS = ("name", "namespace", "revision", "updated", "status", "chart", "app_version")
 _VALUE_OPTIONS = "-n|--namespace -o|--output"

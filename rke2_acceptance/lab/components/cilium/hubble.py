@@ -8,20 +8,23 @@ from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
 from rke2_acceptance.lab.components.cilium.cilium import (
     HUBBLE_PORT,
-    is_pod_running,
-    iterate_cilium_pods,
-)
-from rke2_acceptance.lab.components.cilium.custom_resources import (
     format_cilium_labels,
     get_endpoint_id,
     get_security_identity,
     is_on_pod_network,
+    is_pod_running,
+    iterate_cilium_pods,
 )
-from rke2_acceptance.lab.components.cilium.flows import FLOW_BUFFER_CAPACITY, FlowEvent
-from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
+from rke2_acceptance.lab.components.cilium.traffic import FLOW_BUFFER_CAPACITY, FlowEvent
 from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
+from rke2_acceptance.lab.tools.call import (
+    Invocation,
+    ParsedOptions,
+    UsageError,
+    format_compact_json,
+    parse_go_flags,
+)
 from rke2_acceptance.lab.tools.clocks import parse_time_interval
 
 # Every agent continuously sees the kubelet's probes, and has for longer than its ring buffer

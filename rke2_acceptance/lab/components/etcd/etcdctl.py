@@ -6,8 +6,13 @@ from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.ceph.storage import encode_secret_for_etcd
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
 from rke2_acceptance.lab.components.pods.in_container import container_not_found_error
-from rke2_acceptance.lab.components.program_helpers import format_compact_json, parse_go_flags
-from rke2_acceptance.lab.tools.call import Invocation, ParsedOptions, UsageError
+from rke2_acceptance.lab.tools.call import (
+    Invocation,
+    ParsedOptions,
+    UsageError,
+    format_compact_json,
+    parse_go_flags,
+)
 
 # RKE2's static pod mounts these files. client.crt is on the host but not in the container (handbook
 # 3.2).

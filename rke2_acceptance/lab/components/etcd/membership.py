@@ -1,28 +1,78 @@
-"""Logic that decides whether a starting server resumes, joins or creates an etcd cluster."""
+"""A server's etcd database, and whether the server resumes, joins or creates a cluster with it.
 
+Because the identity is stored in the file, moving, copying or removing the directory has the same
+consequences as on a real server.
+"""
+
+import json
 import math
 from functools import partial
 
 from rke2_acceptance.lab.api.objects import ObjectStore
-from rke2_acceptance.lab.components.etcd import databases
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
-from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.contents.populate import populate_new_cluster
 from rke2_acceptance.lab.model import journal
+from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome
 from rke2_acceptance.lab.model.world import SERVER_UNIT, SUPERVISOR_PORT, TcpOutcome, World
+from rke2_acceptance.lab.tools.call import format_compact_json
+
+# A failed restore leaves one of these contents in place of a database.
+TRUNCATED_CONTENT, CORRUPT_CONTENT = b"TRUNCATED", b"FLIPPED"
+
+
+def get_etcd_dir(host: Host) -> str:
+    """Return the data directory of the host's etcd member."""
+    return f"{host.db_dir}/etcd"
+
+
+def get_reset_flag_path(host: Host) -> str:
+    """Return the file that marks a cluster reset until the server has started again."""
+    return f"{host.db_dir}/reset-flag"
+
+
+def create_database(host: Host, cluster: EtcdCluster, member: EtcdMember) -> None:
+    """Create the data directory of this member, replacing any existing one."""
+    write_database(host, _encode_member_identity(cluster, member))
+    host.files.add_file(f"{get_etcd_dir(host)}/name", member.name.encode(), 0o600)
+
+
+def _encode_member_identity(cluster: EtcdCluster, member: EtcdMember) -> bytes:
+    """Return the database content that identifies this member and its cluster."""
+    return json.dumps({"cluster": cluster.key, "member": member.id}).encode()
+
+
+def read_database(host: Host) -> bytes | None:
+    """Return the host's database content, or None if it has no database.
+
+    The content is a member's identity or a marker for corruption.
+    """
+    path = f"{get_etcd_dir(host)}/member/snap/db"
+    return host.files.read(path) if host.files.exists(path) else None
+
+
+def write_database(host: Host, content: bytes) -> None:
+    """Replace the host's database with one that has this content."""
+    files, etcd_dir = host.files, get_etcd_dir(host)
+    snap, wal = f"{etcd_dir}/member/snap", f"{etcd_dir}/member/wal"
+    files.remove(etcd_dir)
+    for directory in (host.db_dir, etcd_dir, f"{etcd_dir}/member", snap, wal):
+        files.add_directory(directory, 0o700)
+    files.add_file(f"{etcd_dir}/config", b"log-outputs:\n- stderr\n", 0o600)
+    files.put(f"{snap}/db", FileEntry(FileType.FILE, 0o600, content=content, size=4_718_624))
+    files.put(f"{wal}/{0:016}-{0:016}.wal", FileEntry(FileType.FILE, 0o600, size=64_000_000))
 
 
 async def start_etcd_member(world: World, host: Host) -> bool:
     """Start the member in the host's database, or a new one, and return whether it is up."""
-    database = databases.read_database(host)
+    database = read_database(host)
     if database is None:
         return await _start_without_database(world, host)
-    if database in (databases.TRUNCATED_CONTENT, databases.CORRUPT_CONTENT):
+    if database in (TRUNCATED_CONTENT, CORRUPT_CONTENT):
         return await _fail_on_corrupt_database(world, host, database)
     members = [(cluster, member) for cluster in world.etcd for member in cluster.members]
-    candidates = [pair for pair in members if databases.encode_member_identity(*pair) == database]
+    candidates = [pair for pair in members if _encode_member_identity(*pair) == database]
     candidates += [(cluster, member) for cluster, member in members if member.node == host.name]
     if not candidates:
         text = "the member has been permanently removed from the cluster"
@@ -52,7 +102,7 @@ async def _start_without_database(world: World, host: Host) -> bool:
     outcome = world.faults.rejoin_outcomes.get(host.name, RejoinOutcome.SUCCESS)
     for old in world.etcd[1:] if outcome is RejoinOutcome.OLD_DATABASE else ():
         if former := _find_member_by_address(old, host):
-            databases.create_database(host, old, former)
+            create_database(host, old, former)
             _run_member_on_host(world, host, former)
             return True
     if not is_bootstrap_server(host) and outcome is not RejoinOutcome.SEPARATE_CLUSTER:
@@ -144,7 +194,7 @@ def _add_member(world: World, host: Host, cluster: EtcdCluster, *, learner: bool
         member_id, generate_member_name(world, host), host.name, host.machine.address, learner
     )
     cluster.members = sorted([*cluster.members, member], key=lambda other: other.id)
-    databases.create_database(host, cluster, member)
+    create_database(host, cluster, member)
     return member
 
 
@@ -171,7 +221,7 @@ def is_bootstrap_server(host: Host) -> bool:
 async def _fail_on_corrupt_database(world: World, host: Host, content: bytes) -> bool:
     """Log retries forever for a corrupt database, or crash and return False if truncated."""
     text = "Failed to test etcd connection: failed to get etcd status: context deadline exceeded"
-    while content == databases.CORRUPT_CONTENT:
+    while content == CORRUPT_CONTENT:
         journal.write_rke2_journal_entry(world, host, "info", text)
         await world.timeline.sleep(world.delays.server_restart)
     journal.write_journal_entry(world, host, SERVER_UNIT, "unexpected fault address 0x7f47cc095000")

@@ -4,7 +4,7 @@ import re
 from datetime import timedelta
 from typing import Final
 
-from rke2_acceptance.lab.api.responses import (
+from rke2_acceptance.lab.api.protocol import (
     PLAIN_TEXT_CONTENT_TYPE,
     ApiResponse,
     build_failure_response,

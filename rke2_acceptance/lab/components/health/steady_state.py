@@ -1,11 +1,11 @@
-"""The objects and files that a cluster has after running for a while."""
+"""The objects and files, including /proc, that a quiet cluster has after running for a while."""
 
 import hashlib
 from datetime import datetime, timedelta
 from typing import Any, Final
 
 from rke2_acceptance.inventory.parts import Cni, Part
-from rke2_acceptance.lab.api import builders
+from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
 from rke2_acceptance.lab.model.phase import Phase
@@ -15,6 +15,31 @@ _SNAPSHOT_PAGES: Final = bytes(651_264)
 _SNAPSHOT_CONTENT: Final = _SNAPSHOT_PAGES + hashlib.sha256(_SNAPSHOT_PAGES).digest()
 _LEADER_LEASES: Final = ("kube-scheduler", "kube-controller-manager")
 _KUBE_VIP_LEASE: Final = "plndr-cp-lock"
+
+_PROC_FILES: Final = {
+    "stat": (
+        "cpu  90000 0 40000 1300000 9000 0 1000 0 0 0\n"
+        "cpu0 45000 0 20000 650000 4500 0 500 0 0 0\n"
+        "cpu1 45000 0 20000 650000 4500 0 500 0 0 0\n"
+        "btime 1790000000\n"
+    ),
+    "loadavg": "0.31 0.27 0.22 1/612 40999\n",
+    "uptime": "7200.00 13000.00\n",
+    "vmstat": "pgfault 88211034\npgmajfault 2210\noom_kill 0\n",
+    "diskstats": "   8       0 sda 9120 2210 812004 4410 90211 4100 2210044 61200 0 70100 65610\n",
+    "net/dev": (
+        "Inter-|   Receive                                                |  Transmit\n"
+        " face |bytes    packets errs drop fifo frame compressed multicast|"
+        "bytes    packets errs drop fifo colls carrier compressed\n"
+        "  eth0: 912004410 2210044 0 0 0 0 0 0 812004410 2110044 0 0 0 0 0 0\n"
+    ),
+    "mdstat": "Personalities : \nunused devices: <none>\n",
+    "sys/fs/file-nr": "3104\t0\t9223372036854775807\n",
+    "sys/kernel/pid_max": "4194304\n",
+    "sys/kernel/threads-max": "127431\n",
+    "sys/net/netfilter/nf_conntrack_count": "1204\n",
+    "sys/net/netfilter/nf_conntrack_max": "131072\n",
+}
 
 
 def set_up_steady_state(world: World) -> None:
@@ -43,7 +68,7 @@ def populate_unlisted_node(world: World, name: str, model: str, *, is_server: bo
     """Give a Node without a host a Lease, and copies of the pods that belong to `model`."""
     if not world.phase.has_reached(Phase.G):
         return
-    world.objects.put(builders.build_node_lease(world.seed, name, world.now()))
+    world.objects.put(objects.build_node_lease(world.seed, name, world.now()))
     for pod in world.objects.select("Pod", node_name=model):
         metadata = pod["metadata"]
         owner: dict[str, Any] = next(iter(metadata.get("ownerReferences", ())), {})
@@ -73,12 +98,12 @@ def _add_leader_leases(world: World) -> None:
     def renew(item: dict[str, Any]) -> None:
         name, spec = item["metadata"]["name"], item.get("spec", {})
         if name in _LEADER_LEASES:
-            spec.setdefault("renewTime", builders.format_micro_timestamp(world.now(leader)))
+            spec.setdefault("renewTime", objects.format_micro_timestamp(world.now(leader)))
         elif name == _KUBE_VIP_LEASE:
             holders = world.list_vip_holders()
             renewed = world.now(holders[0]) if holders else world.now() - timedelta(minutes=20)
             spec.setdefault("holderIdentity", (holders or [leader])[0].name)
-            spec.setdefault("renewTime", builders.format_micro_timestamp(renewed))
+            spec.setdefault("renewTime", objects.format_micro_timestamp(renewed))
         else:
             renew_node_lease(item)
 
@@ -130,3 +155,10 @@ def _put_object(
         if resource_type.kind == kind
     )
     world.objects.put({"apiVersion": version, "kind": kind, "metadata": metadata, **extra_fields})
+
+
+def write_proc_files(world: World) -> None:
+    """Write the /proc files on every host."""
+    for host in world.hosts.values():
+        for name, text in _PROC_FILES.items():
+            host.files.add_file(f"/proc/{name}", text.encode(), 0o444)

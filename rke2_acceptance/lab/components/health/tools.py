@@ -6,7 +6,7 @@ from datetime import timedelta
 from cryptography import x509
 
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
-from rke2_acceptance.lab.components.maintenance import certificates
+from rke2_acceptance.lab.components.rolls import certificates
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 

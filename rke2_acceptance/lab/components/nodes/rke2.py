@@ -2,9 +2,9 @@
 
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.lab.components.health.tools import run_certificate_check
-from rke2_acceptance.lab.components.maintenance.certificates import run_certificate_rotate
-from rke2_acceptance.lab.components.restore.etcd_snapshot import run_etcd_snapshot
 from rke2_acceptance.lab.components.restore.reset import ClusterReset
+from rke2_acceptance.lab.components.restore.snapshots import run_etcd_snapshot
+from rke2_acceptance.lab.components.rolls.certificates import run_certificate_rotate
 from rke2_acceptance.lab.components.secrets.encryption import run_secrets_encrypt
 from rke2_acceptance.lab.model import actions, journal
 from rke2_acceptance.lab.model.filesystem import DELETED_SUFFIX, FileError

@@ -1,17 +1,19 @@
-"""A simulation of how RKE2 starts, joins, fails and restarts, based on a real run."""
+"""A simulation of how RKE2's unit starts, joins, fails and restarts, based on a real run."""
 
 import asyncio
 import math
+import re
 from dataclasses import replace
 from functools import partial
 
-from rke2_acceptance.lab.components.etcd import databases, membership
+from rke2_acceptance.lab.components.etcd import membership
 from rke2_acceptance.lab.components.nodes import layers
-from rke2_acceptance.lab.components.nodes.drop_ins import run_start_preconditions
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.injected_faults import RejoinOutcome, RepeatedLogLine
 from rke2_acceptance.lab.model.world import AGENT_UNIT, SERVER_UNIT, World
+from rke2_acceptance.lab.shell.interpreter import Shell
+from rke2_acceptance.lab.shell.streams import Streams
 
 # The unit runs these processes itself. With `KillMode=process`, the containers outlive it,
 # including etcd and the API server.
@@ -21,6 +23,28 @@ API_PROCESSES = frozenset(
 )
 STATIC_POD_PROCESSES = API_PROCESSES | {"etcd", "kube-proxy"}
 AGENT_PROCESSES = frozenset({"kubelet", "containerd", "kube-proxy"})
+
+
+def list_drop_in_paths(host: Host, unit: str) -> list[str]:
+    """Return the paths of the unit's drop-in files."""
+    directory = f"/etc/systemd/system/{unit}.d"
+    return [
+        f"{directory}/{name}"
+        for name in host.files.list_directory(directory)
+        if name.endswith(".conf")
+    ]
+
+
+async def _run_start_preconditions(world: World, host: Host, unit: str) -> bool:
+    """Run the drop-ins' assertions and `ExecStartPre` commands; return whether all succeed."""
+    text = "\n".join(host.files.read(path).decode() for path in list_drop_in_paths(host, unit))
+    lines = [
+        f"! ls -d {pattern}" for pattern in re.findall(r"(?m)^AssertPathExistsGlob=!(.+)", text)
+    ]
+    for line in [*lines, *re.findall(r"(?m)^ExecStartPre=(/.+)", text)]:
+        if await Shell.login(world, host, "root").run_line(line, Streams()):
+            return False
+    return True
 
 
 def get_static_pod_processes(host: Host) -> frozenset[str]:
@@ -97,7 +121,7 @@ def stop_rke2_server(world: World, host: Host) -> None:
 
 async def _restart_until_started(world: World, host: Host) -> int:
     """Start rke2-server, retrying until it succeeds; return 1 if a precondition fails."""
-    if not await run_start_preconditions(world, host, SERVER_UNIT):
+    if not await _run_start_preconditions(world, host, SERVER_UNIT):
         host.units[SERVER_UNIT] = host.units[SERVER_UNIT].as_stopped()
         return 1
     while not await _start_once(world, host):
@@ -125,7 +149,7 @@ async def _start_once(world: World, host: Host) -> bool:
         await _replace_runtime(world, host)
     await timeline.sleep(delays.supervisor_start)
     has_etcd = host.machine.has_etcd
-    if has_etcd and databases.read_database(host) is None:
+    if has_etcd and membership.read_database(host) is None:
         # Without a database, RKE2 assumes a rejoin and stops the static pods first.
         host.processes -= STATIC_POD_PROCESSES
     host.processes |= UNIT_PROCESSES
@@ -160,7 +184,7 @@ async def _start_once(world: World, host: Host) -> bool:
     host.units[SERVER_UNIT] = replace(host.units[SERVER_UNIT], active="active", sub="running")
     layers.finish_start(world, host, world.now(host))
     timeline.call_later(
-        delays.reset_flag_removal, lambda: host.files.remove(databases.get_reset_flag_path(host))
+        delays.reset_flag_removal, lambda: host.files.remove(membership.get_reset_flag_path(host))
     )
     for line in world.faults.repeated_log_lines.get(host.name, ()):
         timeline.start_task(_repeat_log_line(world, host, line))

@@ -2,8 +2,7 @@
 
 from datetime import UTC, datetime
 
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, format_timestamp
 
 NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"

@@ -3,16 +3,13 @@
 from collections.abc import Iterator
 from datetime import timedelta
 
-from rke2_acceptance.lab.api import builders
-from rke2_acceptance.lab.api.builders import build_metadata
-from rke2_acceptance.lab.api.objects import KubeObject
-from rke2_acceptance.lab.cluster import conditions, disruption
+from rke2_acceptance.lab.api import objects
+from rke2_acceptance.lab.api.objects import KubeObject, build_metadata
+from rke2_acceptance.lab.cluster import conditions, disruption, pod_status
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
-from rke2_acceptance.lab.cluster.kubelet import pod_status
 from rke2_acceptance.lab.cluster.pod_index import is_pod_ready
 from rke2_acceptance.lab.components.nodes.faults import add_pod_to_host
-from rke2_acceptance.lab.components.pods.objects import PodTemplate
-from rke2_acceptance.lab.components.pods.owners import build_pod_owners
+from rke2_acceptance.lab.components.pods.objects import PodTemplate, build_pod_owners
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
 from rke2_acceptance.lab.model.injected_faults import PodFilter
 from rke2_acceptance.lab.model.phase import Phase
@@ -98,7 +95,7 @@ def inject_pod_terminating(
         selector := _parse_pod_selector(label, namespace, node)
     )
     for pod in _select_pods(world, selector):
-        pod["metadata"]["deletionTimestamp"] = builders.format_timestamp(world.now())
+        pod["metadata"]["deletionTimestamp"] = objects.format_timestamp(world.now())
         pod["metadata"]["deletionGracePeriodSeconds"] = 30
         world.objects.put(pod)
 
@@ -204,7 +201,7 @@ def _add_running_pod(
         template.name = f"{name}-{template_hash}-{seed.derive_name_suffix(name, node, digits=5)}"
         template.owner = "ReplicaSet", f"{name}-{template_hash}"
     if store.peek("Namespace", "", namespace) is None:
-        store.put(builders.build_namespace(seed, namespace, created))
+        store.put(objects.build_namespace(seed, namespace, created))
     add_pod_to_host(world, host, template, created)
     for owner in build_pod_owners(seed, [template], created):
         store.put(owner)

@@ -1,13 +1,13 @@
 """Runs programs inside the lab's containers, for `kubectl exec` and the exec API.
 
-`rke2_acceptance/lab/cluster/kubelet/images.py` lists the programs in each image.
+`rke2_acceptance/lab/cluster/images.py` lists the programs in each image.
 """
 
 from importlib import import_module
 
 from rke2_acceptance.lab.api.objects import KubeObject
-from rke2_acceptance.lab.cluster.kubelet import containers
-from rke2_acceptance.lab.cluster.kubelet.images import find_image
+from rke2_acceptance.lab.cluster import containers
+from rke2_acceptance.lab.cluster.images import find_image
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell

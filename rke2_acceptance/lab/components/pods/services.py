@@ -6,9 +6,8 @@ from ipaddress import ip_address, ip_network
 from typing import Any
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.lab.api.builders import build_metadata
-from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
-from rke2_acceptance.lab.api.responses import StatusError
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, build_metadata, has_labels
+from rke2_acceptance.lab.api.protocol import StatusError
 from rke2_acceptance.lab.cluster.pod_index import is_pod_ready, list_pod_addresses
 from rke2_acceptance.lab.components.pods.objects import build_owner_references
 from rke2_acceptance.lab.model.host import Host

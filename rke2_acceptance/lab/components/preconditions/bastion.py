@@ -6,11 +6,12 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.lab.components.ceph import tofu_plan
+from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.preconditions import checkouts
 from rke2_acceptance.lab.components.preconditions.bastion_state import GitRepository
 from rke2_acceptance.lab.contents.charts import list_installed_releases
 from rke2_acceptance.lab.model.phase import Phase
+from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
@@ -56,9 +57,7 @@ def provision_checkout(world: World) -> None:
     )
     world.operations.repositories[world.bastion.name, checkout] = clone
     if world.phase.has_reached(Phase.F) and world.layout.has(Part.CEPH):
-        files.add_file(
-            tofu_plan.get_plan_path(world), tofu_plan.build_plan_file(world), 0o600, user
-        )
+        files.add_file(tofu.get_plan_path(world), tofu.build_plan_file(world), 0o600, user)
     world.operations.releases = list_installed_releases(world.layout, world.phase)
 
 
@@ -66,3 +65,18 @@ def format_hosts_json(hosts: dict[str, Any]) -> str:
     """Return an Ansible inventory in JSON with these hosts and localhost."""
     local = {"ansible_connection": "local", "ansible_become": False}
     return json.dumps({"all": {"hosts": {**hosts, "localhost": local}}}, indent=2) + "\n"
+
+
+async def ansible_playbook(call: Invocation) -> int:
+    """Simulate `ansible-playbook --version`."""
+    if call.arguments != ("--version",):
+        raise UsageError("usage: ansible-playbook [-h] [--version] …", 2)
+    checkout = get_checkout_dir(call.world)
+    library = f"{checkout}/.venv/lib/python3.12/site-packages/ansible"
+    call.print_lines(f"ansible-playbook [core {call.world.operations.versions['ansible-core']}]")
+    call.print_lines("  config file = None")
+    call.print_lines(f"  ansible python module location = {library}")
+    call.print_lines(f"  executable location = {checkout}/.venv/bin/ansible-playbook")
+    call.print_lines("  python version = 3.12.3 (main, Aug 14 2026, 17:47:21) [GCC 13.3.0]")
+    call.print_lines("  jinja version = 3.1.6")
+    return 0

@@ -1,8 +1,6 @@
-"""The state of the bastion apart from its files."""
+"""The state of the bastion apart from its files: checkouts, Helm releases and tool versions."""
 
 from dataclasses import dataclass, field
-
-from rke2_acceptance.lab.components.cilium.releases import HelmRelease
 
 # These versions are from handbook 2.1. In the lab, kubectl always has RKE2's version.
 TOOL_VERSIONS = {
@@ -11,6 +9,17 @@ TOOL_VERSIONS = {
     "helm": "v3.19.0",
     "hubble-cli": "v0.13.6",
 }
+
+
+@dataclass(slots=True)
+class HelmRelease:
+    """A Helm release at its latest revision."""
+
+    name: str
+    chart: str
+    app_version: str
+    namespace: str = "kube-system"
+    status: str = "deployed"
 
 
 @dataclass(slots=True)

@@ -2,7 +2,6 @@
 
 from datetime import timedelta
 
-from rke2_acceptance.lab.components.fault_helpers import require_choice
 from rke2_acceptance.lab.components.preconditions.bastion import (
     get_checkout_dir,
     get_hosts_json_path,
@@ -12,7 +11,7 @@ from rke2_acceptance.lab.components.preconditions.proxmox import (
     Vm,
     get_first_server_start_time,
 )
-from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
+from rke2_acceptance.lab.faults.registry import FaultError, fault, require_choice, require_host
 from rke2_acceptance.lab.model.layout import MachineRole
 from rke2_acceptance.lab.model.world import World
 

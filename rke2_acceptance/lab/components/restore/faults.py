@@ -2,8 +2,7 @@
 
 from dataclasses import replace
 
-from rke2_acceptance.lab.components.fault_helpers import require_choice
-from rke2_acceptance.lab.faults.registry import FaultError, fault, require_host
+from rke2_acceptance.lab.faults.registry import FaultError, fault, require_choice, require_host
 from rke2_acceptance.lab.model.injected_faults import (
     ClusterResetOutcome,
     RejoinOutcome,

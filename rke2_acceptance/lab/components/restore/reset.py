@@ -9,17 +9,16 @@ from functools import partial
 from typing import NoReturn
 
 from rke2_acceptance.lab.api.objects import ObjectStore
-from rke2_acceptance.lab.components.etcd import databases
+from rke2_acceptance.lab.components.etcd import membership
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
 from rke2_acceptance.lab.components.etcd.membership import generate_member_name, is_bootstrap_server
 from rke2_acceptance.lab.components.nodes.servers import STATIC_POD_PROCESSES
-from rke2_acceptance.lab.components.program_helpers import format_compact_json
 from rke2_acceptance.lab.components.restore import snapshots
 from rke2_acceptance.lab.contents.populate import populate_new_cluster
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileType
 from rke2_acceptance.lab.model.injected_faults import ClusterResetOutcome
-from rke2_acceptance.lab.tools.call import Invocation
+from rke2_acceptance.lab.tools.call import Invocation, format_compact_json
 
 _RESET_SUCCESS_MESSAGE = (
     "Managed etcd cluster membership has been reset, restart without --cluster-reset flag now. "
@@ -77,7 +76,7 @@ class ClusterReset:
         if "supervisor" in host.processes:
             if not world.is_etcd_available(host):
                 # On a real cluster, this hung for 577 s without an error, and the flag was written.
-                host.files.add_file(databases.get_reset_flag_path(host), b"", 0o600)
+                host.files.add_file(membership.get_reset_flag_path(host), b"", 0o600)
                 await self._pause(math.inf)
             reason = "listen tcp 127.0.0.1:6444: bind: address already in use"
             log("warning", f"Error starting load balancer: {reason}")
@@ -94,13 +93,13 @@ class ClusterReset:
             if self._fault is ClusterResetOutcome.HANGS
             else world.delays.cluster_reset_failure
         )
-        if not self._snapshot_path and host.files.exists(databases.get_reset_flag_path(host)):
+        if not self._snapshot_path and host.files.exists(membership.get_reset_flag_path(host)):
             raise _FatalError(
                 f"{_DATABASE_ERROR_PREFIX}Managed etcd cluster membership was previously "
                 f"reset, please remove "
                 "the cluster-reset flag and start rke2 normally. If you need to perform another "
                 f"cluster reset, you must first manually delete the file at "
-                f"{databases.get_reset_flag_path(host)}"
+                f"{membership.get_reset_flag_path(host)}"
             )
 
     def _restore_snapshot(self, path: str) -> ObjectStore:
@@ -112,23 +111,23 @@ class ClusterReset:
         stamp = int(self._call.world.now(host).timestamp())
         while host.files.exists(target := f"{host.db_dir}/etcd-old-{stamp}"):
             stamp += 1
-        if not host.files.exists(databases.get_etcd_dir(host)):
+        if not host.files.exists(membership.get_etcd_dir(host)):
             raise _FatalError(
-                f"{_DATABASE_ERROR_PREFIX}rename {databases.get_etcd_dir(host)} {target}: no such "
+                f"{_DATABASE_ERROR_PREFIX}rename {membership.get_etcd_dir(host)} {target}: no such "
                 f"file or directory"
             )
-        host.files.move(databases.get_etcd_dir(host), target)
+        host.files.move(membership.get_etcd_dir(host), target)
         self._log("info", f"Pre-restore etcd database moved to {target}")
         try:
             store = snapshots.load_snapshot(path, content)
         except snapshots.SnapshotError as error:
             if content.startswith(b"\0") and len(content) > 100:
                 damage = (
-                    databases.CORRUPT_CONTENT
+                    membership.CORRUPT_CONTENT
                     if "expected" in str(error)
-                    else databases.TRUNCATED_CONTENT
+                    else membership.TRUNCATED_CONTENT
                 )
-                databases.write_database(host, damage)
+                membership.write_database(host, damage)
             self._abort(str(error))
         for step in ("restoring snapshot", "restored snapshot"):
             line = {"level": "info", "logger": "rke2-etcd-client", "msg": step, "path": path}
@@ -186,7 +185,7 @@ class ClusterReset:
             cluster_id, 2, 1200, [member], key=f"reset {world.serial}", objects=store
         )
         world.etcd.insert(0, cluster)
-        databases.create_database(host, cluster, member)
+        membership.create_database(host, cluster, member)
         if self._fault is ClusterResetOutcome.EMPTIED:
             populate_new_cluster(world, host, cluster)
         return cluster
@@ -199,7 +198,7 @@ class ClusterReset:
             log("info", "Waiting for etcd server to become available")
             await self._pause(self._call.world.delays.cluster_reset_failure)
         log("info", _ETCD_UNREACHABLE_MESSAGE)
-        self._call.files.add_file(databases.get_reset_flag_path(self._call.host), b"", 0o600)
+        self._call.files.add_file(membership.get_reset_flag_path(self._call.host), b"", 0o600)
         await self._pause(self._call.world.delays.cluster_reset)
         if outcome is ClusterResetOutcome.DIES_LATE:
             raise _FatalError("context canceled")

@@ -1,17 +1,32 @@
-"""Snapshot files, which contain the cluster's objects followed by etcd's checksum."""
+"""Snapshot files, and `rke2 etcd-snapshot save|ls|delete` (captures: k3s-snapshot.out).
+
+A snapshot contains the cluster's objects, followed by etcd's checksum.
+"""
 
 import hashlib
 import json
+from contextlib import suppress
+from datetime import UTC, datetime
 
-from rke2_acceptance.lab.api.objects import ObjectStore
+import yaml
+
+from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, format_timestamp
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
+from rke2_acceptance.lab.model import journal
+from rke2_acceptance.lab.model.filesystem import FileError, FileType
+from rke2_acceptance.lab.model.injected_faults import SnapshotSaveOutcome
 from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.lab.tools.call import Invocation, UsageError, format_table, parse_arguments
 
 # The file starts with the header of a database page, so that it resembles a real snapshot.
 _FILE_HEADER = b"\0\0\0\0\0\0\0\0\4\0\0\0\0\0\0\0\xed\xda\x0c\xed\2\0\0\0lab snapshot\n"
 _PAGE_BYTES = 512
 _MIN_BODY_BYTES = 651_264
 _CHECKSUM_BYTES = 32
+
+# The subcommand accepts these keys. All other keys in config.yaml are only for the server.
+_ACCEPTED_CONFIG_KEYS = ("data-dir", "debug", "node-name", "etcd-snapshot-dir")
+_SUPERVISOR_ADDRESS = "127.0.0.1:9345"
 
 
 class SnapshotError(Exception):
@@ -49,3 +64,138 @@ def load_snapshot(path: str, content: bytes) -> ObjectStore:
     for item in json.loads(body.removeprefix(_FILE_HEADER).rstrip(b"\0"))["objects"]:
         store.put(item)
     return store
+
+
+async def run_etcd_snapshot(call: Invocation, arguments: list[str]) -> int:
+    """Simulate `save [--name NAME]`, `ls [-o json]` and `delete NAMES…`.
+
+    Like the real command, it first warns about the keys in config.yaml that it does not know.
+    """
+    with suppress(FileError):
+        config = yaml.safe_load(call.files.read("/etc/rancher/rke2/config.yaml", call.user)) or {}
+        for key in (key for key in config if key not in _ACCEPTED_CONFIG_KEYS):
+            # The real command warns once per value, and prints a literal backslash and n.
+            for _ in config[key] if isinstance(config[key], list) else [key]:
+                text = f"Unknown flag --{key} found in config.yaml, skipping\\n"
+                journal.print_logrus_line(call, "warning", text)
+    error_template = "Incorrect Usage: flag provided but not defined: {flag}"
+    options = parse_arguments(
+        arguments, value_flags=("--name", "-o|--output"), name="rke2", error_template=error_template
+    )
+    verb, *names = options.positional or [""]
+    supported_verbs = ("delete",) if names else ("save", "ls", "list", "l")
+    if verb not in supported_verbs or options.get("-o") not in (None, "json"):
+        raise UsageError("rke2: the lab supports only `save`, `ls [-o json]` and `delete NAMES`", 3)
+    if "supervisor" not in call.host.processes:
+        reason = (
+            f'Get "https://{_SUPERVISOR_ADDRESS}/cacerts": dial tcp {_SUPERVISOR_ADDRESS}: '
+            f"connect: connection refused"
+        )
+        return journal.fail_with_fatal_log(call, f"failed to get CA certs: {reason}")
+    if verb == "save":
+        return save_snapshot(call, options.get("--name") or "on-demand", call.world.now(call.host))
+    for name in names:
+        if name in call.files.list_directory(call.host.snapshots_dir):
+            call.files.remove(f"{call.host.snapshots_dir}/{name}")
+            journal.print_logrus_line(call, "info", f"Snapshot {name} deleted.")
+        else:
+            journal.print_logrus_line(call, "warning", f"Snapshot {name} not found.")
+    if not names:
+        _print_snapshot_list(call, as_json="-o" in options)
+    return 0
+
+
+def save_snapshot(call: Invocation, name_prefix: str, now: datetime) -> int:
+    """Save a snapshot, or fail as the injected fault requires, and return the exit status."""
+    world, host, outcome = call.world, call.host, call.world.faults.save_outcome
+    if error := _get_save_error(call):
+        text = "etcd-snapshot error ID 10767"
+        journal.write_rke2_journal_entry(world, host, "error", f"{text}: {error}")
+        return journal.fail_with_fatal_log(
+            call, f"see server log for details: Internal error occurred: {text}"
+        )
+    cluster = world.get_etcd_cluster(host)
+    assert cluster is not None
+    if outcome is SnapshotSaveOutcome.LEARNER or cluster.list_members_on(host.name)[0].learner:
+        journal.print_logrus_line(
+            call, "warning", "Unable to take snapshot: not supported for learner"
+        )
+        return 0
+    name_prefix = "etcd-snapshot" if outcome is SnapshotSaveOutcome.OTHER_NAME else name_prefix
+    suffix = ".zip" if outcome is SnapshotSaveOutcome.COMPRESSED else ""
+    name = f"{name_prefix}-{host.name}-{int(now.timestamp())}{suffix}"
+    path = f"{call.host.snapshots_dir}/{name}"
+    content = b"" if outcome is SnapshotSaveOutcome.EMPTY else build_snapshot(world, cluster)
+    if "/" in name or outcome is SnapshotSaveOutcome.SILENT or host.free_disk_bytes < len(content):
+        reason = "no such file or directory" if "/" in name else "no space left on device"
+        text = (
+            f"Failed to take etcd snapshot: could not write snapshot: write {path}.part: {reason}"
+        )
+        journal.write_rke2_journal_entry(world, host, "error", text)
+        return 0
+    host.files.add_file(path, content, 0o600)
+    for other in world.faults.snapshot_name_clash_hosts:
+        # This copy from an earlier run differs from the new snapshot only in its content.
+        files, machine = world.hosts[other].files, world.hosts[other].machine
+        files.add_directory(f"{machine.home}/rke2-snapshots", 0o700, machine.user)
+        files.add_file(f"{machine.home}/rke2-snapshots/{name}", content[::-1], 0o600, machine.user)
+    journal.write_rke2_journal_entry(world, host, "info", f"Saving etcd snapshot to {path}")
+    if outcome is SnapshotSaveOutcome.TIMEOUT:
+        reason = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+        return journal.fail_with_fatal_log(
+            call, f'Post "https://{_SUPERVISOR_ADDRESS}/db/snapshot": {reason}'
+        )
+    if outcome is not SnapshotSaveOutcome.NO_LINE:
+        journal.print_logrus_line(call, "info", f"Snapshot {name} saved.")
+    return 0
+
+
+def _get_save_error(call: Invocation) -> str:
+    """Return the error that the server logs if a save cannot start, or an empty string."""
+    directory = call.host.snapshots_dir
+    if not call.host.machine.has_etcd:
+        return "etcd datastore disabled"
+    if not call.shell.exists(directory):
+        return f"failed to get etcd-snapshot-dir: stat {directory}: no such file or directory"
+    if call.files.get_entry(directory).kind is not FileType.DIRECTORY:
+        return f"failed to get etcd-snapshot-dir: {directory} is not a directory"
+    if not call.world.is_etcd_available(call.host):
+        return "failed to get etcd status: context deadline exceeded"
+    busy = call.world.faults.save_outcome is SnapshotSaveOutcome.IN_PROGRESS
+    return "snapshot save already in progress" if busy else ""
+
+
+def _print_snapshot_list(call: Invocation, *, as_json: bool) -> None:
+    """Print every file in the snapshot directory, including partial ones, oldest first."""
+    directory = call.host.snapshots_dir
+    default_time = call.world.seed.created_at.timestamp()
+    files = {
+        name: call.files.get_entry(f"{directory}/{name}")
+        for name in call.files.list_directory(call.host.snapshots_dir)
+    }
+    rows = [("Name", "Location", "Size", "Created")]
+    for seconds, name in sorted(
+        (entry.modified or default_time, name) for name, entry in files.items()
+    ):
+        created = format_timestamp(datetime.fromtimestamp(seconds, UTC))
+        rows.append((name, f"file://{directory}/{name}", str(files[name].length), created))
+    if as_json:
+        items = [_build_snapshot_file_object(call.host.name, *row) for row in rows[1:]]
+        document = {"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}
+        call.print_lines(json.dumps(document, indent=4))
+    else:
+        call.print_lines(*format_table(rows))
+
+
+def _build_snapshot_file_object(
+    host: str, name: str, location: str, size: str, created: str
+) -> KubeObject:
+    """Build the ETCDSnapshotFile object that describes a snapshot stored on the host."""
+    labels = {"etcd.rke2.cattle.io/snapshot-storage-node": host}
+    return {
+        "kind": "ETCDSnapshotFile",
+        "apiVersion": "k3s.cattle.io/v1",
+        "metadata": {"name": f"local-{name}", "labels": labels},
+        "spec": {"snapshotName": name, "nodeName": host, "location": location},
+        "status": {"size": size, "creationTime": created, "readyToUse": True},
+    }

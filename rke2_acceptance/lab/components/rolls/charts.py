@@ -2,8 +2,8 @@
 
 from datetime import datetime
 
-from rke2_acceptance.lab.api.builders import format_timestamp
-from rke2_acceptance.lab.cluster.kubelet import pod_status
+from rke2_acceptance.lab.api.objects import format_timestamp
+from rke2_acceptance.lab.cluster import pod_status
 from rke2_acceptance.lab.components.pods.objects import build_pod
 from rke2_acceptance.lab.contents.charts import SYSTEM_NAMESPACE, list_bundled_charts
 from rke2_acceptance.lab.contents.workloads import Workloads

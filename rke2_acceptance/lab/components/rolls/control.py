@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from rke2_acceptance.lab.components.rolls import installer, operator, persistence, snapshots
+from rke2_acceptance.lab.components.nodes import power
+from rke2_acceptance.lab.components.rolls import installer, operator, persistence
 from rke2_acceptance.lab.components.rolls.registry import control_line
-from rke2_acceptance.lab.components.workers import power
 from rke2_acceptance.lab.faults.registry import require_host
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
@@ -72,5 +72,5 @@ async def _uncordon(world: World, message: dict[str, Any]) -> None:
 @control_line("snapshot")
 async def _snapshot(world: World, message: dict[str, Any]) -> None:
     """Save a snapshot and copy it off its node."""
-    if not snapshots.take_snapshot(world, str(message["snapshot"])):
+    if not operator.take_snapshot(world, str(message["snapshot"])):
         raise ValueError("no snapshot was saved")

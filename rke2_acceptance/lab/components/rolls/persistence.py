@@ -16,9 +16,9 @@ from rke2_acceptance.lab.components.nodes import layers, taints
 from rke2_acceptance.lab.components.rolls import installer
 from rke2_acceptance.lab.components.rolls.history import Action, History
 from rke2_acceptance.lab.components.rolls.registry import REPLAYS, replayable
+from rke2_acceptance.lab.model.filesystem import SharedDirectory
 from rke2_acceptance.lab.model.layout import Layout
 from rke2_acceptance.lab.model.phase import Phase
-from rke2_acceptance.lab.model.shared_directory import SharedDirectory
 from rke2_acceptance.lab.model.versions import get_bundled_etcd_version, parse_version
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.rolls.events import RollEvent

@@ -4,9 +4,8 @@ import asyncio
 from collections.abc import Callable
 
 from rke2_acceptance.lab.components.nodes import layers
-from rke2_acceptance.lab.components.rolls import operator, persistence
+from rke2_acceptance.lab.components.rolls import operator, persistence, upgrade_controller
 from rke2_acceptance.lab.components.rolls.registry import STEP_HOOKS, StepRequest
-from rke2_acceptance.lab.components.upgrade_controller import controller
 from rke2_acceptance.lab.model.world import World, WorldProvider
 from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus, Roll
 
@@ -42,7 +41,7 @@ async def prepare_step(
 
 def _has_unpaced_plan(world: World) -> bool:
     """Return whether a Plan upgrades RKE2 without waiting for a release."""
-    plans = controller.list_rke2_plans(world)
+    plans = upgrade_controller.list_rke2_plans(world)
     return any(RELEASE_LABEL not in str(plan["spec"].get("nodeSelector")) for plan in plans)
 
 

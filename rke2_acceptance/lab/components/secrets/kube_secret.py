@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.lab.api.builders import build_object
+from rke2_acceptance.lab.api.objects import build_object
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import KubeObject

@@ -4,9 +4,8 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from rke2_acceptance.lab.components.fault_helpers import require_choice
-from rke2_acceptance.lab.faults.registry import fault, require_host
-from rke2_acceptance.lab.model import actions, configs
+from rke2_acceptance.lab.faults.registry import fault, require_choice, require_host
+from rke2_acceptance.lab.model import actions, provision
 from rke2_acceptance.lab.model.host import InterfaceAddress, VrrpSettings
 from rke2_acceptance.lab.model.provision import KEEPALIVED_CONF_PATH
 from rke2_acceptance.lab.model.world import KEEPALIVED_UNIT, World
@@ -83,7 +82,7 @@ def _rewrite_keepalived_conf(
     """Rewrite the node's keepalived.conf with the given peers and changed settings."""
     host = require_host(world, node)
     if host.vrrp:
-        text = configs.render_keepalived_conf(world.layout, host.machine, peers, **changes)
+        text = provision.render_keepalived_conf(world.layout, host.machine, peers, **changes)
         host.files.update_entry(KEEPALIVED_CONF_PATH, content=text.encode())
         if changes.keys() & {"priority", "weight"}:
             host.vrrp = VrrpSettings(**{"priority": host.vrrp.priority, **changes})
@@ -92,7 +91,7 @@ def _rewrite_keepalived_conf(
 def _change_check_script(world: World, node: str, **changes: Any) -> None:
     """Change the content or attributes of the node's keepalived check script."""
     if (host := require_host(world, node)).vrrp:
-        host.files.update_entry(configs.get_check_script_path(world.layout), **changes)
+        host.files.update_entry(provision.get_check_script_path(world.layout), **changes)
 
 
 @fault("keepalived-vrid", "the node uses another virtual router id")
@@ -230,7 +229,7 @@ def inject_check_script_content(world: World, node: str, content: str) -> None:
     texts = {
         "anonymous": _UNAUTHENTICATED_CHECK_SCRIPT,
         "always-well": "#!/bin/bash\nexit 0\n",
-        "no-supervisor": re.sub(r".*9345.*\n", "", configs.CHECK_SCRIPT_TEXT),
+        "no-supervisor": re.sub(r".*9345.*\n", "", provision.CHECK_SCRIPT_TEXT),
     }
     _change_check_script(
         world, node, content=texts[require_choice("content", content, texts)].encode()
@@ -240,7 +239,7 @@ def inject_check_script_content(world: World, node: str, content: str) -> None:
 @fault("check-script-missing", "the check script is missing")
 def inject_check_script_missing(world: World, node: str) -> None:
     """Remove the check script. Keepalived ignores a script that it cannot find."""
-    require_host(world, node).files.remove(configs.get_check_script_path(world.layout))
+    require_host(world, node).files.remove(provision.get_check_script_path(world.layout))
 
 
 @fault("keepalived-conf-missing", "keepalived.conf is missing")

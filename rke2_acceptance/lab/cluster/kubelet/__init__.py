@@ -1,1 +1,0 @@
-"""The kubelets: containers, their images, status and logs."""

@@ -1,1 +1,0 @@
-"""A simulation of the `cilium` CLI, with one module per subcommand."""

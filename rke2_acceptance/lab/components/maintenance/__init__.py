@@ -1,1 +1,0 @@
-"""Maintenance in the lab: rotated certificates and keys, and replaced nodes."""

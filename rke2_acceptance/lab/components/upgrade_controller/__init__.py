@@ -1,1 +1,0 @@
-"""The simulated system-upgrade-controller, with its Plans and Jobs."""

@@ -1,1 +1,0 @@
-"""Workers and their reboots in the lab."""

@@ -1,9 +1,10 @@
-"""Helpers for tests of a live world, whose delays are a tenth of those in a normal lab."""
+"""Helpers for tests of a live world, which runs on a virtual clock and without sockets."""
 
 import asyncio
 import inspect
 import json
 import os
+import selectors
 from pathlib import Path
 
 from rke2_acceptance.lab.api import server
@@ -16,6 +17,30 @@ from selftests.lab.world import KUBECTL, CommandResult, world_at
 POD = "/api/v1/namespaces/default/pods"
 SERVER = "rke2-server.service"
 DB = "/var/lib/rancher/rke2/server/db"
+
+
+class _SkippingSelector(selectors.DefaultSelector):
+    """A selector that advances a clock instead of waiting."""
+
+    now = 0.0
+
+    def select(self, timeout=None):
+        self.now += timeout or 0.0
+        return super().select(0)
+
+
+class _VirtualTimeLoop(asyncio.SelectorEventLoop):
+    """An event loop whose clock stands still while code runs, and then jumps to the next timer.
+
+    The order of events therefore depends only on their delays, and not on the machine's load.
+    """
+
+    def __init__(self):
+        self._clock = _SkippingSelector()
+        super().__init__(self._clock)
+
+    def time(self):
+        return self._clock.now
 
 
 class LiveWorld:
@@ -145,7 +170,8 @@ def run_live(test, *faults, factor=0.1, phase="c", nodes=6):
         finally:
             world.timeline.close()
 
-    asyncio.run(run_test())
+    with asyncio.Runner(loop_factory=_VirtualTimeLoop) as runner:
+        runner.run(run_test())
 
 
 def live_test(*faults, **settings):

@@ -57,6 +57,6 @@ async def start_lab(reports, phase, *faults, **settings):
         await lab.stop()
 
 
-def run(test, limit=20.0):
+def run(test, limit=120.0):
     """Run a test coroutine with a timeout."""
     asyncio.run(asyncio.wait_for(test, limit))

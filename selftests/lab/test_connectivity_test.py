@@ -1,6 +1,5 @@
 """Tests of the lab's `cilium connectivity test` with the suite's own command and parser."""
 
-import time
 from dataclasses import replace
 
 import pytest
@@ -20,19 +19,24 @@ TEST_NAMESPACES = {"cilium-test-1", "cilium-test-ccnp1", "cilium-test-ccnp2"}
 
 
 async def run_connectivity_test(lab, limit=30.0):
-    """Run the connectivity test, and return its report and the arrival time of each line."""
+    """Run the connectivity test, and return its report and whether its output was streamed.
+
+    The lab logs a command when it ends, so a line that arrives before that was streamed.
+    """
     limits = replace(CLUSTER.limits, connectivity_test=limit, connectivity_end=1.0)
     line = build_connectivity_command(replace(CLUSTER, limits=limits)).command
-    reader, arrival_times = ConnectivityParser(), list[float]()
+    reader = ConnectivityParser()
+    command_log = lab.lab.run_directory / "commands.jsonl"
+    was_streamed = False
     async with lab.bastion.create_process(line) as process:
         async for text in process.stdout:
             reader.feed_line(text.rstrip("\n"))
-            arrival_times.append(time.monotonic())
+            was_streamed |= "connectivity test" not in command_log.read_text()
         for text in (await process.stderr.read()).splitlines():
             reader.feed_line(text)
         await process.wait()
         assert process.returncode is not None
-        return reader.build_report(process.returncode), arrival_times
+        return reader.build_report(process.returncode), was_streamed
 
 
 def get_verdict(reports, fault, limit=30.0):
@@ -56,11 +60,11 @@ def get_verdict(reports, fault, limit=30.0):
 def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
     async def test():
         async with connect_to_lab(tmp_path, "d2") as lab:
-            report, arrival_times = await run_connectivity_test(lab)
+            report, was_streamed = await run_connectivity_test(lab)
             assert check_connectivity_passed(report) == ()
             assert report.totals[0].tests == len(report.tests) == 23
             assert len(report.skipped) == report.totals[0].skipped == 7
-            assert arrival_times[-1] - arrival_times[0] > 0.15
+            assert was_streamed
             names = {
                 item["metadata"]["name"] for item in lab.lab.world.objects.iterate("Namespace")
             }
@@ -68,7 +72,7 @@ def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
             second_report, _ = await run_connectivity_test(lab)
             assert check_connectivity_passed(second_report) == ()
 
-    run(test(), limit=30)
+    run(test())
 
 
 @pytest.mark.parametrize(
@@ -104,7 +108,7 @@ def test_faults_give_the_expected_verdict(tmp_path, fault, verdict, text):
 
 
 def test_a_hanging_run_is_stopped_by_its_own_timeout(tmp_path):
-    observed, reason, rc = get_verdict(tmp_path, ("connectivity-hangs", "echo-ingress"), limit=1.5)
+    observed, reason, rc = get_verdict(tmp_path, ("connectivity-hangs", "echo-ingress"), limit=4)
     assert (observed, rc, "the last one `echo-ingress`" in reason) == ("UNKNOWN", 124, True)
 
 

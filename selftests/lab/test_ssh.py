@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import suppress
 from functools import wraps
+from unittest.mock import Mock
 
 import asyncssh
 import pytest
@@ -150,14 +151,22 @@ async def test_a_killed_command_has_a_signal(tmp_path):
 
 
 @async_test
-async def test_the_round_trip_is_really_added(tmp_path):
+async def test_the_round_trip_is_really_added(tmp_path, monkeypatch):
+    pauses = []
+
+    async def record_pause(seconds):
+        pauses.append(seconds)
+
+    # The relay's clock stands still, so each pause is the whole delay.
+    loop = Mock(wraps=asyncio.get_running_loop(), time=lambda: 0.0)
+    fake = Mock(wraps=asyncio, sleep=record_pause, get_running_loop=lambda: loop)
+    monkeypatch.setattr("rke2_acceptance.lab.ssh.relay.asyncio", fake)
     async with connect_to_lab(tmp_path, "c", rtt=0.05) as running:
-        loop = asyncio.get_running_loop()
-        begin = loop.time()
-        for _ in range(4):
-            await running.bastion.run("true")
-        # Each command needs two round trips, for the session and the exec, whatever the load.
-        assert loop.time() - begin >= 4 * 2 * 0.05
+        pauses.clear()
+        await running.bastion.run("true")
+        # A command needs two round trips, for the session and the exec, each delayed both ways.
+        assert len(pauses) >= 4
+        assert set(pauses) == {0.025}
 
 
 @async_test

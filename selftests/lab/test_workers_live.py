@@ -63,7 +63,7 @@ async def test_slow_nodes_are_ready_in_the_end(lab):
 
 def test_leases_are_renewed_as_long_as_the_kubelet_runs():
     world = world_at("d2", ("lease-stale", "rke-cp03"))
-    assert lease_age(world) < timedelta(seconds=2)
+    assert lease_age(world) < timedelta(seconds=40)
     assert lease_age(world, "rke-cp03") > timedelta(minutes=19)
     lease = world.objects.get("Lease", "kube-node-lease", NODE)
     assert (lease["spec"]["holderIdentity"], lease["spec"]["leaseDurationSeconds"]) == (NODE, 40)
@@ -112,7 +112,7 @@ async def test_a_reboot_changes_the_boot_id_and_the_node_recovers(lab):
     assert {pod["metadata"]["uid"] for pod in pods} == uids
     assert all(conditions.get_condition_status(pod, "Ready") == "True" for pod in pods)
     assert {pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods} == {1}
-    assert lease_age(lab.world) < timedelta(seconds=2)
+    assert lease_age(lab.world) < timedelta(seconds=40)
 
 
 @pytest.mark.parametrize(

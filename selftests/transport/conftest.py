@@ -13,7 +13,7 @@ import pytest
 from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.cluster import Bastion, Cluster, Limits
 from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from rke2_acceptance.transport.text import do_nothing
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 WETOPI = Path(__file__).resolve().parents[2] / "inventories" / "wetopi.yaml"
 BASTION = "wetopi-ops01"
-LIMITS = Limits(connect=10.0, command=10.0, api_request=10.0, reconnect_backoff=0.1)
+LIMITS = Limits(connect=30.0, command=30.0, api_request=30.0, reconnect_backoff=0.1)
 
 
 def new_key(kind="ssh-ed25519"):
@@ -115,6 +115,13 @@ class Site:
     def client(self, key="file", **limits):
         link = self.link(key=key, **limits)
         return RemoteClient(link.cluster, link, progress=self.progress_messages.append)
+
+    def logged_in_client(self, host="rke-cp01", **limits):
+        """Return a client that is logged in to the host, so that a short timeout excludes that."""
+        client = self.client(**limits)
+        request = HostCommand(host, "exit 0", LIMITS.command)
+        assert isinstance(client.send([request])[request], CommandResult)
+        return client
 
     def run_command(self, client, command, host="rke-cp01"):
         request = HostCommand(host, command, client.cluster.limits.command)

@@ -155,29 +155,40 @@ class KubeSite:
         self.site.bastion.forwards[VIP, 6443] = server.port
         return server
 
-    def check(self, client=None, limit=5):
+    def check(self, client=None, limit=30):
         """Send a health check with rke2.yaml and return the result."""
         return self.send(ApiGet(VIP, "/readyz", limit), client)
 
     def client(self, **limits):
         """Return a client that connects through the bastion."""
-        link = self.site.link(**{"command": 5, **limits})
+        link = self.site.link(**limits)
         return RemoteClient(link.cluster, link, register_secret=self.registered_secrets.append)
+
+    def connected_client(self, **limits):
+        """Return a client that has logged in and read its credentials.
+
+        A short timeout of a later request then excludes that work.
+        """
+        client = self.client(**limits)
+        self.serve(responding_with(extra="Connection: close\r\n"))
+        self.get("/version", client=client)
+        self.send(ApiGet(VIP, "/livez", 30), client)
+        return client
 
     def send(self, request, client=None, **limits):
         """Send one request and return the result."""
         return (client or self.client(**limits)).send([request])[request]
 
-    def get(self, path="/api/v1/nodes", limit=5, client=None):
+    def get(self, path="/api/v1/nodes", limit=30, client=None):
         """Send a GET and return the result."""
         return self.send(KubeGet(path, limit), client)
 
-    def change(self, method, path, body=None, limit=5):
+    def change(self, method, path, body=None, limit=30, client=None):
         """Send a write request and return the result."""
         document = None if body is None else json.dumps(body)
-        return self.send(KubeChange(method, path, limit, document))
+        return self.send(KubeChange(method, path, limit, document), client)
 
-    def execute(self, *argv, limit=5, client=None):
+    def execute(self, *argv, limit=30, client=None):
         """Run a command in the etcd container and return the result."""
         return self.send(KubeExec(*ETCD, argv or ("etcdctl",), limit), client)
 

@@ -94,7 +94,7 @@ def test_a_hang_at_any_stage_times_out(kube, get):
     kube.forward_vip_to(RawServer([silent]))
     assert_no_response(get(client=client, limit=0.31))
     kube.serve(lambda received: received.write(HALF))
-    assert_no_response(get(client=client, limit=0.32), "no response within 0.32 s (GET /")
+    assert_no_response(get(client=client, limit=2), "no response within 2 s (GET /")
     assert client.bastion.connections == 1
 
 

@@ -4,7 +4,6 @@ import contextlib
 import socket
 import ssl
 import threading
-import time
 
 import pytest
 
@@ -144,7 +143,7 @@ def test_rke2_yaml_is_read_again_only_if_it_was_unusable(kube):
     assert kube.site.cp01.commands == [READ_RKE2_YAML_COMMAND]
     client.clear_cache()
     kube.install_kubeconfig()
-    client.send([ApiGet(VIP, path, 2) for path in ("/readyz", "/livez", "/version")])
+    client.send([ApiGet(VIP, path, 30) for path in ("/readyz", "/livez", "/version")])
     client.clear_cache()
     assert isinstance(kube.check(client), HttpResponse)
     assert kube.site.cp01.commands == [READ_RKE2_YAML_COMMAND, READ_RKE2_YAML_COMMAND]
@@ -186,7 +185,6 @@ def test_without_memfd_the_key_touches_only_a_private_file_that_is_gone_at_once(
 
 def test_the_limit_does_not_count_the_reading_of_the_certificate(kube):
     kube.serve(responding_with())
-    started = time.monotonic()
-    result = kube.check(kube.client(command=5), limit=1.5)
-    assert isinstance(result, HttpResponse)
-    assert result.seconds <= time.monotonic() - started
+    # Reading the certificate needs a login, which takes longer than the request may.
+    kube.site.cp01.auth_seconds = 3.5
+    assert isinstance(kube.check(limit=3), HttpResponse)

@@ -149,8 +149,8 @@ def test_a_server_that_hangs_up_on_our_key_is_not_tried_again(site):
 
 def test_authentication_times_out(site):
     site.bastion.auth_seconds = FOREVER
-    client = site.client(connect=1.5, command=20)
-    assert "timed out during authentication after 1.5 s" in get_failure_reason(site, client)
+    client = site.client(connect=3, command=20)
+    assert "timed out during authentication after 3 s" in get_failure_reason(site, client)
     site.run_command(client, "exit 1", BASTION)
     assert len(site.bastion.offers) == 1
 

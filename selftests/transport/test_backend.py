@@ -163,4 +163,4 @@ def test_a_unit_that_systemd_rejects_fails(site, cp01):
 
 def test_a_timeout_names_its_limit(site):
     with pytest.raises(InconclusiveError, match=r"timed out after 0\.5 s \(limits\.command\)"):
-        ClusterHost(site.client(command=0.5), "rke-cp01").run("hang")
+        ClusterHost(site.logged_in_client(command=0.5), "rke-cp01").run("hang")

@@ -64,19 +64,20 @@ def test_the_cap_counts_both_streams_together(site):
 
 @pytest.mark.parametrize("command", ["hang", "spin"])
 def test_a_process_that_never_ends_times_out(site, command):
-    client = site.client(command=2)
-    result = assert_no_response(
+    client = site.logged_in_client(command=2)
+    assert_no_response(
         site.run_command(client, command),
         "rke-cp01",
         f"timed out after 2 s (limits.command) (`{command}`",
     )
-    assert result.seconds < 5
-    assert isinstance(site.run_command(client, "exit 0"), CommandResult)
+    request = HostCommand("rke-cp01", "exit 1", 30)
+    assert isinstance(client.send([request])[request], CommandResult)
     assert client.bastion.connections == 1
 
 
 def test_a_process_that_times_out_gets_sigterm(site):
-    assert isinstance(site.run_command(site.client(command=2), "wait-for-signal"), NoResponse)
+    client = site.logged_in_client(command=2)
+    assert isinstance(site.run_command(client, "wait-for-signal"), NoResponse)
     patient_client = site.client(command=20)
     site.run_command(patient_client, "exit 0")
     assert list(site.cp01.signals) == ["TERM"]
@@ -122,10 +123,10 @@ def test_at_most_eight_commands_at_once_over_all_hosts(site):
 
 
 def test_waiting_for_a_turn_is_not_counted_against_a_command(site):
-    client = site.client(parallel_commands=1)
+    client = site.logged_in_client(parallel_commands=1)
     site.cp01.answers = {f"n{n}": (0, b"", b"") for n in range(5)}
-    requests = [HostCommand("rke-cp01", "hang", 0.4)]
-    requests += [HostCommand("rke-cp01", f"n{n}", 0.4) for n in range(5)]
+    requests = [HostCommand("rke-cp01", "hang", 2)]
+    requests += [HostCommand("rke-cp01", f"n{n}", 2) for n in range(5)]
     results = client.send(requests)
     assert [type(result) for result in results.values()] == [NoResponse, *[CommandResult] * 5]
 

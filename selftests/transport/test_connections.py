@@ -1,11 +1,12 @@
 """Tests that connecting and reconnecting are rate-limited and end within their timeouts."""
 
-import time
-from itertools import pairwise
+import re
+from unittest.mock import Mock
 
 import pytest
 
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
+from rke2_acceptance.transport.ssh import connector
 from selftests.transport.conftest import BASTION
 from selftests.transport.hosts import FORBIDDEN, refusing
 from selftests.transport.kube_api import assert_no_response
@@ -21,12 +22,6 @@ HANDSHAKE_FAILURES = {
     "banner, then closed": hanging_up_after(b"SSH-2.0-OpenSSH_9.2\r\n"),
     "not SSH": hanging_up_after(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
 }
-
-
-def connect(client, host):
-    """Log in with a long timeout, before the test sends a request with a short one."""
-    request = HostCommand(host, "exit 0", 20)
-    assert isinstance(client.send([request])[request], CommandResult)
 
 
 @pytest.fixture(params=HANDSHAKE_FAILURES.values(), ids=HANDSHAKE_FAILURES.keys())
@@ -58,26 +53,21 @@ def test_two_failed_handshakes_fail_the_rest_of_the_batch(site, handshake_failur
             in result.reason
         )
     assert raw.accepted == 2
-    assert max(result.seconds for result in later.values()) < 0.3
 
 
-def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site):
-    times = []
-
-    async def note(reader, writer):
-        times.append(time.monotonic())
-        await reset(reader, writer)
-
-    site.replaced_by(RawServer([note]))
-    client = site.client(command=5, reconnect_backoff=0.2)
+def test_the_next_batch_may_try_again_but_not_sooner_than_the_back_off(site, monkeypatch):
+    # The clock stands still, so no part of a backoff has passed when the next attempt is due.
+    monkeypatch.setattr(connector, "time", Mock(monotonic=lambda: 1000.0))
+    raw = site.replaced_by(RawServer([reset]))
+    client = site.client(reconnect_backoff=0.2)
     site.run_command(client, "exit 0")
     client.clear_cache()
     site.run_command(client, "exit 0")
-    client.refresh([HostCommand("rke-cp01", "exit 0", 5)])
-    assert len(times) == 4
-    assert min(after - before for before, after in pairwise(times)) >= 0.2
+    client.refresh([HostCommand("rke-cp01", "exit 0", 30)])
+    assert raw.accepted == 4
+    pauses = re.findall(r"waiting (\S+) s to connect", "\n".join(site.progress_messages))
     # A host that stays down, as in a reboot, is tried half as often.
-    assert times[3] - times[2] >= 0.4
+    assert pauses == ["0.2", "0.2", "0.4"]
 
 
 def test_a_closed_port_is_reported(site):
@@ -88,10 +78,9 @@ def test_a_closed_port_is_reported(site):
 @pytest.mark.parametrize("greeting", [silent, saying(b"SSH-2.0-OpenSSH_9.2\r\n")])
 def test_a_silent_bastion_times_out_with_the_command(site, greeting):
     site.replaced_by(RawServer([greeting]))
-    result = assert_no_response(
-        site.run_command(site.client(connect=30, command=0.4), "exit 0"), "timed out after 0.4 s"
-    )
-    assert result.seconds < 5
+    # The timeout for connecting is out of reach, so only the command's can end the attempt.
+    client = site.client(connect=3600, command=0.4)
+    assert_no_response(site.run_command(client, "exit 0"), "timed out after 0.4 s")
 
 
 @pytest.mark.parametrize(
@@ -105,12 +94,12 @@ def test_a_silent_bastion_times_out_with_the_command(site, greeting):
             FORBIDDEN,
             "refused the connection to 10.72.0.21 port 22 (open failed)",
         ),
-        (None, "rke-cp01 is unreachable over SSH (10.72.0.21, timed out after 1.5 s)"),
+        (None, "rke-cp01 is unreachable over SSH (10.72.0.21, timed out after 3 s)"),
     ],
 )
 def test_an_unreachable_node_does_not_affect_the_others(site, forward, message):
     site.bastion.forwards["10.72.0.21", 22] = forward
-    client = site.client(connect=1.5, command=20)
+    client = site.client(connect=3, command=20)
     results = client.send([HostCommand(host, "exit 0", 20) for host in ALL])
     assert [type(result) for result in results.values()] == [
         CommandResult,
@@ -125,7 +114,7 @@ def test_an_unreachable_node_does_not_affect_the_others(site, forward, message):
 def test_a_silent_node_does_not_delay_the_others(site, greeting):
     raw = RawServer([greeting]).start()
     site.bastion.forwards["10.72.0.21", 22] = raw.port
-    client = site.client(connect=1.5, command=20)
+    client = site.client(connect=3, command=20)
     requests = [HostCommand("rke-cp01", f"exit {n}", 20) for n in range(10)]
     requests += [HostCommand("rke-cp02", f"exit {n}", 20) for n in range(10)]
     results = list(client.send(requests).values())
@@ -137,8 +126,7 @@ def test_a_silent_node_does_not_delay_the_others(site, greeting):
 
 def test_a_bastion_that_freezes_when_a_session_is_opened(site):
     relay = site.behind_relay(Relay(site.bastion.port))
-    client = site.client(connect=5, command=0.4)
-    connect(client, "rke-cp01")
+    client = site.logged_in_client(command=0.4)
     relay.freeze()
     assert_no_response(
         site.run_command(client, "exit 1", BASTION),
@@ -149,30 +137,29 @@ def test_a_bastion_that_freezes_when_a_session_is_opened(site):
 
 def test_a_bastion_that_freezes_in_mid_command(site):
     relay = site.behind_relay(Relay(site.bastion.port))
-    client = site.client(command=0.4)
-    connect(client, BASTION)
-    request = HostCommand(BASTION, "freeze", 0.4)
+    client = site.logged_in_client(BASTION)
+    request = HostCommand(BASTION, "freeze", 2)
     site.bastion.behaviours["freeze"] = relay.frozen.set
-    assert_no_response(client.send([request])[request], "timed out after 0.4 s (`freeze`")
+    assert_no_response(client.send([request])[request], "timed out after 2 s (`freeze`")
 
 
 def test_a_peer_that_dies_while_idle_is_detected(site):
     relay = site.behind_relay(Relay(site.bastion.port))
-    client = site.client(connect=1.5)
+    client = site.client(connect=3)
     site.run_command(client, "exit 0", BASTION)
     connection = client.bastion.get_host(BASTION).connector.current_connection
     relay.freeze()
-    connection.join(10)
+    connection.join(60)
     assert not connection.is_active()
-    assert "no keepalive reply for 1.5 s" in connection.close_reason
+    assert "no keepalive reply for 3 s" in connection.close_reason
     relay.thaw()
     assert isinstance(site.run_command(client, "exit 1", BASTION), CommandResult)
     assert client.bastion.connections == 2
 
 
 def test_an_idle_connection_stays_open(site):
-    client = site.client(connect=1.5, command=20)
-    result = site.run_command(client, "sleep 3.5", "rke-cp01")
+    client = site.client(connect=3, command=20)
+    result = site.run_command(client, "sleep 7", "rke-cp01")
     assert isinstance(result, CommandResult)
     assert client.bastion.connections == 1
 

@@ -122,8 +122,8 @@ def test_a_directory_that_cannot_be_created_is_reported(copy_site):
 
 def test_the_timeout_covers_the_whole_copy(copy_site):
     copy_site.replace(copy_site.cp01, "dd", "echo half; exec sleep 30")
-    with pytest.raises(TransportError, match="timed out after 1 s \\(the partial copy is kept in"):
-        copy_site.run(replace(copy_site.copy, timeout=1.0))
+    with pytest.raises(TransportError, match="timed out after 4 s \\(the partial copy is kept in"):
+        copy_site.run(replace(copy_site.copy, timeout=4.0))
     assert copy_site.part.read_bytes() == b"half\n"
 
 

@@ -56,13 +56,15 @@ def test_a_write_carries_its_document(kube):
 
 
 def test_connections_are_pooled_and_concurrency_is_limited(kube):
+    all_busy = asyncio.Barrier(8)
+
     async def slow(received):
-        await asyncio.sleep(0.1)
+        await all_busy.wait()
         await received.respond(b"{}")
 
     api = kube.serve(slow)
     client = kube.client(parallel_commands=8)
-    requests = [KubeGet(f"/api/v1/nodes/{number}", 5) for number in range(40)]
+    requests = [KubeGet(f"/api/v1/nodes/{number}", 30) for number in range(40)]
     results = client.send(requests)
     assert {result.status for result in results.values() if isinstance(result, HttpResponse)} == {
         200
@@ -91,7 +93,7 @@ def test_a_write_without_a_response_may_have_been_applied(kube):
     for handler in (saying(b"HTTP/1.1 201 Created\r\nContent-Length: 9\r\n\r\n{"), silent):
         api = kube.serve(handler)
         assert_no_response(
-            kube.change("POST", "/api/v1/namespaces", {}, limit=0.5),
+            kube.change("POST", "/api/v1/namespaces", {}, limit=3),
             "it may have been applied, so it is not sent again",
         )
         assert len(api.requests) == 1
@@ -112,7 +114,7 @@ def test_a_response_beyond_the_cap_is_an_error(kube):
 
 def test_slow_and_endless_responses_time_out(kube):
     async def drip(received):
-        await received.write(b"HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n")
+        await received.write(b"HTTP/1.1 200 OK\r\nContent-Length: 999999\r\n\r\n")
         while True:
             await received.write(b"x")
             await asyncio.sleep(0.02)
@@ -130,12 +132,11 @@ def test_slow_and_endless_responses_time_out(kube):
     client = kube.client()
     kube.serve(responding_with())
     assert isinstance(kube.get(client=client), HttpResponse)
+    # No response ever ends, so a timeout that restarted with each byte would never expire.
     for limit, handler in ((0.30, silent), (0.31, drip), (0.32, flood), (0.33, heads)):
         kube.serve(handler)
         client.clear_cache()
-        started = time.monotonic()
         assert_no_response(kube.get("/api/v1/other", limit, client), f"within {limit:g} s")
-        assert time.monotonic() - started < limit + 0.5
     assert client.bastion.connections == 1
 
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -187,12 +186,11 @@ def test_a_server_that_never_closes_after_the_status(kube, monkeypatch):
 
     monkeypatch.setattr("rke2_acceptance.transport.kube.websocket_exec._CLOSE_TIMEOUT_SECONDS", 0.2)
     kube.serve(handler)
-    result = kube.execute(limit=30)
-    assert isinstance(result, ExecResult)
-    assert result.seconds < 5
+    # The request's own timeout is out of reach, so only the close timeout can end it.
+    assert isinstance(kube.execute(limit=3600), ExecResult)
 
 
-def test_hangs_and_endless_output_end_within_the_timeout(kube):
+def test_hangs_and_endless_output_time_out(kube):
     async def hang(received):
         await received.upgrade()
         await received.frame(b"\x01half")
@@ -209,17 +207,15 @@ def test_hangs_and_endless_output_end_within_the_timeout(kube):
         while True:
             await received.write(b"x" * 60000)
 
-    client = kube.client(read_cap_bytes=200_000)
+    client = kube.connected_client(read_cap_bytes=200_000)
     for limit, handler, message in (
-        (0.3, silent, "within 0.3 s"),
-        (0.31, hang, "timed out after 0.31 s (4 bytes on stdout, 0 on stderr so far"),
-        (0.32, flood, "timed out after 0.32 s (200000 bytes on stdout"),
-        (5, endless_frame, "longer than the read cap"),
+        (1.5, silent, "within 1.5 s"),
+        (1.6, hang, "timed out after 1.6 s (4 bytes on stdout, 0 on stderr so far"),
+        (1.7, flood, "timed out after 1.7 s (200000 bytes on stdout"),
+        (30, endless_frame, "longer than the read cap"),
     ):
         kube.serve(handler)
-        started = time.monotonic()
         assert_no_response(kube.execute(limit=limit, client=client), message)
-        assert time.monotonic() - started < 2
 
 
 def test_exec_reuses_a_pooled_connection(kube):

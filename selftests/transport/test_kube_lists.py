@@ -152,8 +152,8 @@ def test_endless_pages_time_out(kube):
         await received.respond({"metadata": metadata, "items": []})
 
     kube.serve(page)
-    result = assert_no_response(kube.get("/api/v1/pods", limit=0.4))
-    assert 0.4 <= result.seconds < 1.5
+    assert_no_response(kube.get("/api/v1/pods", limit=2), "2 s")
+    assert count > 1
 
 
 def test_six_thousand_pods_are_read_without_unused_fields():

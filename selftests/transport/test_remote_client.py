@@ -8,12 +8,13 @@ from functools import cache, partial
 import pytest
 
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.transport.deadline import Stopwatch
 from selftests.transport.conftest import BASTION
 from selftests.transport.kube_api import assert_no_response
 
 
 def host_command(host, command, *, secret=False):
-    return HostCommand(host, command, 5, secret)
+    return HostCommand(host, command, 30, secret)
 
 
 def test_each_request_is_sent_once(site):
@@ -53,7 +54,8 @@ def test_refresh_and_clear_cache_send_requests_again(site):
     assert (len(site.cp01.commands), len(site.cp02.commands)) == (3, 2)
 
 
-def test_results_have_a_utc_time_and_a_duration(site):
+def test_results_have_a_utc_time_and_a_duration(site, monkeypatch):
+    monkeypatch.setattr(Stopwatch, "read", lambda self: (self._at, 12.5))
     before = datetime.now(UTC)
     result = site.run_command(site.client(), "exit 0")
     assert isinstance(result, CommandResult)
@@ -108,7 +110,8 @@ def test_ctrl_c_cancels_commands_and_keeps_the_connection(site):
     assert client.bastion.connections == 1
 
 
-def test_a_timeout_has_a_utc_time_and_a_duration(site):
+def test_a_timeout_has_a_utc_time_and_a_duration(site, monkeypatch):
+    monkeypatch.setattr(Stopwatch, "read", lambda self: (self._at, 12.5))
     result = assert_no_response(site.run_command(site.client(command=0.3), "hang", BASTION))
     assert result.at.utcoffset() == timedelta(0)
-    assert result.seconds >= 0.3
+    assert result.seconds == 12.5

@@ -6,7 +6,6 @@ import random
 import shutil
 import subprocess
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -280,10 +279,10 @@ def test_a_proxy_command_connects_and_is_ended_at_close(site, log_in, proxy_sett
 
 
 def test_a_proxy_command_that_dies_is_noticed_at_once(site, log_in, proxy_settings):
-    started = time.monotonic()
+    """A timeout or a missed keepalive would give another message."""
     result = log_in(proxy_settings, command=f"kill -9 $(cat {site.folder}/pid); sleep 0.5")
     assert_no_response(result, "the connection was lost", "the ProxyCommand")
-    assert time.monotonic() - started < 8
+    assert "keepalive" not in result.reason
 
 
 def test_the_error_of_a_proxy_command_is_in_the_message(site, log_in):

@@ -13,7 +13,7 @@ NODE = "10.72.0.22"
 MIB = 1024 * 1024
 
 
-def run_with_stdin(site, line, stdin, host=BASTION, limit=5):
+def run_with_stdin(site, line, stdin, host=BASTION, limit=30):
     request = HostCommand(host, line, limit, stdin=stdin)
     return site.client().send([request])[request]
 
@@ -21,7 +21,7 @@ def run_with_stdin(site, line, stdin, host=BASTION, limit=5):
 @pytest.mark.parametrize("host", [BASTION, "rke-cp01"])
 @pytest.mark.parametrize("stdin", [b"", b"one\ntwo\x00\xff", b"x" * MIB])
 def test_a_command_reads_its_stdin_to_the_end(site, host, stdin):
-    result = run_with_stdin(site, "cat", stdin, host, 10)
+    result = run_with_stdin(site, "cat", stdin, host)
     assert (result.rc, result.stdout) == (0, stdin)
 
 
@@ -32,8 +32,8 @@ def test_a_command_that_ignores_stdin_still_has_a_result(site):
 
 def test_a_command_that_blocks_stdin_times_out(site):
     assert_no_response(
-        run_with_stdin(site, "hold", b"x" * 8 * MIB, limit=0.4),
-        "did not read its input within 0.4 s (`hold`",
+        run_with_stdin(site, "hold", b"x" * 8 * MIB, limit=3),
+        "did not read its input within 3 s (`hold`",
     )
 
 
@@ -60,7 +60,7 @@ def open_port():
     server.stop()
 
 
-def probe_port(site, client=None, limit=1.0):
+def probe_port(site, client=None, limit=30):
     request = TcpProbe(NODE, 2379, limit)
     return (client or site.client()).send([request])[request]
 
@@ -98,7 +98,8 @@ def test_a_forward_that_is_forbidden_says_nothing_about_the_port(site):
 def test_a_dropped_connection_attempt_times_out(site):
     site.bastion.forwards[NODE, 2379] = None
     result = assert_no_response(
-        probe_port(site, limit=0.3), f"did not open the connection to {NODE} port 2379 within 0.3 s"
+        probe_port(site, site.logged_in_client(BASTION), limit=0.3),
+        f"did not open the connection to {NODE} port 2379 within 0.3 s",
     )
     (entry,) = evidence.build_evidence([result], 1000)
     assert entry["unanswered"] == result.reason
@@ -114,5 +115,5 @@ def test_a_probe_can_be_repeated(site, open_port):
     assert isinstance(probe_port(site, client), ConnectionRejected)
     site.bastion.forwards[NODE, 2379] = open_port.port
     assert isinstance(probe_port(site, client), ConnectionRejected)
-    (result,) = client.refresh([TcpProbe(NODE, 2379, 1.0)]).values()
+    (result,) = client.refresh([TcpProbe(NODE, 2379, 30)]).values()
     assert isinstance(result, TcpConnected)

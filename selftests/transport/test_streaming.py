@@ -12,8 +12,6 @@ from selftests.transport.conftest import BASTION
 from selftests.transport.kube_api import assert_no_response
 from selftests.transport.shells import ShellHost
 
-SLOW = "for i in 1 2 3; do echo line $i; sleep 0.3; done; printf end; echo bad >&2; exit 3"
-
 
 def use_shell_bastion(site, folder):
     site.bastion.stop()
@@ -25,19 +23,28 @@ def use_shell_bastion(site, folder):
     return host
 
 
-def command(line, limit=5.0):
+def command(line, limit=30.0):
     return HostCommand(BASTION, line, limit)
 
 
 def test_lines_come_while_the_command_runs(site, tmp_path):
     use_shell_bastion(site, tmp_path)
-    client, received = site.client(), list[tuple[float, str | None]]()
-    began = time.monotonic()
-    result = client.stream(command(SLOW), lambda line: received.append((time.monotonic(), line)))
-    lines = [line for _, line in received if line is not None]
-    assert lines == ["line 1", "line 2", "line 3", "end"]
-    assert received[0][0] - began < received[-1][0] - began - 0.5
-    assert None in [line for _, line in received]
+    go_on = tmp_path / "go-on"
+    script = (
+        f"echo line 1; until [ -e {go_on} ]; do sleep 0.05; done; "
+        "echo line 2; echo line 3; printf end; echo bad >&2; exit 3"
+    )
+    received = []
+
+    def receive(line):
+        received.append(line)
+        # The command ends only after its first line, and then a pause, have been reported.
+        if received[-2:] == ["line 1", None]:
+            go_on.touch()
+
+    client = site.client()
+    result = client.stream(command(script), receive)
+    assert [line for line in received if line is not None] == ["line 1", "line 2", "line 3", "end"]
     assert (result.rc, result.stdout, result.stderr) == (
         3,
         b"line 1\nline 2\nline 3\nend",
@@ -72,7 +79,7 @@ def test_an_interruption_ends_the_command(site, error):
         client.stream(command("wait-for-signal"), interrupted)
     next_result = client.send([command("exit 0")])[command("exit 0")]
     assert isinstance(next_result, CommandResult)
-    until = time.monotonic() + 5
+    until = time.monotonic() + 30
     while not site.bastion.signals and time.monotonic() < until:
         time.sleep(0.02)
     assert list(site.bastion.signals) == ["TERM"]
@@ -90,8 +97,8 @@ def test_an_interruption_before_it_is_sent_keeps_it_from_being_sent(site):
 
 def test_timeouts_and_disconnects_are_reported(site):
     assert_no_response(
-        site.client().stream(command("hang", limit=0.5), lambda _line: None),
-        "timed out after 0.5 s (`hang`; 4 bytes of output so far)",
+        site.logged_in_client(BASTION).stream(command("hang", limit=2), lambda _line: None),
+        "timed out after 2 s (`hang`; 4 bytes of output so far)",
     )
     assert_no_response(
         site.client().stream(command("cut"), lambda _line: None), "the connection was lost"

@@ -32,7 +32,7 @@ def test_hubble_connects_to_the_forwarded_port(tmp_path, shell, rc):
     assert result.stderr == "why\n"
     # `timeout` needs a moment to forward the signal.
     forward = Path("/proc", (tmp_path / "forward").read_text().strip(), "stat")
-    end = time.monotonic() + 3
+    end = time.monotonic() + 30
     while _is_running(forward) and time.monotonic() < end:
         time.sleep(0.05)
     assert not _is_running(forward)

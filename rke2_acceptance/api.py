@@ -34,7 +34,7 @@ from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 from rke2_acceptance.session.marks import check, gate
 
 if TYPE_CHECKING:
-    from rke2_acceptance.drills.availability.allowance import AllowedGap
+    from rke2_acceptance.drills.availability.gaps import AllowedGap
     from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.placeholders import make_placeholder_node
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 else:
     # Most tests need these only as annotations or not at all, and importing them takes time.
     _LAZY_MODULES = {
-        "AllowedGap": "rke2_acceptance.drills.availability.allowance",
+        "AllowedGap": "rke2_acceptance.drills.availability.gaps",
         "DrillContext": "rke2_acceptance.drills.context",
         "make_placeholder_node": "rke2_acceptance.drills.placeholders",
         "Drill": "rke2_acceptance.drills.run_drill",

@@ -9,11 +9,20 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.discovery import keepalived, kube_vip
-from rke2_acceptance.discovery.aliases import read_aliases
-from rke2_acceptance.discovery.hosts import HostFacts, build_facts_request, read_host_facts
-from rke2_acceptance.discovery.login_server import LoginServer, query_login_server
-from rke2_acceptance.discovery.nodes import apply_host_facts, build_nodes, reject_if_wrong_machine
+from rke2_acceptance.discovery.hosts import (
+    HostFacts,
+    LoginServer,
+    build_facts_request,
+    query_login_server,
+    read_host_facts,
+)
+from rke2_acceptance.discovery.nodes import (
+    apply_host_facts,
+    build_nodes,
+    read_aliases,
+    reject_if_wrong_machine,
+)
+from rke2_acceptance.discovery.vip import build_config_request, find_vip, resolve_vip
 from rke2_acceptance.health.detection import network, parts
 from rke2_acceptance.inventory.access import Endpoint, Login
 from rke2_acceptance.inventory.cluster import Cluster, Network, Node, Role
@@ -115,7 +124,7 @@ def _query_nodes(
     }
     batch = [*requests.values(), *parts.list_requests(cluster), *build_identity_requests(cluster)]
     if facts[cluster.admin_host].uses("keepalived"):
-        batch.append(keepalived.build_config_request(cluster, cluster.admin_host))
+        batch.append(build_config_request(cluster, cluster.admin_host))
     # For a node with a machine ID, the transport uses sudo to compare the CA. Behind an alias that
     # has to wait until the node has also shown the address that it reports.
     unguarded = (
@@ -250,8 +259,8 @@ def _detect_parts(
         found.add(Part.CILIUM)
     try:
         if installed.kube_vip:
-            vip = kube_vip.resolve_vip(cluster, installed.kube_vip, client)
-        elif vip := keepalived.find_vip(cluster, facts, client):
+            vip = resolve_vip(cluster, installed.kube_vip, client)
+        elif vip := find_vip(cluster, facts, client):
             found.add(Part.KEEPALIVED)
     except InconclusiveError as error:
         holder = "kube-vip" if installed.kube_vip else "keepalived"

@@ -1,18 +1,32 @@
-"""Asks a host, without sudo, which machine it is and which services it runs."""
+"""Asks hosts which machine they are, and asks the login server for the list of nodes."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, cast
+from urllib.parse import urlsplit
 
-from rke2_acceptance.health.detection.nodes import parse_path
-from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.components.nodes.identity import (
+    build_kube_system_command,
+    parse_kube_system_uid,
+)
+from rke2_acceptance.components.nodes.rke2_config import KeySelection, merge_rke2_configs
+from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host, parse_path, read_paths
+from rke2_acceptance.health.queries.objects import Struct, decode, read_pages, request_list
+from rke2_acceptance.inventory.access import Rke2Paths
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
+from rke2_acceptance.queries.kube.objects import parse_response
+from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.queries.results import ParseError, parse_stdout, require_executed
 
 if TYPE_CHECKING:
+    from rke2_acceptance.health.queries.objects import Pager
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.queries.requests import CommandResult, Request, Result
+    from rke2_acceptance.transport.remote_client import RemoteClient
 
 _SEPARATOR: Final = "---"
 _COMMAND: Final = f"; echo {_SEPARATOR}; ".join(
@@ -24,6 +38,10 @@ _COMMAND: Final = f"; echo {_SEPARATOR}; ".join(
             " rke2-server rke2-agent keepalived; true"
         ),
     )
+)
+
+_WANTED_KEYS: Final = KeySelection.from_keys(
+    "data-dir", "write-kubeconfig", "server", "disable-apiserver"
 )
 
 
@@ -87,4 +105,143 @@ def parse_host_facts(text: str) -> HostFacts:
         raise ParseError("systemctl described no unit")
     return HostFacts(
         machine_id.strip(), frozenset(re.findall(r" inet6? ([0-9a-f:.]+)", addresses)), units
+    )
+
+
+class ApiUnavailableError(InconclusiveError):
+    """The login worked, but the server's API did not list the nodes.
+
+    Attributes:
+        machine_id: The machine ID of the server.
+    """
+
+    def __init__(self, reason: str, machine_id: str) -> None:
+        super().__init__(reason)
+        self.machine_id = machine_id
+
+
+class _NodeList(Struct, frozen=True):
+    items: list[ReportedNode]
+
+
+@dataclass(frozen=True, slots=True)
+class LoginServer:
+    """What the named server knows.
+
+    Attributes:
+        facts: What it says about itself.
+        nodes: The cluster's Node objects.
+        cluster_uid: The UID of the namespace kube-system, which identifies the cluster.
+    """
+
+    facts: HostFacts
+    nodes: list[ReportedNode]
+    cluster_uid: str
+
+
+def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
+    """Return what the only node of `seed` knows about its cluster.
+
+    kubectl runs at its default path together with the first command, which saves round trips on
+    most clusters.
+
+    Raises:
+        InconclusiveError: The host is unreachable, is no RKE2 server, or refuses sudo.
+        ApiUnavailableError: Its API did not answer.
+    """
+    server = seed.first_control_plane
+    facts_request = build_facts_request(seed, server.name)
+    settings_command = _WANTED_KEYS.build_all_files_command()
+    settings_request = HostCommand(server.name, settings_command, seed.limits.command)
+    results = client.send([facts_request, settings_request, *_list_kubectl_requests(seed)])
+    facts = read_host_facts(results[facts_request])
+    if not (facts.has_installed("rke2-server") or facts.has_installed("rke2-agent")):
+        observed = f"{server.name} has no RKE2: systemd knows neither rke2-server nor rke2-agent"
+        raise InconclusiveError(Finding(observed, hint=Fix("name one of the cluster's servers")))
+    is_agent = facts.uses("rke2-agent") and not facts.uses("rke2-server")
+    try:
+        settings = _read_settings(require_executed(results[settings_request]))
+    except InconclusiveError as error:
+        if is_agent:
+            raise _build_wrong_role_error(server.name, "an agent", {}) from None
+        hint = Fix("log in as root, or as a user who may use sudo without a password")
+        raise InconclusiveError(Finding(str(error), hint=hint)) from None
+    if is_agent:
+        raise _build_wrong_role_error(server.name, "an agent", settings)
+    try:
+        paths = read_paths(settings)
+    except ParseError as error:
+        raise InconclusiveError(Finding(str(error), where=server.name)) from None
+    if paths != Rke2Paths():
+        client.extend(seed := replace(seed, nodes=(replace(server, paths=paths),)))
+        client.refresh(_list_kubectl_requests(seed))
+    try:
+        return LoginServer(facts, *_list_nodes(seed, client))
+    except InconclusiveError as error:
+        if settings.get("disable-apiserver", [""])[-1] == "true":
+            raise _build_wrong_role_error(server.name, "an etcd-only server", {}) from None
+        reason = Finding(
+            f"the Kubernetes API on {server.name} did not list the nodes",
+            details=[Finding(str(error)).observed],
+            hint=Diagnose(f"on {server.name}: sudo journalctl -u rke2-server -n 50"),
+        )
+        raise ApiUnavailableError(reason, facts.machine_id) from None
+
+
+def _list_kubectl_requests(seed: Cluster) -> list[Request]:
+    """Return the commands that list the nodes and identify the cluster."""
+    return [
+        build_kubectl_get(seed, "nodes"),
+        build_kube_system_command(seed, seed.first_control_plane),
+    ]
+
+
+def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[ReportedNode], str]:
+    """Return the Node objects and the cluster's UID, from kubectl or else from the API itself.
+
+    kubectl fails if its directory was set outside the configuration files, or if a large cluster's
+    list exceeds the read cap.
+    """
+    nodes, namespace = client.send(_list_kubectl_requests(seed)).values()
+    try:
+        return (
+            parse_kubectl_result(nodes, lambda text: decode(text, _NodeList).items),
+            parse_kubectl_result(namespace, parse_kube_system_uid),
+        )
+    except InconclusiveError:
+        namespace_request = KubeGet("/api/v1/namespaces/kube-system", seed.limits.kubectl)
+        requests = [request_list(seed, ReportedNode.path), namespace_request]
+        nodes, namespace = client.send(requests).values()
+        return (
+            list(read_pages(cast("Pager", client), nodes, ReportedNode)),
+            parse_response(namespace, parse_kube_system_uid),
+        )
+
+
+def _read_settings(output: CommandResult) -> dict[str, list[str]]:
+    """Return the server's settings, or none if its files cannot be read.
+
+    The settings only help to find kubectl. The Node objects then report each node's real paths.
+    """
+    try:
+        values = merge_rke2_configs(_WANTED_KEYS.read(output))
+    except InconclusiveError:
+        return {}
+    return {key: list(value) for key, value in values.items() if any(value)}
+
+
+def _build_wrong_role_error(
+    host: str, role: str, settings: dict[str, list[str]]
+) -> InconclusiveError:
+    """Return the error for a login to a node that has no API server."""
+    try:
+        joined = parse_host(urlsplit(settings.get("server", [""])[-1]).hostname or "")
+    except ValueError:
+        joined = None
+    return InconclusiveError(
+        Finding(
+            f"{host} is {role}, so it cannot list the cluster's nodes",
+            details=[f"it has joined the cluster through {joined}"] if joined else [],
+            hint=Fix("pass --ssh a server that runs the Kubernetes API"),
+        )
     )

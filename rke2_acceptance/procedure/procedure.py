@@ -1,8 +1,9 @@
-"""A procedure, and the graph of tasks to which it expands on one cluster."""
+"""A procedure with its Definition of Done, and the graph of tasks to which it expands."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from enum import StrEnum
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
@@ -13,10 +14,29 @@ from rke2_acceptance.procedure.rules import Rules
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from rke2_acceptance.procedure.done_criteria import Criterion
     from rke2_acceptance.procedure.step import Step
 
 ALL_PARTS: Final = frozenset(Part)
+
+
+class CriterionKind(StrEnum):
+    """Whether a criterion is proved by gates, is a known gap, or is only documented."""
+
+    GATES = "gates"
+    GAP = "explicit gap"
+    DOCUMENTED = "documented, not exercised"
+
+
+@dataclass(frozen=True, slots=True)
+class Criterion:
+    """One criterion of the Definition of Done."""
+
+    section: str  # Where the criterion is defined.
+    claim: str
+    gates: tuple[str, ...] = ()  # The gates whose verdicts are the evidence.
+    kind: CriterionKind = CriterionKind.GATES
+    note: str = ""  # A comment on the criterion.
+    requires: frozenset[Part] = frozenset()  # Without these, its other gates do not prove it.
 
 
 def explain_missing_parts(required: frozenset[Part], present: Iterable[Part]) -> str | None:

@@ -15,7 +15,7 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
-from rke2_acceptance.inventory.seconds import Seconds
+from rke2_acceptance.inventory.limits import Seconds
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import FindingsMessage, format_findings

@@ -10,11 +10,13 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.state.done_progress import CriterionState
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.text import format_count, format_times
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import advice
+from rke2_acceptance.report import rolls as roll_cards
 from rke2_acceptance.report.cards import (
     FAILING_VERDICTS,
     Card,
@@ -24,10 +26,8 @@ from rke2_acceptance.report.cards import (
     format_gate_names,
 )
 from rke2_acceptance.report.findings import as_list
-from rke2_acceptance.report.freshness import format_record_date, split_checks_by_cluster
 from rke2_acceptance.report.health.cards import build_health_cards, has_health_cards
 from rke2_acceptance.report.left_out import explain_left_out_check
-from rke2_acceptance.report.rolls import cards as roll_cards
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -45,6 +45,39 @@ VERDICT_ORDER: Final = tuple(
 _HEALTH_SELECTION: Final = "health"
 HEALTH_CHECK_COUNT: Final = len(CHECKS)
 """A run is reported as a full health run only if it has this many checks."""
+
+
+def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateRecord]]:
+    """Return the latest results of checks: those of this cluster, and those of a replaced one."""
+    identities = [
+        (line.seq, identity)
+        for line in log.lines
+        if (identity := get_line_identity(line)) and not line.is_from_roll
+    ]
+    last_other = max(
+        (seq for seq, identity in identities if identity != log.current.identity), default=0
+    )
+    replaced_at = min((seq for seq, _ in identities if 0 < last_other < seq), default=0)
+    current: list[GateRecord] = []
+    replaced: list[GateRecord] = []
+    for check in log.checks.values():
+        # A check that could not reach its cluster has no identity, so only its age shows which.
+        is_replaced = (
+            check.identity != log.current.identity
+            if check.identity
+            else (check.seq or 0) < replaced_at
+        )
+        (replaced if is_replaced else current).append(check)
+    return current, replaced
+
+
+def _format_record_date(record: GateRecord, log: LogState) -> str:
+    """Return when a result was recorded, and whether etcd has been restored since."""
+    restores = [
+        line.seq for line in (log.current.restore_line, log.current.manual_restore_line) if line
+    ]
+    restored = max(restores, default=0) > (record.seq or 0)
+    return f"{record.started:%Y-%m-%d %H:%M}Z{', before the restore' if restored else ''}"
 
 
 def format_verdict_counts(verdicts: Iterable[Verdict]) -> str:
@@ -221,7 +254,7 @@ def build_status_cards(log: LogState, statuses: Sequence[GateStatus]) -> list[Ca
         # The card of an undo states its own times.
         has_times = card.status is CardStatus.FROZEN or card.status.is_about_undo
         for record in () if has_times else card.records[:1]:
-            card.rows = {"as of": [format_record_date(record, log)]} | card.rows
+            card.rows = {"as of": [_format_record_date(record, log)]} | card.rows
     return open_cards
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from rke2_acceptance.discovery import inventory_file, memory
 from rke2_acceptance.discovery.discover import build_seed, discover_cluster
-from rke2_acceptance.discovery.login_server import ApiUnavailableError
+from rke2_acceptance.discovery.hosts import ApiUnavailableError
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.session.arguments import invocation

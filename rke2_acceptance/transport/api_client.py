@@ -11,13 +11,13 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from http.client import responses
 from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
-from urllib.parse import urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
 from kubernetes.client import ApiClient, Configuration
 from urllib3 import HTTPHeaderDict, HTTPResponse
 
+from rke2_acceptance.inventory.limits import Seconds, format_timeout
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.inventory.seconds import Seconds, format_timeout
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.kube.objects import get_api_error_message
@@ -29,7 +29,7 @@ from rke2_acceptance.queries.requests import (
     NoResponse,
     format_kube_request,
 )
-from rke2_acceptance.transport.kube import bastion_kubeconfig, safety
+from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -37,6 +37,23 @@ if TYPE_CHECKING:
     from urllib3 import Timeout
 
     from rke2_acceptance.transport.remote_client import RemoteClient
+
+_API_PREFIX_PATTERN: Final = r"/(?:api/v1|apis/[^/]+/[^/]+)"
+# These subresources run or reach something, whatever the method, and ignore dryRun. Dot segments
+# and empty segments could disguise them.
+_CONNECT_SUBRESOURCE_PATTERN: Final = re.compile(
+    r"/(pods|services|nodes)/[^/]+/(exec|attach|portforward|proxy)(/|$)|/\.\.?(/|$)|//"
+)
+# The API computes a review and returns it; it stores nothing.
+_REVIEW_PATH_PATTERN: Final = re.compile(
+    r"/apis/authorization\.k8s\.io/[^/]+/(?:(?:self)?subjectaccessreviews|selfsubjectrulesreviews"
+    r"|namespaces/[^/]+/localsubjectaccessreviews)"
+    r"|/apis/authentication\.k8s\.io/[^/]+/(?:tokenreviews|selfsubjectreviews)"
+)
+_SUPPORTS_DRY_RUN: Final = re.compile(
+    rf"{_API_PREFIX_PATTERN}(?:/namespaces/[^/]+)?+(?:/[^/]+(?:/[^/]+"
+    r"(?:/(?:status|scale|eviction|binding|resize|ephemeralcontainers|approval))?)?)?"
+)
 
 _CONNECTION_HEADERS: Final = ("Host", "Connection", "Upgrade", "Transfer-Encoding", "Expect")
 _SECRET_RESOURCES: Final = frozenset({"secrets", "token", "tokenreviews"})
@@ -53,6 +70,57 @@ _GENERAL_HINTS_BY_STATUS: Final = _HINTS_BY_STATUS | {
     403: Diagnose("the kubeconfig lacks permission: is it the administrator's?"),
 }
 _GENERAL_HINT: Final = Diagnose("is it ready? The `health` command shows that")
+
+
+def is_read_only(request: KubeGet | KubeChange) -> bool:
+    """Return whether the request changes nothing: a read, a review or a dry run."""
+    path = unquote(urlsplit(request.path).path)
+    if _CONNECT_SUBRESOURCE_PATTERN.search(path):
+        return False
+    if isinstance(request, KubeGet) or request.method in {"HEAD", "OPTIONS"}:
+        return True
+    if request.method == "POST" and _REVIEW_PATH_PATTERN.fullmatch(path):
+        return True
+    return bool(_SUPPORTS_DRY_RUN.fullmatch(path)) and _get_dry_run_option(request) == ["All"]
+
+
+def _is_watch(path: str) -> bool:
+    """Return whether the path with its query starts a watch."""
+    return _is_flag_set(path, "watch") or bool(re.match(rf"{_API_PREFIX_PATTERN}/watch/", path))
+
+
+def _is_log_follow(path: str) -> bool:
+    """Return whether the path with its query streams a container's log."""
+    return _is_flag_set(path, "follow")
+
+
+def _get_timeout_seconds(path: str) -> int:
+    """Return the query's `timeoutSeconds`, or 0 if it has none."""
+    value = _parse_query(path).get("timeoutSeconds", [""])[0]
+    return int(value) if re.fullmatch(r"[0-9]{1,9}", value) else 0
+
+
+def _get_dry_run_option(request: KubeChange) -> object:
+    """Return the `dryRun` value that the API would read from the request, or None."""
+    if request.method != "DELETE" or not request.body:
+        return _parse_query(request.path).get("dryRun")
+    # If a DELETE has a body, the API reads its options from there and ignores the query.
+    try:
+        options = json.loads(request.body)
+    except (ValueError, RecursionError):
+        return None
+    return options.get("dryRun") if isinstance(options, dict) else None
+
+
+def _is_flag_set(path: str, flag: str) -> bool:
+    """Return whether the API would read this query parameter as true."""
+    # To the API, every value except these two means true.
+    return _parse_query(path).get(flag, ["0"])[0].lower() not in {"0", "false"}
+
+
+def _parse_query(path: str) -> dict[str, list[str]]:
+    """Return the query parameters of a URL path, including those with empty values."""
+    return parse_qs(urlsplit(path).query, keep_blank_values=True)
 
 
 class BastionApiClient(ApiClient):
@@ -156,7 +224,7 @@ class _PoolManager:
         """Convert urllib3's arguments into a `KubeGet` or a `KubeChange`."""
         parts = urlsplit(url)
         path = f"{parts.path}?{parts.query}".removesuffix("?")
-        limit = self.client.cluster.limits.kubectl + safety.get_timeout_seconds(path)
+        limit = self.client.cluster.limits.kubectl + _get_timeout_seconds(path)
         if timeout and isinstance(
             request_timeout := timeout.total or timeout.read_timeout, int | float
         ):
@@ -183,7 +251,7 @@ class _PoolManager:
                 f"`kube` connects only to {server}",
                 "leave `configuration.host` unchanged",
             )
-        elif not (safety.is_read_only(request) or self.may_change()):
+        elif not (is_read_only(request) or self.may_change()):
             reason = "`kube` only reads"
             fix = "pass dry_run='All', or mark the test `drill` and add --authorize=NAME"
         elif "Authorization" in headers:
@@ -197,7 +265,7 @@ class _PoolManager:
             reason, fix = "`kube` does not send form fields", "send a JSON body"
         elif request.secret and not ("json" in accept or "*/*" in accept):
             reason, fix = "Secrets can be redacted only as JSON", "remove the Accept header"
-        elif safety.is_watch(request.path) and not safety.get_timeout_seconds(request.path):
+        elif _is_watch(request.path) and not _get_timeout_seconds(request.path):
             reason = "a watch without a timeout never ends, and `kube` returns only whole responses"
             fix = "pass timeout_seconds=N to the watch"
         else:
@@ -211,7 +279,7 @@ class _PoolManager:
         result = self.client.send_uncached(request)
         if isinstance(result, ConnectionRejected | NoResponse):
             self.client.record_evidence(result)
-            if safety.is_log_follow(request.path) and result.seconds >= request.limit:
+            if _is_log_follow(request.path) and result.seconds >= request.limit:
                 observed = f"following the log timed out after {format_timeout(request.limit)}"
                 hint = Fix("read the log without follow=True")
                 self._raise_inconclusive(

@@ -27,7 +27,7 @@ from rke2_acceptance.transport.errors import (
     TransportError,
     build_command_error,
 )
-from rke2_acceptance.transport.ssh.execution import CommandExecution
+from rke2_acceptance.transport.ssh.channel import CommandExecution
 from rke2_acceptance.transport.text import do_nothing, to_printable_line
 
 if TYPE_CHECKING:

@@ -1,15 +1,17 @@
-"""The client that sends requests to real hosts, in parallel."""
+"""The client that sends requests to real hosts in parallel, with short commands in bundles."""
 
 from __future__ import annotations
 
 import contextlib
 import queue
+import re
 import threading
 from collections import deque
 from dataclasses import replace
 from itertools import zip_longest
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.inventory.preamble import BUNDLED_COMMAND_SUFFIX, EXIT_STATUS_MARKER
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
@@ -19,13 +21,14 @@ from rke2_acceptance.queries.requests import (
     ConnectionRejected,
     HostCommand,
     NoResponse,
+    Request,
+    Result,
     TcpConnected,
     TcpProbe,
     is_secret,
 )
 from rke2_acceptance.transport import workstation
 from rke2_acceptance.transport.adaptation import adapt_request
-from rke2_acceptance.transport.bundles import bundle_commands, can_bundle, split_bundle_result
 from rke2_acceptance.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
@@ -43,12 +46,53 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request, Result
     from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
+_EXIT_STATUS_PATTERN: Final = re.compile(EXIT_STATUS_MARKER.encode() + rb"(\d{1,3})\n")
 
 _MAX_THREADS = 48
 """The most requests in progress at once. A timeout starts when its request does."""
+
+
+def _can_bundle(request: HostCommand) -> bool:
+    """Return whether the command may be sent together with others.
+
+    A command that waits for the API could make the whole bundle time out. Commands with secret
+    output or with input are also sent separately.
+    """
+    waits_for_api = re.search("kubeconfig|secrets-encrypt|cilium", request.command, re.IGNORECASE)
+    return not (waits_for_api or request.secret or request.stdin)
+
+
+def _bundle_commands(requests: Sequence[HostCommand]) -> HostCommand:
+    """Return one command that runs adapted requests in order, with twice their longest timeout."""
+    command = "".join(request.command + BUNDLED_COMMAND_SUFFIX for request in requests)
+    return HostCommand(
+        requests[0].host, command, 2 * max(request.limit for request in requests), is_literal=True
+    )
+
+
+def _split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dict[Request, Result]:
+    """Return the result of each request in a bundle.
+
+    If the outputs cannot be separated, return nothing, so that each request is sent again on its
+    own.
+    """
+    if isinstance(result, NoResponse):
+        return {request: replace(result, request=request) for request in requests}
+    assert isinstance(result, CommandResult)
+    stdout_parts, stderr_parts = (
+        _EXIT_STATUS_PATTERN.split(result.stdout),
+        _EXIT_STATUS_PATTERN.split(result.stderr),
+    )
+    if result.cut or {len(stdout_parts), len(stderr_parts)} != {2 * len(requests) + 1}:
+        return {}
+    return {
+        request: replace(result, request=request, rc=int(rc), stdout=stdout, stderr=stderr)
+        for request, stdout, rc, stderr in zip(
+            requests, stdout_parts[::2], stdout_parts[1::2], stderr_parts[::2], strict=False
+        )
+    }
 
 
 class RemoteClient:
@@ -125,7 +169,7 @@ class RemoteClient:
         for request in dict.fromkeys(requests):
             if request in self._cache:
                 continue
-            if isinstance(request, HostCommand) and can_bundle(request):
+            if isinstance(request, HostCommand) and _can_bundle(request):
                 commands_by_host.setdefault(request.host, []).append(request)
             else:
                 unbundled.append(request)
@@ -135,12 +179,12 @@ class RemoteClient:
             for request in commands
         }
         bundles = {
-            bundle_commands([adapted[request] for request in commands]): commands
+            _bundle_commands([adapted[request] for request in commands]): commands
             for commands in commands_by_host.values()
         }
         self._cache.update(self._send_in_parallel([*unbundled, *bundles]))
         for bundle, parts in bundles.items():
-            results = split_bundle_result(self._cache.pop(bundle), [adapted[p] for p in parts])
+            results = _split_bundle_result(self._cache.pop(bundle), [adapted[p] for p in parts])
             self._cache |= {part: results[adapted[part]] for part in parts if results}
 
     def extend(self, cluster: Cluster) -> None:

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from contextlib import suppress
 
-from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.transport.deadline import Stopwatch
 from rke2_acceptance.transport.errors import build_command_error

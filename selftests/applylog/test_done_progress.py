@@ -9,7 +9,7 @@ from rke2_acceptance.gates import GATES, get_gate, get_transitive_prerequisites
 from rke2_acceptance.report.command import main
 from rke2_acceptance.report.console import format_done_lines
 from rke2_acceptance.report.run_summary import format_done_summary
-from rke2_acceptance.runbook.done_criteria import DONE_CRITERIA
+from rke2_acceptance.runbook.bring_up import DONE_CRITERIA
 from selftests.applylog.log_builder import (
     IDENTITY,
     OTHER_IDENTITY,

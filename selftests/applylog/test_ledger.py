@@ -7,8 +7,7 @@ import pytest
 
 from rke2_acceptance.applylog import anchors
 from rke2_acceptance.applylog.errors import LedgerError
-from rke2_acceptance.applylog.ledger import LOG_FILE, RESERVE_FILE, Ledger
-from rke2_acceptance.applylog.lock import LOCK_FILE
+from rke2_acceptance.applylog.ledger import LOCK_FILE, LOG_FILE, RESERVE_FILE, Ledger
 from rke2_acceptance.applylog.record import LineKind, LogHead
 
 

@@ -7,11 +7,15 @@ from ipaddress import ip_address, ip_network
 import msgspec
 import pytest
 
-from rke2_acceptance.discovery.aliases import Aliases, read_aliases
-from rke2_acceptance.discovery.hosts import HostFacts, parse_host_facts
-from rke2_acceptance.discovery.keepalived import parse_virtual_addresses
-from rke2_acceptance.discovery.login_server import _WANTED_KEYS, LoginServer, _read_settings
-from rke2_acceptance.discovery.nodes import apply_host_facts, build_nodes
+from rke2_acceptance.discovery.hosts import (
+    _WANTED_KEYS,
+    HostFacts,
+    LoginServer,
+    _read_settings,
+    parse_host_facts,
+)
+from rke2_acceptance.discovery.nodes import Aliases, apply_host_facts, build_nodes, read_aliases
+from rke2_acceptance.discovery.vip import parse_virtual_addresses
 from rke2_acceptance.health.detection import network
 from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host
 from rke2_acceptance.inventory.access import Login

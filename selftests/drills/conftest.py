@@ -7,8 +7,7 @@ from typing import Any
 import asyncssh
 import pytest
 
-from rke2_acceptance.drills.availability.probes import build_probes
-from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule
+from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule, build_probes
 from selftests.drills.clock import PatientClock, Stepped
 from selftests.drills.readyz import PORT, VIP, Certificates, ReadyzServer
 from selftests.transport.conftest import Site, site, wetopi

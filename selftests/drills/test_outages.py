@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.drills.availability.allowance import (
+from rke2_acceptance.drills.availability.gaps import (
     AllowedGap,
     check_api_availability,
     check_sampling_complete,
+    compute_availability,
 )
-from rke2_acceptance.drills.availability.gaps import compute_availability
 from rke2_acceptance.drills.availability.samples import (
     ProbeResult,
     ResultKind,

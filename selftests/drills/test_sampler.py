@@ -11,7 +11,7 @@ import pytest
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.drills.availability import recorder, sampler
-from rke2_acceptance.drills.availability.allowance import check_sampling_complete
+from rke2_acceptance.drills.availability.gaps import check_sampling_complete
 from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule
 from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
 from rke2_acceptance.inventory.limits import Limits

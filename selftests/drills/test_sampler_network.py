@@ -4,8 +4,7 @@ import threading
 
 import pytest
 
-from rke2_acceptance.drills.availability.probes import ApiProbe
-from rke2_acceptance.drills.availability.sampler import Sampler
+from rke2_acceptance.drills.availability.sampler import ApiProbe, Sampler
 from rke2_acceptance.drills.availability.samples import SampleTarget
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.drills.clock import wait_until

@@ -6,8 +6,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rke2_acceptance.inventory.document import MAX_DEPTH, _RestrictedLoader
-from rke2_acceptance.inventory.fast_yaml import compose_ordinary_yaml, load_yaml
+from rke2_acceptance.inventory.document import (
+    MAX_DEPTH,
+    _RestrictedLoader,
+    compose_ordinary_yaml,
+    load_yaml,
+)
 
 SAMPLE = """\
 # A comment may say anything: & * ! é

@@ -9,8 +9,7 @@ from jsonschema import Draft7Validator
 
 from rke2_acceptance.inventory.loader import InventoryError
 from rke2_acceptance.inventory.schema.json_schema import SCHEMA_FILE, format_json_schema
-from rke2_acceptance.inventory.schema.keys import INVENTORY
-from rke2_acceptance.inventory.schema.structure import ListOf, MapOf, Table
+from rke2_acceptance.inventory.schema.keys import INVENTORY, ListOf, MapOf, Table
 from selftests.inventory.conftest import EXAMPLES, GOOD, MINIMAL, parse
 from selftests.inventory.test_inventory_fuzz import iterate_key_paths, replace_value
 from selftests.project.tree import ROOT

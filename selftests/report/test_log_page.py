@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.state.log_state import LogReader, LogState
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.pages import render
-from rke2_acceptance.report.pages.run_history import RunHistory
+from rke2_acceptance.report.pages.sections import RunHistory
 from rke2_acceptance.report.pages.templating import render_log_page
 from selftests.report.test_pages import Structure
 

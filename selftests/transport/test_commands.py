@@ -6,8 +6,7 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.inventory.preamble import OUTPUT_START_MARKER
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.transport.ssh.channel import LoginNoiseFilter
-from rke2_acceptance.transport.ssh.execution import CommandExecution
+from rke2_acceptance.transport.ssh.channel import CommandExecution, LoginNoiseFilter
 from selftests.transport.conftest import BASTION
 from selftests.transport.kube_api import assert_no_response
 from selftests.transport.sockets import Relay

@@ -11,7 +11,7 @@ import pytest
 from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.transport.ssh.identity_guard import MACHINE_ID_COMMAND
+from rke2_acceptance.transport.ssh.runner import MACHINE_ID_COMMAND
 from selftests.transport.hosts import USER
 from selftests.transport.kube_api import assert_no_response
 from selftests.transport.pki import Authority

@@ -11,7 +11,7 @@ from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.procedure import done_criteria
+from rke2_acceptance.procedure import procedure
 from rke2_acceptance.procedure.procedure import TaskGraph
 
 
@@ -67,7 +67,7 @@ class GateEvidence:
 class CriterionResult:
     """One row of the Definition of Done and its evidence."""
 
-    criterion: done_criteria.Criterion
+    criterion: procedure.Criterion
     state: CriterionState
     evidence: tuple[GateEvidence, ...]
     left_out_reason: str = ""
@@ -116,7 +116,7 @@ def compute_done_progress(log: LogState) -> DoneProgress:
 
 
 def _evaluate_criterion(
-    criterion: done_criteria.Criterion,
+    criterion: procedure.Criterion,
     by_gate: Mapping[str, Sequence[GateEvidence]],
     graph: TaskGraph,
 ) -> CriterionResult:
@@ -127,7 +127,7 @@ def _evaluate_criterion(
         return CriterionResult(criterion, CriterionState.LEFT_OUT, (), reason)
     # A gate that this suite does not have keeps its row unmet.
     proofs = tuple(proof for gate in gates for proof in by_gate.get(gate, [GateEvidence(gate)]))
-    if criterion.kind is not done_criteria.CriterionKind.GATES:
+    if criterion.kind is not procedure.CriterionKind.GATES:
         return CriterionResult(criterion, CriterionState[criterion.kind.name], proofs)
     if not proofs or not all(proof.is_satisfied for proof in proofs):
         return CriterionResult(criterion, CriterionState.UNMET, proofs)
@@ -137,7 +137,7 @@ def _evaluate_criterion(
     )
 
 
-def _explain_left_out(criterion: done_criteria.Criterion, graph: TaskGraph) -> str | None:
+def _explain_left_out(criterion: procedure.Criterion, graph: TaskGraph) -> str | None:
     """Return why the criterion cannot be shown on this cluster, or None if it can."""
     reasons = [graph.explain_missing_parts(criterion.requires)]
     # The other gates of a row do not stand in for a drill that is refused.

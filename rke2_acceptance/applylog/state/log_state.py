@@ -1,27 +1,81 @@
-"""Derives all state from a log in a single pass."""
+"""Derives all state from a log in a single pass, without an inventory."""
 
-from collections.abc import Iterable
+from __future__ import annotations
+
 from contextlib import suppress
-from pathlib import Path
-from typing import Self
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Self
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.chain import ChainVerifier, build_broken_log_error, read_head
 from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health import compact
 from rke2_acceptance.applylog.health.history import HealthHistory
 from rke2_acceptance.applylog.private_directory import PrivateDirectory
-from rke2_acceptance.applylog.record import GateRecord, LineKind, LogLine
+from rke2_acceptance.applylog.record import (
+    GateRecord,
+    LineKind,
+    LogLine,
+    dict_or_empty,
+    parse_name_set,
+)
 from rke2_acceptance.applylog.state import checkpoint, history
 from rke2_acceptance.applylog.state.excerpt import LogExcerpt
-from rke2_acceptance.applylog.state.logged_cluster import LoggedCluster
 from rke2_acceptance.applylog.state.rolls import RollHistory
 from rke2_acceptance.applylog.state.undos import UndoTracker
 from rke2_acceptance.applylog.state.valid_records import ValidRecords
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.gate import GateScope
-from rke2_acceptance.procedure.procedure import TaskGraph
-from rke2_acceptance.procedure.rules import Rules
+from rke2_acceptance.procedure.procedure import ALL_PARTS, TaskGraph
 from rke2_acceptance.queries.milestones import BEGIN
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+    from pathlib import Path
+
+    from rke2_acceptance.applylog.canonical_json import JSON
+    from rke2_acceptance.procedure.rules import Rules
+
+
+@dataclass(frozen=True, slots=True)
+class LoggedCluster:
+    """The facts about a cluster that decide which gates apply to it.
+
+    Attributes:
+        part_names: Its parts, or None if the run did not log them, as earlier releases did not.
+        refusals: For each drill that is not safe on it, the reason.
+        api_servers: Its API servers, if only some of its servers are.
+        is_discovered: Whether the run discovered it instead of reading an inventory.
+    """
+
+    part_names: frozenset[str] | None = None
+    refusals: Mapping[str, str] = field(default_factory=dict)
+    api_servers: tuple[str, ...] = ()
+    is_discovered: bool = False
+
+    @classmethod
+    def from_fields(cls, fields: Mapping[str, JSON]) -> Self:
+        """Read the fields of a `run-start` line, and ignore those that are malformed."""
+        parts, refused = fields.get("parts"), dict_or_empty(fields.get("refused"))
+        return cls(
+            frozenset(parse_name_set(parts)) if isinstance(parts, list) else None,
+            {gate: to_single_line(str(reason)) for gate, reason in refused.items()},
+            tuple(sorted(parse_name_set(fields.get("api_servers")))),
+            fields.get("discovered") is True,
+        )
+
+    @property
+    def parts(self) -> frozenset[Part]:
+        """Return its parts. Without any in the log, every gate applies, as it used to."""
+        if self.part_names is None:
+            return ALL_PARTS
+        return frozenset(part for part in Part if part.value in self.part_names)
+
+    @property
+    def has_vip(self) -> bool:
+        """Return whether its API endpoint is an address that moves between the servers."""
+        return not self.parts.isdisjoint({Part.KEEPALIVED, Part.KUBE_VIP})
 
 
 class LogState:

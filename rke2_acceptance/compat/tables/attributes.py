@@ -292,7 +292,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "drills.step:Step": {"limit": "timeout", "manner": "mode", "said": "display_text"},
     "drills.undo:NoUndo": {"why": "reason"},
     "drills.undo:Undo": {"again": "retry_interval", "limit": "command_timeout"},
-    "procedure.done_criteria:Criterion": {"part": "section", "remark": "note"},
+    "procedure.procedure:Criterion": {"part": "section", "remark": "note"},
     "procedure.gate:Gate": {
         "after": "depends_on",
         "authorized": "needs_authorization",
@@ -310,7 +310,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "inventory.cluster:Cluster": {"accepted": "waivers"},
     "inventory.document:YamlTable": {"spot": "location"},
     "inventory.document:YamlValue": {"spot": "location"},
-    "inventory.site:Tofu": {"on_controller": "on_workstation"},
+    "inventory.cluster:Tofu": {"on_controller": "on_workstation"},
     "queries.findings:Finding": {
         "look": "hint",
         "right": "expected",

@@ -61,8 +61,8 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "components.workers.drain_drill:WorkerDrain.__init__": {"scene": "context"},
     "components.workers.reboot_drill:WorkerReboot.__init__": {"scene": "context"},
     "components.workers.worker_drill:WorkerDrill.__init__": {"scene": "context"},
-    "drills.availability.allowance:AllowedGap.check_gap": {"doubt": "uncertain_seconds"},
-    "drills.availability.allowance:check_api_availability": {"begin": "fault_time"},
+    "drills.availability.gaps:AllowedGap.check_gap": {"doubt": "uncertain_seconds"},
+    "drills.availability.gaps:check_api_availability": {"begin": "fault_time"},
     "drills.availability.gaps:SlotState.__init__": {"known": "completed_at"},
     "drills.availability.monitor:AvailabilityMonitor.__init__": {"make": "create_sampler"},
     "drills.context:DrillContext.__init__": {

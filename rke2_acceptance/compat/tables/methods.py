@@ -221,7 +221,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "fields": "to_log_fields",
         "until": "expires_at",
     },
-    "drills.availability.allowance:AllowedGap": {"breach": "check_gap"},
+    "drills.availability.gaps:AllowedGap": {"breach": "check_gap"},
     "drills.availability.gaps:Availability": {"totals": "to_log_fields"},
     "drills.availability.gaps:Gap": {"totals": "to_log_fields"},
     "drills.availability.gaps:TargetSeries": {
@@ -235,8 +235,8 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "measured": "stop_and_measure",
         "running": "sampling",
     },
-    "drills.availability.probes:ApiProbe": {"look": "sample"},
-    "drills.availability.probes:BastionProbe": {"look": "sample"},
+    "drills.availability.sampler:ApiProbe": {"look": "sample"},
+    "drills.availability.sampler:BastionProbe": {"look": "sample"},
     "drills.availability.sampler:Sampler": {
         "baseline": "require_stable_baseline",
         "now": "elapsed",

@@ -25,7 +25,7 @@ from rke2_acceptance.components.etcd.status import (
 )
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.vip.vip import Vip
-from rke2_acceptance.drills.availability.allowance import AllowedGap
+from rke2_acceptance.drills.availability.gaps import AllowedGap
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages

@@ -26,7 +26,7 @@ from rke2_acceptance.queries.kube.pods import Pods
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rke2_acceptance.drills.availability.allowance import AllowedGap
+    from rke2_acceptance.drills.availability.gaps import AllowedGap
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.inventory.cluster import Node
 

@@ -7,8 +7,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.drills.availability.probes import BastionProbe, build_probes
-from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule
+from rke2_acceptance.drills.availability.sampler import (
+    BastionProbe,
+    Sampler,
+    SamplingSchedule,
+    build_probes,
+)
 from rke2_acceptance.drills.availability.samples import (
     ProbeResult,
     ResultKind,
@@ -21,7 +25,7 @@ from rke2_acceptance.transport.errors import TransportError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.drills.availability.probes import Probe
+    from rke2_acceptance.drills.availability.sampler import Probe
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _REPEAT_SECONDS: Final = 60.0

@@ -9,8 +9,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.inventory.schema.keys import INVENTORY
-from rke2_acceptance.inventory.schema.structure import ListOf, MapOf, Required, Table, ValueType
+from rke2_acceptance.inventory.schema.keys import (
+    INVENTORY,
+    ListOf,
+    MapOf,
+    Required,
+    Table,
+    ValueType,
+)
 
 SCHEMA_FILE: Final = Path(__file__).with_name("inventory.schema.json")
 """The copy of the schema that the package ships. `make docs` regenerates it."""

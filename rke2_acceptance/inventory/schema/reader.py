@@ -20,7 +20,7 @@ from rke2_acceptance.inventory.document import (
     YamlValue,
     parse_document,
 )
-from rke2_acceptance.inventory.schema.structure import ListOf, MapOf, Required, Table, ValueType
+from rke2_acceptance.inventory.schema.keys import ListOf, MapOf, Required, Table, ValueType
 from rke2_acceptance.inventory.text import find_similar
 
 if TYPE_CHECKING:

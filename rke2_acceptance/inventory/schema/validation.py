@@ -12,9 +12,8 @@ from rke2_acceptance.inventory import values
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.document import InventoryError, Location
 from rke2_acceptance.inventory.parts import DEFAULT_PARTS, Cni, Part
+from rke2_acceptance.inventory.schema.keys import VM_KEYS, Required
 from rke2_acceptance.inventory.schema.reader import Section
-from rke2_acceptance.inventory.schema.runbook_keys import VM_KEYS
-from rke2_acceptance.inventory.schema.structure import Required
 
 Errors: TypeAlias = Iterator[InventoryError]
 _TYPICAL_RUNBOOK_KEYS = ("keepalived", "worker_label", "control_plane_taint")

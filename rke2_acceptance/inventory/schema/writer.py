@@ -15,12 +15,10 @@ from typing import Any, Final
 import yaml
 
 from rke2_acceptance.inventory.access import Login, Rke2Paths
-from rke2_acceptance.inventory.cluster import Bastion, Cluster, Node, Role
+from rke2_acceptance.inventory.cluster import Bastion, Cluster, Node, Role, Vm
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.parts import LISTED_PARTS, Cni, Part
-from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES, INVENTORY, NETWORK
-from rke2_acceptance.inventory.schema.structure import Required
-from rke2_acceptance.inventory.site import Vm
+from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES, INVENTORY, NETWORK, Required
 from rke2_acceptance.inventory.text import sanitize
 
 _CREDENTIALS: Final = ("user", "port", "key", "known_hosts")

@@ -1,7 +1,7 @@
 """Admission of new objects: defaults, validation and Pod Security, with the real messages.
 
-It covers the controls that concern host access, privileges, volumes, users and seccomp. It ignores
-those for AppArmor, SELinux, sysctls, /proc mounts and Windows.
+Pod Security covers the controls that concern host access, privileges, volumes, users and seccomp.
+It ignores those for AppArmor, SELinux, sysctls, /proc mounts and Windows.
 """
 
 from collections.abc import Callable, Iterator

@@ -25,15 +25,20 @@ from rke2_acceptance.report import advice, run_summary
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
-from rke2_acceptance.report.freshness import split_checks_by_cluster
 from rke2_acceptance.report.left_out import (
     describe_left_out,
     list_left_out_warnings,
 )
-from rke2_acceptance.report.pages import cluster_diagram, drills, evidence
-from rke2_acceptance.report.pages.run_history import RunHistory
-from rke2_acceptance.report.rolls.status import format_progress, format_roll_title, get_roll_advice
-from rke2_acceptance.report.rolls.timeline import RollTimeline, format_span
+from rke2_acceptance.report.pages import evidence, sections
+from rke2_acceptance.report.pages.sections import RunHistory
+from rke2_acceptance.report.rolls import (
+    RollTimeline,
+    format_progress,
+    format_roll_title,
+    format_span,
+    get_roll_advice,
+)
+from rke2_acceptance.report.run_summary import split_checks_by_cluster
 from rke2_acceptance.rolls.events import EventType
 
 if TYPE_CHECKING:
@@ -89,7 +94,7 @@ def get_jinja_environment() -> jinja2.Environment:
         run_summary,
         describe,
         drill_history,
-        drills,
+        sections,
         evidence,
         read_asset,
         compute_csp_hash,
@@ -191,7 +196,7 @@ def _render_page(
 ) -> str:
     """Render an HTML report template with the gate results and the cluster diagram."""
     boxes = list(
-        cluster_diagram.build_node_boxes(
+        sections.build_node_boxes(
             history.get_nodes_by_role(log.lines, log.latest_records), records, cards
         )
     )

@@ -10,7 +10,7 @@ from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report import advice
-from rke2_acceptance.report.adoption_advice import find_step_to_adopt, list_adoption_steps
+from rke2_acceptance.report.advice import find_step_to_adopt, list_adoption_steps
 from rke2_acceptance.session.order.prerequisites import (
     describe_unsatisfied,
     find_unsatisfied,

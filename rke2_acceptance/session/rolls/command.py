@@ -10,7 +10,7 @@ import pytest
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.inventory.installation import ROLL_TESTS
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.report.rolls import status
+from rke2_acceptance.report import rolls
 from rke2_acceptance.report.target_options import parse_target_options
 from rke2_acceptance.roll_checks.maintenance.encryption_key import find_rotated_server
 from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster
@@ -90,10 +90,10 @@ def print_status(config: pytest.Config) -> bool:
     if roll and roll.is_open:
         opening.require_own_command(request, roll)
     if config.option.rke2_json:
-        live.print_results(status.format_roll_json(roll).splitlines())
+        live.print_results(rolls.format_roll_json(roll).splitlines())
     else:
         options = parse_target_options(request.format_command("status"))
-        live.print_results(map(redact, status.format_roll_lines(roll, datetime.now(UTC), options)))
+        live.print_results(map(redact, rolls.format_roll_lines(roll, datetime.now(UTC), options)))
     return True
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import yaml
 
-from rke2_acceptance.inventory.fast_yaml import load_yaml
+from rke2_acceptance.inventory.document import load_yaml
 from rke2_acceptance.transport.kube.certificate import parse_certificate
 
 _EMBED_HINT: Final = "embed it: kubectl config view --raw --minify --flatten"

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, TypeVar
 
-from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.transport.errors import (
     EndpointError,
     IncompleteResponseError,

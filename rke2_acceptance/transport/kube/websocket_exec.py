@@ -20,7 +20,7 @@ from websocket import (
     WebSocketException,
 )
 
-from rke2_acceptance.inventory.seconds import format_timeout
+from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.queries.requests import ExecResult, HttpResponse
 from rke2_acceptance.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.transport.errors import EndpointError, ResponseTimeoutError, TransportError

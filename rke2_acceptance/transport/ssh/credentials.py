@@ -1,42 +1,196 @@
-"""Finds the SSH keys to log in with: the inventory's key, an alias's keys, or the agent's."""
+"""Finds and reads the SSH keys to log in with: the inventory's, an alias's, or the agent's."""
 
 from __future__ import annotations
 
 import base64
 import getpass
+import io
 import os
+import re
 import shlex
+import socket
 import threading
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import paramiko
 from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
+    NoEncryption,
+    PrivateFormat,
     PublicFormat,
     SSHCertificate,
+    load_pem_private_key,
+    load_ssh_private_key,
     load_ssh_public_identity,
 )
-from paramiko.pkey import PublicBlob
+from paramiko.agent import (
+    ALGORITHM_FLAG_MAP,
+    SSH2_AGENT_SIGN_RESPONSE,
+    AgentKey,
+    AgentSSH,
+    cSSH2_AGENTC_SIGN_REQUEST,
+)
+from paramiko.message import Message
+from paramiko.pkey import OPENSSH_AUTH_MAGIC, PublicBlob
 
 from rke2_acceptance.inventory import small_file
-from rke2_acceptance.queries.findings import Fix
+from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.errors import AuthenticationError, TransportError
-from rke2_acceptance.transport.ssh import keyfile
-from rke2_acceptance.transport.ssh.agent import list_agent_keys
 from rke2_acceptance.transport.ssh.known_hosts import format_fingerprint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Iterator, Sequence
 
-    import paramiko
-    from paramiko.agent import AgentKey
-
     from rke2_acceptance.transport.ssh.peer import Peer
 
+_KEY_CLASSES: tuple[tuple[type, type[paramiko.PKey]], ...] = (
+    (ed25519.Ed25519PrivateKey, paramiko.Ed25519Key),
+    (ec.EllipticCurvePrivateKey, paramiko.ECDSAKey),
+    (rsa.RSAPrivateKey, paramiko.RSAKey),
+)
+_OPENSSH_KEY_PATTERN = re.compile(rb"-----BEGIN OPENSSH PRIVATE KEY-----(.*?)-----END", re.DOTALL)
+
+# Adding a key with `ssh-add -c` makes the agent wait for a human.
+_AGENT_SIGN_TIMEOUT_SECONDS = 60.0
+
 T = TypeVar("T")
+
+
+def _read_private_key_file(path: Path, setting: str) -> bytes:
+    """Return the content of a private key file. `setting` says where its path was given.
+
+    Raises:
+        AuthenticationError: The file cannot be read, or other users have access to it.
+    """
+    try:
+        file = small_file.read_small_file(path)
+    except small_file.UnreadableFileError as error:
+        hint = Fix(f"correct {setting}, or leave it out to use your SSH agent")
+        raise AuthenticationError(f"the private key {path} {error}", hint=hint) from None
+    if file.owner == os.getuid() and file.mode & 0o077:
+        observed, risk = f"{path} has mode {file.mode:04o}", "replace the key if others had access"
+        raise AuthenticationError(
+            observed, risk, expected="expected 0600", hint=Fix(f"chmod 600 {path}")
+        )
+    return file.data
+
+
+def _parse_private_key(
+    path: Path, data: bytes, setting: str, passphrase: bytes | None = None
+) -> paramiko.PKey | None:
+    """Return the key, decrypted in memory, or None if the passphrase is missing or wrong."""
+    load = load_ssh_private_key if b"BEGIN OPENSSH" in data else load_pem_private_key
+    reason = "its type is not supported"
+    try:
+        loaded = load(data, passphrase)
+    except (TypeError, ValueError) as error:
+        # cryptography raises TypeError for an encrypted key without a password.
+        if passphrase is not None or isinstance(error, TypeError):
+            return None
+        reason = "it is not a private key"
+    except UnsupportedAlgorithm:
+        pass
+    else:
+        for key_class in (
+            candidate for kind, candidate in _KEY_CLASSES if isinstance(loaded, kind)
+        ):
+            # OpenSSH's format does not support every curve.
+            with suppress(ValueError):
+                unencrypted = loaded.private_bytes(
+                    Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()
+                )
+                return key_class.from_private_key(io.StringIO(unencrypted.decode("ascii")))
+    hint = Fix(f"correct {setting}")
+    raise AuthenticationError(f"the private key {path} cannot be used", reason, hint=hint)
+
+
+def _find_public_key(path: Path, data: bytes) -> bytes | None:
+    """Return the public key of a private key file without decrypting it, or None.
+
+    OpenSSH's format contains the public key unencrypted. Other formats need a `.pub` file next to
+    the private key.
+    """
+    armoured = _OPENSSH_KEY_PATTERN.search(data)
+    try:
+        if armoured:
+            decoded = base64.b64decode(b"".join(armoured[1].split()), validate=True)
+            if decoded.startswith(OPENSSH_AUTH_MAGIC):
+                message = Message(decoded[len(OPENSSH_AUTH_MAGIC) :])
+                for _ in ("cipher", "kdf", "kdf options"):
+                    message.get_binary()
+                message.get_int()
+                return message.get_binary() or None
+        return base64.b64decode(
+            small_file.read_small_file(path.with_name(f"{path.name}.pub")).data.split()[1]
+        )
+    except (small_file.UnreadableFileError, IndexError, ValueError):
+        return None
+
+
+class SshAgent(AgentSSH):
+    """A connection to the SSH agent at `path`.
+
+    Connections to several nodes sign concurrently and the agent protocol has no request IDs, so a
+    lock keeps each request paired with its response.
+    """
+
+    if TYPE_CHECKING:
+
+        def _connect(self, conn: socket.socket) -> None: ...
+
+    def __init__(self, path: str, timeout: float) -> None:
+        super().__init__()
+        self._request_lock = threading.Lock()
+        stream = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        stream.settimeout(timeout)
+        try:
+            stream.connect(path)
+            self._connect(stream)
+        except BaseException:
+            stream.close()
+            raise
+        stream.settimeout(_AGENT_SIGN_TIMEOUT_SECONDS)
+
+    def _send_message(self, message: Message | bytes) -> tuple[int, Message]:
+        """Send a request to the SSH agent and return its reply, one thread at a time."""
+        with self._request_lock:
+            return super()._send_message(message)  # type: ignore[misc,no-any-return]
+
+
+class _AgentCertificate(AgentKey):
+    """A certificate in the agent, which may hold it without the bare key."""
+
+    def sign_ssh_data(self, data: bytes, algorithm: str | None = None) -> bytes:  # type: ignore[override]
+        """Ask the agent to sign with the certificate. paramiko would name the bare key."""
+        request = Message().add_byte(cSSH2_AGENTC_SIGN_REQUEST).add_string(self.blob)
+        request.add_string(data).add_int(ALGORITHM_FLAG_MAP.get(algorithm or "", 0))
+        kind, reply = self.agent._send_message(request)  # type: ignore[attr-defined]
+        if kind != SSH2_AGENT_SIGN_RESPONSE:
+            raise paramiko.SSHException("the SSH agent refused to sign")
+        return bytes(reply.get_binary())
+
+
+def _list_agent_keys(path: str, timeout: float) -> tuple[AgentKey, ...]:
+    """Return the keys and certificates of the agent at `path`, in its order."""
+    try:
+        keys = SshAgent(path, timeout).get_keys()
+    except (OSError, paramiko.SSHException) as error:
+        raise TransportError(
+            "the SSH agent is unreachable",
+            f"SSH_AUTH_SOCK={path}: {error}",
+            hint=Diagnose("ssh-add -l"),
+        ) from None
+    for key in keys:
+        # Without this, paramiko offers a certificate's bare key.
+        key.public_blob = getattr(vars(key).get("inner_key"), "public_blob", None)
+        if key.public_blob:
+            key.__class__ = _AgentCertificate
+    return keys
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +247,7 @@ class SshCredentials:
         path = os.environ.get("SSH_AUTH_SOCK") if configured is None else configured
         if not path:
             return ()
-        return self._load_once(("agent", path), lambda: list_agent_keys(path, self.agent_timeout))
+        return self._load_once(("agent", path), lambda: _list_agent_keys(path, self.agent_timeout))
 
     def _find_identities(self, peer: Peer) -> tuple[Identity, ...]:
         """Return the identities for the host's settings, or raise if there is none."""
@@ -177,12 +331,12 @@ class SshCredentials:
         is_public = path != private_path or (
             peer.alias is not None and not os.path.exists(path) and os.path.exists(f"{path}.pub")  # noqa: PTH110
         )
-        data = b"" if is_public else keyfile.read_private_key_file(path, setting)
+        data = b"" if is_public else _read_private_key_file(path, setting)
         if not is_public and (
-            key := self._load_once(path, lambda: keyfile.parse_private_key(path, data, setting))
+            key := self._load_once(path, lambda: _parse_private_key(path, data, setting))
         ):
             return Identity(key, str(path))
-        public_key = keyfile.find_public_key(private_path, data)
+        public_key = _find_public_key(private_path, data)
         hint = Fix(f"ssh-add {shlex.quote(str(private_path))}")
         for agent_key in get_agent_keys():
             if public_key in {agent_key.asbytes(), agent_key.blob}:
@@ -197,7 +351,7 @@ class SshCredentials:
         def decrypt() -> Identity:
             if secret := prompt(f"Passphrase of {path}: "):
                 self.register_secret(secret)
-            if key := keyfile.parse_private_key(path, data, setting, secret.encode()):
+            if key := _parse_private_key(path, data, setting, secret.encode()):
                 return Identity(key, str(path))
             raise AuthenticationError(f"the passphrase of {path} is wrong", hint=hint)
 

@@ -9,8 +9,7 @@ from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import LogReader
-from rke2_acceptance.report import console, layout, run_summary
-from rke2_acceptance.report.rolls import status
+from rke2_acceptance.report import console, layout, rolls, run_summary
 from selftests.applylog.log_builder import OTHER_IDENTITY, LogBuilder
 from selftests.rolls.report.builders import NODES, SNAPSHOT, TARGET, RollLog, build_roll
 
@@ -106,8 +105,8 @@ def test_show_names_the_roll_and_its_events():
 @pytest.mark.parametrize("event", ["reserved", "node-failed"])
 def test_the_json_names_the_node_that_holds_up_the_others(event):
     roll = build_roll(("node-passed", FIRST), (event, SECOND))
-    document = json.loads(status.format_roll_json(roll))
+    document = json.loads(rolls.format_roll_json(roll))
     assert (document["open"], document["reserved"]) == (True, SECOND)
     assert (document["remaining"], document["nodes"][FIRST]) == (list(NODES[1:]), "passed")
-    empty = json.loads(status.format_roll_json(None))
+    empty = json.loads(rolls.format_roll_json(None))
     assert (empty.keys(), empty["open"], empty["remaining"]) == (document.keys(), False, [])

@@ -11,8 +11,8 @@ from bench.browser import start_browser
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.report import console, run_summary
 from rke2_acceptance.report.pages import templating
-from rke2_acceptance.report.pages.run_history import RunHistory
-from rke2_acceptance.report.rolls.timeline import RollTimeline
+from rke2_acceptance.report.pages.sections import RunHistory
+from rke2_acceptance.report.rolls import RollTimeline
 from selftests.rolls.report.builders import NODES, OLD, TARGET, RollLog, build_long_roll
 
 MARKUP = "<script>alert(1)</script>\x1b[2J"

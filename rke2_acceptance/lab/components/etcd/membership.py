@@ -1,7 +1,7 @@
 """A server's etcd database, and whether the server resumes, joins or creates a cluster with it.
 
-Because the identity is stored in the file, moving, copying or removing the directory has the same
-consequences as on a real server.
+Because the member's identity is stored in the database file, moving, copying or removing the
+directory has the same consequences as on a real server.
 """
 
 import json

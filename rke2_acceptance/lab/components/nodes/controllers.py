@@ -1,6 +1,7 @@
 """The kubelets' heartbeats, and how etcd and the node controllers react to nodes that fail.
 
-The times are computed on each read, so that a lab with a hundred nodes needs no timers.
+The times of heartbeats are computed on each read, so that a lab with a hundred nodes needs no
+timers.
 """
 
 from __future__ import annotations

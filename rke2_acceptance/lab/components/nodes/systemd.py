@@ -1,7 +1,4 @@
-"""A simulation of systemctl, systemd-run and journalctl of systemd 255 (Ubuntu 24.04).
-
-Verbs that change units are in `unit_changes`.
-"""
+"""A simulation of systemctl, systemd-run and journalctl of systemd 255 (Ubuntu 24.04)."""
 
 import asyncio
 import fnmatch

@@ -1,17 +1,17 @@
-"""Finds the address that keepalived holds for the Kubernetes API."""
+"""Finds the address that keepalived or kube-vip holds for the Kubernetes API."""
 
 from __future__ import annotations
 
 import re
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.health.detection.nodes import parse_host
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KEEPALIVED_CONF
-from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import require_success
+from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.discovery.hosts import HostFacts
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Client
+
+_GETENT_NOT_FOUND: Final = 2
 
 
 def build_config_request(cluster: Cluster, host: str) -> HostCommand:
@@ -70,3 +72,28 @@ def parse_virtual_addresses(text: str) -> list[IPv4Address]:
     texts = re.findall(r'(?m)^[ \t]*"?([0-9.]+)', "\n".join(blocks))
     addresses = dict.fromkeys(map(parse_host, texts))
     return [address for address in addresses if isinstance(address, IPv4Address)]
+
+
+def resolve_vip(cluster: Cluster, address: IPv4Address | str, client: Client) -> IPv4Address:
+    """Return kube-vip's `address` setting as an IPv4 address.
+
+    A DNS name, which `parse_host` must have validated, is resolved on the login server, as kube-vip
+    resolves it on its node.
+
+    Raises:
+        InconclusiveError: The name does not lead to exactly one unicast address.
+    """
+    if isinstance(address, IPv4Address):
+        return address
+    request = HostCommand(cluster.admin_host, f"getent ahostsv4 {address}", cluster.limits.command)
+    result = require_executed(client.send([request])[request])
+    lines = [] if result.rc == _GETENT_NOT_FOUND else require_success(result).text.splitlines()
+    resolved = {parse_host(line.partition(" ")[0]) for line in lines}
+    if len(resolved) == 1 and isinstance(vip := resolved.pop(), IPv4Address):
+        return vip
+    raise InconclusiveError(
+        Finding(
+            f"kube-vip's address {address} does not resolve to exactly one usable IPv4 address",
+            hint=Diagnose(f"on {request.host}: {request.command}"),
+        )
+    )

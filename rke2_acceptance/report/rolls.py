@@ -1,0 +1,490 @@
+"""Describes a roll: its status, the cards that end its runs, and its timeline in the report."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from bisect import bisect_right
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from itertools import accumulate, pairwise
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from rke2_acceptance.applylog.canonical_json import parse_timestamp
+from rke2_acceptance.applylog.describe import format_duration, format_value
+from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.record import dict_or_empty
+from rke2_acceptance.applylog.state.rolls import CONNECTIONS
+from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.text import format_count, format_first_names
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report import layout
+from rke2_acceptance.report.advice import Advice, format_age
+from rke2_acceptance.report.cards import (
+    FAILING_VERDICTS,
+    Card,
+    CardStatus,
+    build_advice_rows,
+    build_problem_cards,
+)
+from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
+from rke2_acceptance.report.target_options import parse_target_options
+from rke2_acceptance.rolls.events import EventType, RollKind
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.rolls.state import RELEASE_LABEL, STATUS_AFTER_EVENT, NodeStatus
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+    from datetime import datetime
+
+    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.applylog.state.rolls import ApiPeriod, LoggedRoll, RollRun
+    from rke2_acceptance.rolls.events import RollEvent
+    from rke2_acceptance.rolls.state import Roll
+
+_MAX_NAMES: Final = 8
+_TAKE_SNAPSHOT: Final = "take a new etcd snapshot, now that the last node has passed"
+_NODE_CHANGES: Final = {
+    RollKind.UPGRADE: "install the new version on {} and restart RKE2",
+    RollKind.RESTART: "restart RKE2 on {}",
+    RollKind.REBOOT: "reboot {}",
+    RollKind.CERTIFICATES: "rotate the certificates of {}",
+    RollKind.ENCRYPTION_KEY: "restart RKE2 on {}, once the keys have been rotated",
+    RollKind.REPLACE: "start RKE2 on {}",
+}
+
+_STOP_INSTRUCTIONS: Final = {
+    "before": "Do not start any node.",
+    "next": "Do not start this node or any other.",
+    "after": "The roll stays open.",
+}
+
+_MIN_PAUSE: Final = timedelta(minutes=45)
+"""This is longer than one node may take by default."""
+_PAUSE_SHARE, _MAX_SHARE_OF_PAUSES = 0.08, 0.4
+_MIN_BAR_PERCENT: Final = 0.4
+_TICK_PERCENTS: Final = (0, 33, 67, 100)
+
+_CONNECTION_NAMES: Final = {"new": "new connections", "reused": "existing connection"}
+_ACTIONS: Final = {
+    EventType.OPENED: "opened the roll",
+    EventType.BEFORE_PASSED: "resumed the roll",
+    EventType.BEFORE_FAILED: "found that the roll may not continue",
+    EventType.RESERVED: "reserved {}",
+    EventType.NODE_PASSED: "found that {} passed",
+    EventType.NODE_FAILED: "found that {} FAILED",
+    EventType.VIOLATION: "found that a rule was BROKEN",
+    EventType.COMPLETED: "completed the roll",
+    EventType.ABANDONED: "abandoned the roll",
+}
+
+
+def format_roll_title(roll: Roll) -> str:
+    """Return a name such as `upgrade to v1.36.4+rke2r1` or `maintenance (reboot)`."""
+    if roll.kind is RollKind.UPGRADE:
+        return to_single_line(f"upgrade to {roll.target}")
+    return f"maintenance ({roll.kind})"
+
+
+def format_progress(roll: Roll) -> str:
+    """Return how far the roll has come, such as `open, 2 of 6 nodes passed`."""
+    state = "open" if roll.is_open else roll.events[-1].type.value
+    passed = len(roll.list_nodes(NodeStatus.PASSED))
+    return f"{state}, {passed} of {format_count(len(roll.nodes), 'node')} passed"
+
+
+def _format_selector(roll: Roll) -> str:
+    """Return the label selector by which a Plan finds the node that this roll has released."""
+    return f"{RELEASE_LABEL}={roll.id}"
+
+
+def get_roll_advice(roll: Roll, target_options: Sequence[str]) -> Advice | None:
+    """Return the command that continues the roll, or None if the roll is closed."""
+
+    def advise(*arguments: str, first: str = "") -> Advice:
+        command = shlex.join([COMMAND_NAME, roll.kind.command, *arguments, *target_options])
+        return Advice(to_single_line(command), [to_single_line(first)] if first else [])
+
+    if not roll.is_open:
+        return None
+    for name in roll.list_nodes(NodeStatus.FAILED):
+        return advise("node", name, first=f"wait for {name} to recover, or repair it")
+    for name in roll.list_nodes(NodeStatus.RESERVED):
+        change = _NODE_CHANGES[roll.kind].format(name)
+        # A node that is being replaced was drained before it was reserved.
+        drains = roll.drains and roll.kind is not RollKind.REPLACE
+        return advise(
+            "node",
+            name,
+            first=f"drain {name}, {change}, and uncordon it" if drains else change,
+        )
+    if roll.before_passed_at is None:
+        subject = f"--to={roll.target}" if roll.kind is RollKind.UPGRADE else roll.kind.value
+        return advise("before", subject, first="resolve what paused the roll")
+    if roll.list_nodes(NodeStatus.PENDING):
+        return advise("next")
+    # A roll that needed a snapshot at its start needs another one at its end.
+    return advise("after", first=_TAKE_SNAPSHOT if "snapshot" in roll.facts else "")
+
+
+def format_roll_lines(
+    roll: Roll | None, now: datetime, target_options: Sequence[str] = ()
+) -> Iterator[str]:
+    """Yield the state of the latest roll, followed by the command that continues it."""
+    if roll is None:
+        yield "no upgrade or maintenance has been started on this cluster"
+        return
+    headline = f"{format_roll_title(roll)}, roll {roll.id}: {format_progress(roll)}"
+    yield from layout.wrap_text("", to_single_line(headline))
+    for label, text in _list_status_rows(roll, now):
+        yield from layout.wrap_text(f"  {label:<10}", to_single_line(text))
+    if advice := get_roll_advice(roll, target_options):
+        yield from (f"first: {line}" for line in advice.preparation)
+        yield f"next: {advice.step}"
+
+
+def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
+    """Yield the labels and texts that describe the roll and its nodes."""
+
+    def describe(event: RollEvent) -> str:
+        reason = f": {format_value(event.data['reason'])}" if event.data.get("reason") else ""
+        when = f"{event.at:%Y-%m-%d %H:%M}Z ({format_age(event.at, now)} ago)"
+        return f"{when} by {event.operator}{reason}"
+
+    yield "opened", describe(roll.events[0])
+    if not roll.is_open:
+        yield roll.events[-1].type.value, describe(roll.events[-1])
+    elif roll.kind is RollKind.UPGRADE:
+        yield "selector", _format_selector(roll)
+    if isinstance(snapshot := roll.facts.get("snapshot"), dict):
+        yield "snapshot", f"{snapshot.get('name')} on {snapshot.get('node')}"
+    yield from (("accepted", f"{name}: {reason}") for name, reason in roll.accepted.items())
+    for status in (NodeStatus.PASSED, NodeStatus.PENDING):
+        if names := roll.list_nodes(status):
+            yield status.value, format_first_names(names, _MAX_NAMES)
+    for name in list_nodes_in_transition(roll):
+        progress = roll.nodes[name]
+        assert progress.latest is not None
+        label = "FAILED" if progress.status is NodeStatus.FAILED else "reserved"
+        yield label, f"{name}, {describe(progress.latest)}"
+    pauses = {EventType.BEFORE_FAILED, EventType.VIOLATION}
+    if roll.is_open and roll.before_passed_at is None:
+        for event in [event for event in roll.events if event.type in pauses][-1:]:
+            yield "PAUSED", describe(event)
+
+
+def format_roll_json(roll: Roll | None) -> str:
+    """Return the state of the latest roll as a JSON object, for playbooks and pipelines.
+
+    A node that has failed its gates is still the reserved one, because no other node may go.
+    """
+    nodes = {name: progress.status.value for name, progress in roll.nodes.items()} if roll else {}
+    is_open = roll is not None and roll.is_open
+    in_progress = list_nodes_in_transition(roll) if roll and is_open else []
+    document = {
+        "open": is_open,
+        "outcome": roll.events[-1].type.value if roll and not is_open else None,
+        "id": roll and roll.id,
+        "kind": roll and roll.kind.value,
+        "target": roll and roll.target,
+        "drains": roll is not None and roll.drains,
+        "selector": roll and _format_selector(roll),
+        "nodes": nodes,
+        "remaining": [name for name, status in nodes.items() if status != NodeStatus.PASSED],
+        "reserved": next(iter(in_progress), None),
+    }
+    return json.dumps(document, indent=2)
+
+
+def build_roll_problem_cards(
+    run: RollRun, records: Sequence[GateRecord], log: LogState
+) -> list[Card]:
+    """Return the cards for the problems of a roll's run, which is always repeated as a whole."""
+    # `watch` repeats gates, and only the latest verdict of each one stands.
+    latest = {record.key: replace(record, roll_id=run.roll_id) for record in records}
+    cards = build_problem_cards(list(latest.values()), log)
+    for card in cards:
+        if card.records[0].key not in latest:
+            continue  # This is the card of a drill's open undo.
+        if card.status is CardStatus.FAIL:
+            card.status = CardStatus.STOP
+            if stop := card.records[0].stop:
+                card.rows.setdefault("means", [to_single_line(stop)])
+        elif card.status is CardStatus.BLOCKED:
+            card.rows.pop("next", None)
+        card.follow_up = {"re-run": [run.command]} if run.command else {}
+        card.footer = _STOP_INSTRUCTIONS.get(run.step, "Do not start another node.")
+    unauthorized = [record for record in latest.values() if record.verdict is Verdict.UNAUTHORIZED]
+    return cards or [_build_paused_card(record) for record in unauthorized]
+
+
+def _build_paused_card(record: GateRecord) -> Card:
+    """Return the card of a `watch` whose authorization expired, with the command to continue."""
+    finding = get_record_findings(record)[0]
+    footer = "Nothing has failed, and the roll stays open."
+    rows = {"next": [finding.hint]}
+    return Card(CardStatus.PAUSED, "", format_finding_headline(finding), rows, footer)
+
+
+def build_roll_success_card(run: RollRun, log: LogState, pass_summary: str) -> Card:
+    """Return the card of a roll's run in which nothing failed, with the next command."""
+    logged = log.rolls.get_roll_of_run(run.id)
+    roll = logged.build_state() if logged else None
+    selection = f"{roll.kind.command if roll else run.procedure} {run.step}"
+    card = Card(CardStatus.ALL_PASSED, "", pass_summary, selection=selection)
+    if roll is None:
+        return card
+    outcomes = {
+        EventType.OPENED: "The roll is open.",
+        EventType.BEFORE_PASSED: "The roll continues.",
+        EventType.RESERVED: "{} may go now.",
+        EventType.NODE_PASSED: "{} has passed.",
+        EventType.COMPLETED: "The roll is complete.",
+        EventType.ABANDONED: "The roll is abandoned.",
+    }
+    last = roll.events[-1]
+    outcome = outcomes.get(last.type, "").format(last.node) if last.run == run.id else ""
+    card.headline = to_single_line(f"{pass_summary} {outcome}".strip()) or "Nothing was due."
+    summary = f"{roll.id}, {format_roll_title(roll)}: {format_progress(roll)}"
+    card.rows["roll"] = [to_single_line(summary)]
+    if run.step == "before" and roll.kind is RollKind.UPGRADE:
+        card.rows["selector"] = [to_single_line(_format_selector(roll))]
+    card.rows |= build_advice_rows(get_roll_advice(roll, parse_target_options(run.command)))
+    return card
+
+
+def build_roll_status_cards(log: LogState) -> list[Card]:
+    """Return the cards of the latest run of a roll, if it failed and its roll is not closed."""
+    for run in list(log.rolls.runs.values())[-1:]:
+        logged = log.rolls.get_roll_of_run(run.id)
+        roll = logged.build_state() if logged else None
+        if logged and (roll is None or roll.is_open):
+            failing = [
+                record
+                for record in logged.records.values()
+                if record.run == run.id
+                and record.verdict in FAILING_VERDICTS
+                # That a command came out of turn is no problem of the cluster.
+                and not (record.gate == f"{run.step}.state" and record.verdict is Verdict.FAIL)
+            ]
+            cards = build_roll_problem_cards(run, failing, log)
+            return [card for card in cards if card.records[0].roll_id]
+    return []
+
+
+class Bar(NamedTuple):
+    """A period on the axis, in percent of its width."""
+
+    x: float
+    width: float
+
+
+class _TimeAxis:
+    """Maps times to positions.
+
+    Attributes:
+        pauses: The start and the end of each long period in which nothing happened.
+    """
+
+    def __init__(self, times: Iterable[datetime]) -> None:
+        self._times = sorted(set(times))
+        self.start, self.end = self._times[0], self._times[-1]
+        gaps = list(pairwise(self._times))
+        self.pauses = [(start, end) for start, end in gaps if end - start > _MIN_PAUSE]
+        lengths = [(end - start).total_seconds() for start, end in gaps]
+        limit = _MIN_PAUSE.total_seconds()
+        self._active_seconds = sum(length for length in lengths if length <= limit)
+        share = min(_PAUSE_SHARE, _MAX_SHARE_OF_PAUSES / max(1, len(self.pauses)))
+        pause_length = max(1.0, self._active_seconds * share)
+        offsets = [0.0, *accumulate(pause_length if gap > limit else gap for gap in lengths)]
+        self._positions = [100 * offset / (offsets[-1] or 1) for offset in offsets]
+
+    def place(self, start: datetime, end: datetime) -> Bar:
+        """Return the bar between two of the axis's times. It is never too narrow to be seen."""
+        left, right = (self._positions[bisect_right(self._times, at) - 1] for at in (start, end))
+        width = max(right - left, _MIN_BAR_PERCENT)
+        return Bar(round(min(left, 100 - width), 2), round(width, 2))
+
+    def list_ticks(self) -> list[tuple[int, str, str]]:
+        """Return each tick's position and time, and its date if that differs from the last one."""
+        ticks, previous_date = [], ""
+        time_format = "%H:%M:%S" if self._active_seconds < 600 else "%H:%M"
+        for percent in _TICK_PERCENTS if self._times[1:] else (0,):
+            at = self._find_time(percent)
+            if not any(start < at < end for start, end in self.pauses):
+                date = f"{at:%Y-%m-%d}"
+                ticks.append((percent, f"{at:{time_format}}", date * (date != previous_date)))
+                previous_date = date
+        return ticks
+
+    def _find_time(self, percent: float) -> datetime:
+        """Return the time at a position."""
+        index = bisect_right(self._positions, percent + 1e-9) - 1
+        if index == len(self._times) - 1:
+            return self.end
+        (left, right), (start, end) = self._positions[index:][:2], self._times[index:][:2]
+        return start + (end - start) * max(0, (percent - left) / (right - left))
+
+
+@dataclass(frozen=True, slots=True)
+class Lane:
+    """One row of the timeline.
+
+    Attributes:
+        bars: What is drawn, each with the state that it stands for.
+        state: For a node, its latest status.
+        summary: The same information in words.
+        versions: For a node, its version before and after.
+    """
+
+    name: str
+    bars: list[tuple[str, Bar]]
+    summary: str
+    state: str = ""
+    versions: str = ""
+
+
+class RollTimeline:
+    """Places the events of a roll and the samples of the API on one axis."""
+
+    def __init__(self, logged: LoggedRoll, roll: Roll) -> None:
+        self._logged, self._roll = logged, roll
+        periods = [period for periods in logged.periods.values() for period in periods]
+        self.axis = _TimeAxis(
+            [
+                *(event.at for event in roll.events),
+                *(at for period in periods for at in (period.start, period.end)),
+            ]
+        )
+        self._node_events: dict[str | None, list[RollEvent]] = {}
+        for event in roll.events:
+            if event.type in STATUS_AFTER_EVENT:
+                self._node_events.setdefault(event.node, []).append(event)
+
+    def list_api_lanes(self) -> list[Lane]:
+        """Return a lane for each kind of connection, whether it was observed or not."""
+        return [self._build_api_lane(connection) for connection in CONNECTIONS]
+
+    def _build_api_lane(self, connection: str) -> Lane:
+        """Return the lane of one kind of connection."""
+        periods = self._logged.periods.get(connection, [])
+        observed, outages = _merge_periods(periods), self._list_outages(connection)
+        edges = [self.axis.start, *(at for period in observed for at in period), self.axis.end]
+        blind = [gap for gap in zip(edges[::2], edges[1::2], strict=True) if gap[0] < gap[1]]
+        bars = [
+            (state, self.axis.place(*span))
+            for state, spans in (("up", observed), ("unobserved", blind), ("down", outages))
+            for span in spans
+        ]
+        name = f"API, {_CONNECTION_NAMES[connection]}"
+        if not observed:
+            return Lane(name, [("unobserved", Bar(0, 100))], "not observed")
+        summary = f"no outage in the {format_span(_sum_spans(observed))} observed"
+        if outages:
+            longest = format_span(max(end - start for start, end in outages))
+            total = format_span(_sum_spans(outages))
+            several = f"{len(outages)} outages, longest {longest}, {total} in total"
+            summary = several if outages[1:] else f"1 outage of {longest}"
+        summary += f"; not observed for {format_span(_sum_spans(blind))}" if blind else ""
+        return Lane(name, list(dict.fromkeys(bars)), summary)
+
+    def _list_outages(self, connection: str) -> list[tuple[datetime, datetime]]:
+        """Return the periods in which any run found the API unavailable on that connection."""
+        periods = self._logged.periods.get(connection, [])
+        return _merge_periods(period for period in periods if not period.is_up)
+
+    def list_outages(self) -> list[tuple[datetime, str, str]]:
+        """Return the start, the length and the kind of connection of each outage, in order."""
+        return sorted(
+            (start, format_span(end - start), _CONNECTION_NAMES[connection])
+            for connection in CONNECTIONS
+            for start, end in self._list_outages(connection)
+        )
+
+    def list_node_lanes(self) -> list[Lane]:
+        """Return a lane for each node, in the roll's order."""
+        return [self._build_node_lane(name) for name in self._roll.nodes]
+
+    def _build_node_lane(self, name: str) -> Lane:
+        """Return the lane of one node."""
+        events, progress = self._node_events.get(name, []), self._roll.nodes[name]
+        times = pairwise([*(event.at for event in events), self.axis.end])
+        bars = [
+            (STATUS_AFTER_EVENT[event.type].value, self.axis.place(*span))
+            for event, span in zip(events, times, strict=True)
+        ]
+        summary = ""
+        passes = [event for event in events if event.type is EventType.NODE_PASSED]
+        if progress.reservation and passes and passes[0].at >= progress.reservation.at:
+            summary = f"in {format_span(passes[0].at - progress.reservation.at)}"
+        # The thin line of a passed node is drawn first, so that it hides no short failure.
+        bars.sort(key=lambda bar: ("passed", "reserved", "failed").index(bar[0]))
+        return Lane(name, bars, summary, progress.status.value, self._format_versions(name, passes))
+
+    def _format_versions(self, name: str, passes: Sequence[RollEvent]) -> str:
+        """Return the node's version when the roll was opened, and the one that it passed with."""
+        first, last = self._roll.events[0], self._roll.events[-1]
+        before = dict_or_empty(_get_facts(first).get("versions")).get(name)
+        after = _get_facts(passes[-1]).get("version") if passes else None
+        if last.type is EventType.COMPLETED:
+            after = dict_or_empty(_get_facts(last).get("versions")).get(name, after)
+        old = format_value(before or "unknown")
+        if not after:
+            return old if before else ""
+        return f"{old}, unchanged" if before == after else f"{old} → {format_value(after)}"
+
+    def list_actions(self) -> list[tuple[datetime, str, str, str]]:
+        """Return the time, the operator, the description and the run of each action, in order."""
+        actions = [
+            (event.at, event.operator, _describe_event(event), event.run)
+            for event in self._roll.events
+        ]
+        for line in self._logged.authorizations:
+            name, scope, until = (
+                format_value(line.fields.get(key)) for key in ("name", "scope", "until")
+            )
+            actions.append(
+                (parse_timestamp(line.at), name, f"authorized {scope} until {until}", line.run)
+            )
+        return sorted(actions, key=lambda action: action[0])
+
+    def list_violations(self) -> list[RollEvent]:
+        """Return the events in which a rule of the roll was found to be broken."""
+        return [event for event in self._roll.events if event.type is EventType.VIOLATION]
+
+
+def format_span(span: timedelta) -> str:
+    """Return a duration such as `4.2 s`, `3 min 05 s` or `9 h 12 min`."""
+    hours, minutes = divmod(int(span.total_seconds() // 60), 60)
+    return f"{hours} h {minutes:02d} min" if hours else format_duration(span.total_seconds())
+
+
+def _describe_event(event: RollEvent) -> str:
+    """Return what the operator did, with the reason and the failures that were accepted."""
+    text = _ACTIONS[event.type].format(event.node)
+    if accepted := dict_or_empty(event.data.get("accepted")):
+        text += f" and accepted {', '.join(accepted)}"
+    reason = event.data.get("reason")
+    return f"{text}: {format_value(reason)}" if reason else text
+
+
+def _get_facts(event: RollEvent) -> dict[str, Any]:
+    """Return the facts that the gates saved with the event."""
+    return dict_or_empty(event.data.get("facts"))
+
+
+def _merge_periods(periods: Iterable[ApiPeriod]) -> list[tuple[datetime, datetime]]:
+    """Return the time that the periods cover, without overlaps and in order."""
+    merged: list[tuple[datetime, datetime]] = []
+    for start, end in sorted((period.start, period.end) for period in periods):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(end, merged[-1][1])
+        else:
+            merged.append((start, end))
+    return merged
+
+
+def _sum_spans(spans: Iterable[tuple[datetime, datetime]]) -> timedelta:
+    """Return the total length of the periods."""
+    return sum((end - start for start, end in spans), timedelta())

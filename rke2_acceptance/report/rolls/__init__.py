@@ -1,1 +1,0 @@
-"""Describes upgrades and maintenance for the console and the HTML pages."""

@@ -17,8 +17,9 @@ from bench.health_log import RUNS_PER_DAY, generate_health_log
 from bench.lab_testbed import start_bench_lab
 from rke2_acceptance.applylog.chain import read_log_lines
 from rke2_acceptance.applylog.state.log_state import LogState
-from rke2_acceptance.health.batch import collect_requests
+from rke2_acceptance.health.registry import list_run_checks
 from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
@@ -54,7 +55,8 @@ def _count_round_trips(lab: BenchLab, relay: RelayProcess) -> bool:
 
     def send_batch() -> None:
         client.clear_cache()
-        client.prefetch(collect_requests(lab.cluster, [check.id for check in CHECKS]))
+        checks = list_run_checks(lab.cluster, [check.id for check in CHECKS])
+        prefetch(client, checks, include_secrets=True)
 
     send_batch()
     # Load on the machine can only raise a count.

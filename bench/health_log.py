@@ -11,11 +11,12 @@ from unittest.mock import patch
 
 from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.health import compact
-from rke2_acceptance.applylog.health.results import RESULTS, VALUES, Finding, Level
+from rke2_acceptance.applylog.health.results import RESULTS, serialize_finding
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind, dict_or_empty, list_or_empty
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
-from rke2_acceptance.health.verdict import encode_for_log
+from rke2_acceptance.queries.context import VALUES
+from rke2_acceptance.queries.findings import Finding, Level
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -87,5 +88,7 @@ def _randomize_values(record: GateRecord, now: datetime, generator: random.Rando
 def _add_daily_finding(record: GateRecord, now: datetime) -> GateRecord:
     """Return a copy of the record with one warning whose subject is the current date."""
     since = format_timestamp(now.replace(hour=0, minute=0, second=0, microsecond=0))
-    finding = Finding(f"{record.gate}.daily", f"{now:%F}", "it changed", Level.WARN, since=since)
-    return replace(record, facts={**record.facts, RESULTS: [encode_for_log(finding)]})
+    finding = Finding(
+        "it changed", code=f"{record.gate}.daily", where=f"{now:%F}", level=Level.WARN, since=since
+    )
+    return replace(record, facts={**record.facts, RESULTS: [serialize_finding(finding)]})

@@ -12,8 +12,9 @@ from rke2_acceptance.gates import (
     list_phase_prerequisites,
     select_procedure,
 )
+from rke2_acceptance.procedure.repeatable import RepeatableStep
 from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.session.rolls.procedure import RollStep, load_procedure
+from rke2_acceptance.session.rolls.procedure import load_procedure
 
 TARGET = Path(__file__).with_name("gates.md")
 _PAGE_HEADER = """\
@@ -85,7 +86,7 @@ def render() -> str:
     return "\n".join(lines)
 
 
-def _render_roll_step(step: RollStep) -> Iterator[str]:
+def _render_roll_step(step: RepeatableStep) -> Iterator[str]:
     yield f"### `{step.name}`: {step.title}\n"
     yield "| gate | claim | kinds | parts |\n|---|---|---|---|"
     for declared in step.list_gates():

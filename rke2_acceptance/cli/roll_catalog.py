@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.procedure.repeatable import DeclaredGate
-    from rke2_acceptance.roll_checks.context import RollCheck
 
 _STEP_NAMES: Final = [step.name for step in ROLL.steps]
 _OWN_GATES: Final = {
@@ -79,9 +78,7 @@ def list_gate_ids() -> list[str]:
     return [declared.gate.id for declared in load_procedure().list_gates()]
 
 
-def _list_rows(
-    declared: DeclaredGate[RollCheck], cluster: Cluster | None
-) -> Iterator[tuple[str, str]]:
+def _list_rows(declared: DeclaredGate, cluster: Cluster | None) -> Iterator[tuple[str, str]]:
     """Yield the labelled rows that describe a gate. A row with an empty text is not shown."""
     gate, kinds = declared.gate, list(filter(declared.is_part_of, RollKind))
     commands = dict.fromkeys(f"{COMMAND_NAME} {kind.command} {gate.phase.value}" for kind in kinds)
@@ -99,7 +96,7 @@ def _list_rows(
     yield "accept", f"--accept='{gate.id}: REASON'" if declared.acceptable else ""
 
 
-def _explain_left_out(declared: DeclaredGate[RollCheck], cluster: Cluster | None) -> str | None:
+def _explain_left_out(declared: DeclaredGate, cluster: Cluster | None) -> str | None:
     """Return which part the cluster lacks for the gate, or None if it lacks none."""
     present = filter(cluster.has, Part) if cluster else Part
     return explain_missing_parts(declared.gate.requires, present)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Self
 
-from rke2_acceptance.queries.findings import Finding, get_hint_label
+from rke2_acceptance.queries.findings import Finding, get_hint_label, split_into_findings
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -31,12 +31,6 @@ class LabeledNote(str):  # noqa: SLOT000
         note = super().__new__(cls, f"{label}: {text}")
         note.label, note.text = label, text
         return note
-
-
-def split_into_findings(*causes: object) -> list[Finding]:
-    """Return the individual findings that these messages and exceptions contain."""
-    texts = map(str, causes)
-    return [Finding(part) for text in texts for part in getattr(text, "findings", [text]) if part]
 
 
 def summarize_finding(finding: Finding) -> str:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level
-from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
+from rke2_acceptance.health.causes import API_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.queries.findings import Finding, Level
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -41,7 +41,7 @@ def build_object_finding(
         "diagnose": (name.kubectl("describe", kind),),
         "namespace": name.namespace,
     }
-    return Finding(code, str(name), message, **defaults | fields)
+    return Finding(message, code=code, where=str(name), **defaults | fields)
 
 
 def seconds_since(ctx: HealthContext, moment: datetime) -> float:

@@ -2,8 +2,10 @@
 
 from typing import Final
 
-from rke2_acceptance.applylog.health.results import node_cause
+from rke2_acceptance.queries.context import node_cause
 
+API_CAUSE: Final = "api"
+"""The Kubernetes API cannot be queried."""
 ETCD_NOSPACE_CAUSE: Final = "etcd NOSPACE alarm"
 """etcd refuses all writes, so Leases, heartbeats and every status go stale."""
 ETCD_QUORUM_CAUSE: Final = "etcd quorum"

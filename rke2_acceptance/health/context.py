@@ -3,67 +3,57 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from datetime import timedelta
-from math import isfinite
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.health.counters import Counter, find_previous_reading
-from rke2_acceptance.applylog.health.history import COUNTER_STARTS, COUNTERS, SAMPLES, STATES
-from rke2_acceptance.applylog.health.results import (
-    LEFT_OUT,
-    VALUES,
-    Finding,
-    Level,
-    Measurement,
-    node_cause,
+from rke2_acceptance.applylog.health.history import (
+    COUNTER_STARTS,
+    COUNTERS,
+    SAMPLES,
+    STATES,
+    CheckHistory,
 )
+from rke2_acceptance.applylog.health.results import LEFT_OUT
 from rke2_acceptance.health import policy, removed_parts, rolls, verdict
-from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.inventory.health.catalog import explain_left_out, explain_missing_part
-from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import (
+    Context,
+    collect_findings,
+)
+from rke2_acceptance.queries.findings import Finding, Findings, Level
+from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-    from datetime import datetime
+    from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.applylog.active_drills import RunningDrill
-    from rke2_acceptance.applylog.health.history import CheckHistory, Sample
-    from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
+    from rke2_acceptance.applylog.health.history import Sample
+    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.parts import Part
-    from rke2_acceptance.queries.query import Observer
+    from rke2_acceptance.queries.context import Check
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.rolls.state import Roll
 
-ObserverT = TypeVar("ObserverT", bound="Observer")
 _PARSE_ERRORS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
-_MAX_SUBJECT_LENGTH: Final = 320
 
 
 @dataclass(frozen=True, slots=True)
-class HealthContext:
-    """The context of one running check.
+class HealthContext(Context):
+    """The context of a health check, which adds the history of its earlier runs, and waivers.
+
+    Its `now` is when the results of the batch of queries arrived.
 
     Attributes:
-        cluster: The inventory.
-        client: Sends requests, and caches the results of the batch.
-        history: The values and findings of earlier runs of this check.
-        check: The id of the check.
-        now: When the results of the batch of queries arrived.
-        facts: The facts to store in the check's row in the log.
         previous_facts: The facts of the check's previous row.
+        history: The values and findings of earlier runs of this check.
         drill_count: How many drills so far may have increased its counters.
         running_drills: The drills that other runs are performing right now.
         roll: The open upgrade or maintenance, which excuses the findings that it explains.
     """
 
-    cluster: Cluster
-    client: Client
-    check: str
-    now: datetime
-    facts: dict[str, Any]
     previous_facts: Mapping[str, Any]
     history: CheckHistory
     drill_count: int = 0
@@ -71,22 +61,10 @@ class HealthContext:
     roll: Roll | None = None
     _removals: list[Finding] = field(default_factory=list)
 
-    @property
-    def limits(self) -> Limits:
-        """Return the thresholds and timeouts of this cluster."""
-        return self.cluster.limits
-
-    def query(self, observer: type[ObserverT]) -> ObserverT:
-        """Return an observer, such as `Nodes`, whose queries use the batch's results."""
-        return observer(self.cluster, self.client)
-
-    def record(self, measurement: Measurement) -> None:
-        """Put a measurement into the check's row. Record a few per node, never one per pod."""
-        if isfinite(measurement.value):
-            row = verdict.encode_for_log(measurement) | {"value": round(measurement.value, 4)}
-            if measurement.subject:
-                row["subject"] = sanitize(measurement.subject, _MAX_SUBJECT_LENGTH)
-            self.facts.setdefault(VALUES, []).append(row)
+    @classmethod
+    def without_history(cls, cluster: Cluster, client: Client, check: str) -> Self:
+        """Return a context that knows of no earlier run, and whose facts go nowhere."""
+        return cls(cluster, client, check, datetime.now(UTC), {}, {}, CheckHistory())
 
     def leave_out(self, portion: str, reason: str, *marks: str) -> None:
         """Record that a portion of the check does not apply to this cluster.
@@ -138,54 +116,62 @@ class HealthContext:
         return self.now - self.history.states.get(state, self.now)
 
     def isolate(
-        self, subject: str, findings: Iterable[Finding], *, symptom_of: tuple[str, ...] = ()
-    ) -> Iterator[Finding]:
+        self, subject: str, findings: Iterable[str], *, symptom_of: tuple[str, ...] = ()
+    ) -> Generator[Finding, Any, None]:
         """Yield the findings, and end with an UNKNOWN one if a query or its parser fails.
 
         One part that cannot be checked must not hide what the other parts find.
         """
-        code = f"{self.check}.unknown"
         try:
-            yield from findings
-        except InconclusiveError as error:
-            yield from convert_message(
-                code, subject, str(error), self.cluster, level=Level.UNKNOWN, symptom_of=symptom_of
-            )
+            yield from Context.isolate(self, subject, findings, symptom_of=symptom_of)
         except _PARSE_ERRORS as error:
-            message = "the response could not be parsed; the report has it as evidence"
-            yield Finding(code, subject, message, Level.UNKNOWN, details=(excerpt(repr(error)),))
+            yield Finding(
+                "the response could not be parsed; the report has it as evidence",
+                code=f"{self.check}.unknown",
+                where=subject,
+                level=Level.UNKNOWN,
+                details=(excerpt(repr(error)),),
+            )
 
-    def for_each_node(
-        self, nodes: Iterable[Node], check: Callable[[HealthContext, Node], Iterable[Finding]]
-    ) -> Iterator[Finding]:
-        """Yield the findings of a check for each node. `check` must be a generator function."""
-        for node in nodes:
-            causes = (node_cause(node.name),)
-            yield from self.isolate(node.name, check(self, node), symptom_of=causes)
+    def _describe_unknown(
+        self, subject: str, reason: str, symptom_of: tuple[str, ...]
+    ) -> Iterable[Finding]:
+        """Return the findings that say why a part could not run, each with the node it names."""
+        code = f"{self.check}.unknown"
+        return policy.classify_message(
+            code, subject, reason, self.cluster, level=Level.UNKNOWN, symptom_of=symptom_of
+        )
 
     def from_gate(
         self, code: str, subject: str, check: Callable[[], Iterable[str]], **fields: Any
     ) -> Iterator[Finding]:
         """Yield what a gate's check finds, with these further fields of `Finding`.
 
-        The subject of each finding is the first node that it names, or else `subject`.
+        The place of each finding is the first node that it names, or else `subject`.
         """
 
         def run() -> Iterator[Finding]:
             for message in check():
-                yield from convert_message(code, subject, message, self.cluster, **fields)
+                yield from policy.classify_message(code, subject, message, self.cluster, **fields)
 
         return self.isolate(subject, run())
 
-    def require(self, *parts: Iterable[Finding]) -> None:
-        """Run the parts of the check, record their findings, and raise unless the check passes."""
+    def require(self, *parts: Check | Iterable[str]) -> None:
+        """Run the parts of the check, record their findings, and raise unless the check passes.
+
+        A part is a function that is called with the context, or else its findings.
+        """
+        verdict.record_and_require_pass(self.list_findings(*parts), self.facts)
+
+    def list_findings(self, *parts: Check | Iterable[str]) -> list[Finding]:
+        """Run the parts of the check, and return their findings of every level, after waivers."""
         if reason := explain_left_out(self.cluster, self.check):
             findings = list(self._report_missing_part(reason))
         else:
             findings = [
-                policy.apply_waivers(finding, self.cluster.waivers, self.now.date())
+                policy.apply_waivers(self._complete(finding), self.cluster.waivers, self.now.date())
                 for part in parts
-                for finding in self.isolate("cluster", part)
+                for finding in self._run_isolated(part)
             ]
             findings += self._removals
         findings = [policy.unify_unreachable(finding, self.cluster) for finding in findings]
@@ -193,15 +179,25 @@ class HealthContext:
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
-        verdict.record_and_require_pass(
-            policy.merge_findings(findings), self.facts, self.history, self.now
-        )
+        return verdict.prepare_findings(policy.merge_findings(findings), self.history, self.now)
+
+    def _run_isolated(self, part: Check | Iterable[str]) -> Findings:
+        """Run one part of the check, and return its findings, or why it could not run."""
+        isolated = self.isolate("cluster", self.start(part))
+        return run_query(self.client, collect_findings(isolated))
+
+    def _complete(self, message: str) -> Finding:
+        """Return the finding with the code and the place that make up its id."""
+        finding = Finding(message)
+        if "." in finding.code:
+            return finding
+        kind = finding.code or ("unknown" if finding.level is Level.UNKNOWN else "finding")
+        return finding.copy_with(code=f"{self.check}.{kind}", where=finding.where or "cluster")
 
     def _report_missing_part(self, reason: str) -> Iterator[Finding]:
         """Yield why a check was selected although its part is missing. It must never pass."""
-        code = f"{self.check}.unknown"
         for error in self.cluster.discovery_errors:
-            yield from convert_message(code, "cluster", error, self.cluster, level=Level.UNKNOWN)
+            yield from self._describe_unknown("cluster", error, ())
         if not self.cluster.discovery_errors:
             failures = removed_parts.list_open_failures(self.history)
             yield removed_parts.describe_removal(self.check, "cluster", reason, failures)

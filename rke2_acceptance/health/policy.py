@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
-from rke2_acceptance.health.gate_findings import convert_message
 from rke2_acceptance.inventory.text import format_count, format_first_names
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency, split_into_findings
 from rke2_acceptance.transport.adaptation import remove_sudo
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
     from datetime import date
 
     from rke2_acceptance.applylog.active_drills import RunningDrill
@@ -25,11 +23,38 @@ _MAX_DETAILS: Final = 20
 _MAX_COMMANDS: Final = 3
 
 
+def classify_message(
+    code: str, subject: str, message: str, cluster: Cluster, **fields: Any
+) -> Iterator[Finding]:
+    """Yield each finding of a gate's or a query's message with a code, a node and these fields.
+
+    Its place is the first node that it names, because waivers have always matched that name, or
+    else `subject`. A finding about a node counts as a symptom when that node is down.
+    """
+    for finding in split_into_findings(message):
+        text = finding.removesuffix(finding.hint)
+        mentioned_nodes = [node.name for node in cluster.nodes if node.name in text]
+        node = min(mentioned_nodes, key=lambda name: (text.index(name), -len(name)), default=None)
+        # An UNKNOWN finding is never waived, so its place can be wherever the query failed.
+        is_unknown = fields.get("level", finding.level) is Level.UNKNOWN
+        where = node or (is_unknown and finding.where) or subject
+        observed = finding.observed
+        if finding.where not in {"", where} and finding.where not in observed:
+            observed = f"{finding.where}: {observed}"
+        causes = (*fields.get("symptom_of", ()), *([node_cause(node)] if node else ()))
+        yield finding.copy_with(
+            code=code,
+            where=where,
+            observed=observed,
+            **fields | {"symptom_of": tuple(dict.fromkeys(causes))},
+        )
+
+
 def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> Finding:
     """Return the finding as a warning if a waiver covers it. UNKNOWN is never waived."""
     if finding.level is Level.UNKNOWN:
         return finding
-    names = [(finding.check, finding.subject), *finding.waivable_as]
+    names = [(finding.check, finding.where), *finding.waivable_as]
     names += [(finding.code, subject) for check, subject in names if check == finding.check]
     matching = [
         waiver
@@ -44,9 +69,9 @@ def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> F
     waiver = max(matching, key=lambda waiver: waiver.until)
     if waiver.until < today:
         note = f"the waiver by {waiver.who} expired on {waiver.until}"
-        return replace(finding, details=(note, *finding.details))
+        return finding.copy_with(details=(note, *finding.details))
     details = (f"waived by {waiver.who} until {waiver.until}", *finding.details)
-    return replace(finding, level=Level.WARN, waived=True, notify=False, details=details)
+    return finding.copy_with(level=Level.WARN, waived=True, notify=False, details=details)
 
 
 def unify_unreachable(finding: Finding, cluster: Cluster) -> Finding:
@@ -54,9 +79,9 @@ def unify_unreachable(finding: Finding, cluster: Cluster) -> Finding:
     if finding.level is not Level.UNKNOWN:
         return finding
     for node in cluster.nodes:
-        if node.name == finding.subject and (reason := node.unreachable_reason):
+        if node.name == finding.where and (reason := node.unreachable_reason):
             code = f"{finding.check}.unknown"
-            return next(convert_message(code, node.name, reason, cluster, level=Level.UNKNOWN))
+            return next(classify_message(code, node.name, reason, cluster, level=Level.UNKNOWN))
     return finding
 
 
@@ -67,16 +92,15 @@ def remove_needless_sudo(finding: Finding, cluster: Cluster) -> Finding:
     def adapt(steps: Sequence[str]) -> tuple[str, ...]:
         return tuple(remove_sudo(step) if step.startswith(as_root) else step for step in steps)
 
-    return replace(finding, diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))
+    return finding.copy_with(diagnose=adapt(finding.diagnose), fix=adapt(finding.fix))
 
 
 def attribute_to_drill(finding: Finding, drills: Sequence[RunningDrill]) -> Finding:
     """Name the running drill that disrupts the finding's node, and advise no repair meanwhile."""
     for drill in drills:
         causes = {node_cause(node) for node in drill.nodes}
-        if finding.subject in drill.nodes or causes & {finding.cause, *finding.symptom_of}:
-            return replace(
-                finding,
+        if finding.where in drill.nodes or causes & {finding.cause, *finding.symptom_of}:
+            return finding.copy_with(
                 details=(str(drill), *finding.details),
                 fix=(f"Wait for drill {drill.gate} to end. It undoes its own changes.",),
             )
@@ -100,9 +124,9 @@ def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | Non
     tenants = merge_findings(tenants)
     namespaces = format_first_names(sorted({finding.namespace for finding in tenants}), 5)
     summary = Finding(
-        f"{tenants[0].check}.{TENANTS}",
-        "tenant namespaces",
         f"{format_count(len(tenants), 'problem')} in {namespaces}",
+        code=f"{tenants[0].check}.{TENANTS}",
+        where="tenant namespaces",
         level=Level.WARN,
         urgency=Urgency.AT_RISK,
         details=_truncate([finding.headline for finding in tenants]),
@@ -126,15 +150,14 @@ def _merge_group(group: Sequence[Finding]) -> Finding:
     details = [
         line
         for finding in group
-        for line in (finding.message, *finding.details)
-        if line != first.message
+        for line in (finding.observed, *finding.details)
+        if line != first.observed
     ]
     commands = [*dict.fromkeys(command for finding in group for command in finding.diagnose)]
     # The group is only a symptom if every member has some other cause that could explain it.
     explained = all(finding.symptom_of for finding in group)
     causes = dict.fromkeys(cause for finding in group for cause in finding.symptom_of)
-    return replace(
-        first,
+    return first.copy_with(
         details=_truncate(details),
         diagnose=tuple(commands[: max(_MAX_COMMANDS, len(first.diagnose))]),
         fix=next((finding.fix for finding in group if finding.fix), ()),

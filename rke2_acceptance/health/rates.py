@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.applylog.health.results import Measurement
     from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.queries.context import Measurement
 
 _FORECAST_BASIS: Final = timedelta(hours=6)
 _MIN_FORECAST_BASIS: Final = timedelta(hours=1)

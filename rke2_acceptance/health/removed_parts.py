@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Urgency
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -26,9 +26,9 @@ def list_open_failures(history: CheckHistory) -> list[Finding]:
 def describe_removal(check: str, subject: str, reason: str, failures: Iterable[Finding]) -> Finding:
     """Return the failure that the first run without the part reports in place of the others."""
     return Finding(
-        f"{check}.{_KIND}",
-        subject,
         f"this failed in an earlier run and is no longer checked, because {reason}",
+        code=f"{check}.{_KIND}",
+        where=subject,
         urgency=Urgency.AT_RISK,
         details=tuple(f"earlier: {failure.headline}" for failure in failures),
         fix=(

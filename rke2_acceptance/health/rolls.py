@@ -8,13 +8,12 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import VALUES, Finding, Level, Urgency, node_cause
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus
 from rke2_acceptance.health.causes import etcd_member_cause
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.context import VALUES, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.query import DryRunClient, Observer, Query, or_unknown, query
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus, Roll
@@ -82,8 +81,7 @@ class OpenRoll(Observer):
 
 def excuse(finding: Finding, roll: Roll, reason: str) -> Finding:
     """Return the finding as a warning that names the roll and notifies nobody."""
-    return replace(
-        finding,
+    return finding.copy_with(
         level=Level.WARN,
         notify=False,
         details=(f"excused by {_format_roll(roll)}: {reason}", *finding.details),
@@ -106,7 +104,7 @@ def apply_roll(finding: Finding, ctx: _Context) -> Finding:
         is_replaced = roll.kind is RollKind.REPLACE and finding.code in _CAUSED_BY_REPLACEMENT
         if is_replaced or _is_caused_by_restart(finding, name):
             return excuse(finding, roll, f"{name} is being changed")
-    is_chart = finding.code in _CHART_CODES and finding.subject.startswith(CHART_INSTALLER_PREFIX)
+    is_chart = finding.code in _CHART_CODES and finding.where.startswith(CHART_INSTALLER_PREFIX)
     if is_chart and _are_charts_waiting(roll, ctx):
         return excuse(finding, roll, "RKE2's charts cannot be installed until the servers are done")
     is_rotating = is_excusing(roll, RollKind.ENCRYPTION_KEY, ctx.limits, ctx.now)
@@ -132,9 +130,9 @@ def _list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
         for prefix in (node_cause(""), etcd_member_cause(""))
         if cause.startswith(prefix)
     }
-    if finding.code in REPORTED_BY_PEER and suspects - {finding.subject}:
-        return suspects - {finding.subject}
-    return suspects | ({finding.subject} & {node.name for node in cluster.nodes})
+    if finding.code in REPORTED_BY_PEER and suspects - {finding.where}:
+        return suspects - {finding.where}
+    return suspects | ({finding.where} & {node.name for node in cluster.nodes})
 
 
 def _is_caused_by_restart(finding: Finding, name: str) -> bool:
@@ -154,7 +152,7 @@ def _excuse_unchecked_node(finding: Finding, ctx: _Context, roll: Roll, name: st
     groups = (ctx.cluster.etcd_nodes, ctx.cluster.api_servers)
     if any([node.name for node in group] == [name] for group in groups):
         return finding
-    return excused if has_run else replace(finding, notify=False, details=excused.details)
+    return excused if has_run else finding.copy_with(notify=False, details=excused.details)
 
 
 def _are_charts_waiting(roll: Roll, ctx: _Context) -> bool:
@@ -191,11 +189,11 @@ def check_roll_age(ctx: _Context) -> Iterator[Finding]:
     roll, limit = ctx.roll, ctx.limits.roll_mixed_versions
     if roll and not _is_within(opened := roll.events[0].at, ctx.now, limit):
         yield Finding(
-            "H15.roll-overdue",
-            "cluster",
             f"{_format_roll(roll)} has been open since {opened:%Y-%m-%d %H:%M}Z",
-            Level.WARN,
-            Urgency.AT_RISK,
+            code="H15.roll-overdue",
+            where="cluster",
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
             expected=f"expected it to end within {limit / 3600:g} hours",
             diagnose=(_format_command(roll, "status"),),
             fix=(f"Finish it, or close it: {_format_command(roll, 'abandon --reason=TEXT')}",),

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-from msgspec.structs import replace
-
 from rke2_acceptance.applylog.canonical_json import format_timestamp
-from rke2_acceptance.applylog.health.results import RESULTS, Finding, Level
+from rke2_acceptance.applylog.health.results import RESULTS, serialize_finding
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Fix, combine_findings, require_no_findings
-from rke2_acceptance.queries.findings import Finding as GateFinding
+from rke2_acceptance.queries.context import WARNINGS
+from rke2_acceptance.queries.findings import (
+    Finding,
+    Level,
+    require_no_findings,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -24,37 +25,37 @@ _MAX_TEXT_LENGTH: Final = 600
 _MAX_COMMAND_LENGTH: Final = 2000
 
 
-def encode_for_log(value: msgspec.Struct) -> dict[str, Any]:
-    """Return a finding or a measurement as the log stores it."""
-    # The limits are a subclass of float, which msgspec does not encode by itself.
-    row: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(value, enc_hook=float))
-    return row
+def prepare_findings(
+    findings: Sequence[Finding], history: CheckHistory, now: datetime
+) -> list[Finding]:
+    """Return the findings as the log may hold them: limited, escaped, and with their first time."""
+    prepared = []
+    for level in Level:
+        for finding in map(_sanitize, _limit_findings(findings, level)):
+            earlier = history.findings.get(finding.id)
+            since = earlier.since if earlier else format_timestamp(now)
+            prepared.append(finding.copy_with(since=since))
+    return prepared
 
 
-def record_and_require_pass(
-    findings: Sequence[Finding], facts: dict[str, Any], history: CheckHistory, now: datetime
-) -> None:
+def record_and_require_pass(findings: Sequence[Finding], facts: dict[str, Any]) -> None:
     """Record the findings in `facts`, and raise if one of them is more than a warning.
 
     Raises:
         CheckFailedError: A finding has the level FAIL.
         InconclusiveError: None has, but a part of the check could not run.
     """
-    recorded: list[Finding] = []
-    messages: dict[Level, list[str]] = {}
-    for level in Level:
-        sanitized = [_sanitize(finding) for finding in _limit_findings(findings, level)]
-        for finding in sanitized:
-            earlier = history.findings.get(finding.id)
-            recorded.append(
-                replace(finding, since=earlier.since if earlier else format_timestamp(now))
-            )
-        messages[level] = [_to_gate_finding(finding) for finding in sanitized]
-    facts[RESULTS] = list(map(encode_for_log, recorded))
-    for key, level in (("remarks", Level.WARN), ("findings", Level.FAIL)):
-        if messages[level]:
-            facts[key] = [sanitize(message, _MAX_TEXT_LENGTH) for message in messages[level]]
-    require_no_findings(combine_findings(messages[Level.FAIL], messages[Level.UNKNOWN]))
+    facts[RESULTS] = list(map(serialize_finding, findings))
+    for key, level in ((WARNINGS, Level.WARN), ("findings", Level.FAIL)):
+        messages = [
+            # Whoever waived a finding needs no advice about it.
+            sanitize(finding.copy_with(hint="") if finding.waived else finding, _MAX_TEXT_LENGTH)
+            for finding in findings
+            if finding.level is level
+        ]
+        if messages:
+            facts[key] = messages
+    require_no_findings(tuple(findings))
 
 
 def _limit_findings(findings: Iterable[Finding], level: Level) -> list[Finding]:
@@ -65,11 +66,11 @@ def _limit_findings(findings: Iterable[Finding], level: Level) -> list[Finding]:
         return matching
     last = most_urgent[-1]
     overflow = Finding(
-        f"{last.check}.more",
-        "",
         f"and {len(omitted)} more",
-        level,
-        last.urgency,
+        code=f"{last.check}.more",
+        where="",
+        level=level,
+        urgency=last.urgency,
         symptom_of=(last.cause or last.id,),
         notify=any(finding.notify for finding in omitted),
     )
@@ -82,33 +83,16 @@ def _sanitize(finding: Finding) -> Finding:
     def clean(lines: Iterable[str], limit: int = _MAX_TEXT_LENGTH) -> tuple[str, ...]:
         return tuple(sanitize(line, limit) for line in lines)
 
-    subject, message, expected, cause = clean(
-        (finding.subject, finding.message, finding.expected, finding.cause)
+    where, observed, expected, cause = clean(
+        (finding.where, finding.observed, finding.expected, finding.cause)
     )
-    return replace(
-        finding,
-        subject=subject,
-        message=message,
+    return finding.copy_with(
+        where=where,
+        observed=observed,
         expected=expected,
         cause=cause,
         details=clean(finding.details),
         diagnose=clean(finding.diagnose, _MAX_COMMAND_LENGTH),
         fix=clean(finding.fix, _MAX_COMMAND_LENGTH),
         symptom_of=clean(finding.symptom_of),
-    )
-
-
-def _to_gate_finding(finding: Finding) -> GateFinding:
-    """Return the finding as the text that JUnit and the log's summary show."""
-    hint = "" if finding.waived else "\n".join((*finding.diagnose, *finding.fix))
-    if not finding.fix:
-        hint = Diagnose(hint)
-    elif not finding.diagnose:
-        hint = Fix(hint)
-    return GateFinding(
-        finding.message,
-        where=finding.subject,
-        expected=finding.expected,
-        details=finding.details,
-        hint=hint,
     )

@@ -11,6 +11,8 @@ from rke2_acceptance.applylog.health import results
 from rke2_acceptance.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.findings import Finding as CheckFinding
+from rke2_acceptance.queries.findings import Level as FindingLevel
 from rke2_acceptance.report.health.causes import group_by_cause
 from rke2_acceptance.report.health.left_out import LeftOut, list_left_out
 
@@ -99,10 +101,12 @@ def build_result(
     `left_out` has the reason for each check that does not apply to the cluster.
     """
     checks = []
-    owners: dict[results.Finding, str] = {}
+    all_findings: list[CheckFinding] = []
+    check_of_code: dict[str, str] = {}
     for key, record in selected.items():
         findings = _list_findings(key, record) if record else []
-        owners |= dict.fromkeys(findings, key)
+        all_findings += findings
+        check_of_code |= {finding.code: key for finding in findings}
         checks.append(_build_check(key, record, findings))
     statuses = {check.status for check in checks} | ({"UNKNOWN"} if error or not checks else set())
     return Result(
@@ -117,8 +121,8 @@ def build_result(
         report=report,
         checks=checks,
         findings=[
-            _build_finding(finding, owners[finding], problem.main.id)
-            for problem in group_by_cause(owners)
+            _build_finding(finding, check_of_code[finding.code], problem.main.id)
+            for problem in group_by_cause(all_findings)
             for finding in (*problem.findings, *problem.symptoms)
         ],
         notes=list(notes),
@@ -126,21 +130,21 @@ def build_result(
     )
 
 
-def _list_findings(key: str, record: GateRecord) -> list[results.Finding]:
+def _list_findings(key: str, record: GateRecord) -> list[CheckFinding]:
     """Return the findings of a record. A custom or a crashed check has only its summary."""
     findings = results.get_findings(record)
     if not record.verdict.satisfies_dependents and all(
-        finding.level is results.Level.WARN for finding in findings
+        finding.level is FindingLevel.WARN for finding in findings
     ):
-        level = results.Level.FAIL if record.verdict is Verdict.FAIL else results.Level.UNKNOWN
+        level = FindingLevel.FAIL if record.verdict is Verdict.FAIL else FindingLevel.UNKNOWN
     elif not findings and list_or_empty(record.facts.get("remarks")):
-        level = results.Level.WARN
+        level = FindingLevel.WARN
     else:
         return findings
-    return [results.Finding(f"{key}.{level.lower()}", "", record.summary, level), *findings]
+    return [CheckFinding(record.summary, code=f"{key}.{level.lower()}", level=level), *findings]
 
 
-def _build_check(key: str, record: GateRecord | None, findings: list[results.Finding]) -> Check:
+def _build_check(key: str, record: GateRecord | None, findings: list[CheckFinding]) -> Check:
     """Summarize a health check for monitoring output; one that did not run is UNKNOWN."""
     name = check.name if (check := find_check(key)) else key
     if record is None:
@@ -154,13 +158,13 @@ def _build_check(key: str, record: GateRecord | None, findings: list[results.Fin
     return Check(key, name, status, to_single_line(record.summary), values)
 
 
-def _build_finding(finding: results.Finding, check: str, cause: str) -> Finding:
-    """Convert a health finding to the form that monitoring output uses."""
+def _build_finding(finding: CheckFinding, check: str, cause: str) -> Finding:
+    """Return a finding as the JSON output shows it."""
     return Finding(
         id=finding.id.strip(),
         check=check,
         code=finding.code,
-        subject=finding.subject,
+        subject=finding.where,
         level=finding.level.value,
         message=to_single_line(finding.headline),
         cause=cause.strip(),

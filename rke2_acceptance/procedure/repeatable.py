@@ -6,7 +6,7 @@ import inspect
 from dataclasses import dataclass, field
 from itertools import chain, groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.gate import Gate
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.procedure.step import Step
 
-CheckT = TypeVar("CheckT")
 TestT = TypeVar("TestT", bound="Callable[..., None]")
 Condition: TypeAlias = "tuple[Callable[[Any, Cluster], bool], str]"
 """Returns whether an instance on a cluster needs a gate, and the reason to give if it does not."""
@@ -33,7 +32,7 @@ class Instance(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class DeclaredGate(Generic[CheckT]):
+class DeclaredGate:
     """A gate together with its test. `RepeatableStep.gate` describes the fields."""
 
     gate: Gate
@@ -42,7 +41,6 @@ class DeclaredGate(Generic[CheckT]):
     applies: Callable[[Node], bool] | None
     only_if: Condition | None
     acceptable: bool
-    checks: tuple[CheckT, ...]
     first: bool
     last: bool
 
@@ -70,7 +68,7 @@ class DeclaredGate(Generic[CheckT]):
 
 
 @dataclass(eq=False)
-class RepeatableStep(Generic[CheckT]):
+class RepeatableStep:
     """A step whose gates are declared by their tests. It runs only as a whole.
 
     Attributes:
@@ -82,7 +80,7 @@ class RepeatableStep(Generic[CheckT]):
     phase: Step
     title: str
     rolling: bool = False
-    _gates: dict[str, DeclaredGate[CheckT]] = field(default_factory=dict, repr=False)
+    _gates: dict[str, DeclaredGate] = field(default_factory=dict, repr=False)
 
     @property
     def name(self) -> str:
@@ -100,13 +98,13 @@ class RepeatableStep(Generic[CheckT]):
         only_if: Condition | None = None,
         depends_on: Iterable[str] = (),
         acceptable: bool = False,
-        checks: Iterable[CheckT] = (),
         first: bool = False,
         last: bool = False,
     ) -> Callable[[TestT], TestT]:
         """Return a decorator that declares a test as a gate of this step.
 
-        The first line of the test's docstring is the gate's title.
+        The first line of the test's docstring is the gate's title. The test takes only the
+        step's context, and must only read, because it is also run speculatively and for `--plan`.
 
         Args:
             name: The part of the gate's id after the step's name.
@@ -118,7 +116,6 @@ class RepeatableStep(Generic[CheckT]):
             depends_on: The ids of the step's gates that must pass first. One that is left out is
                 replaced by its own dependencies.
             acceptable: Whether an operator may accept its failure.
-            checks: The checks that the test runs, for the step's batch and for its plan.
             first: Whether the gate runs before the step's other gates.
             last: Whether the gate runs after all other gates, and only if they have passed.
         """
@@ -142,7 +139,6 @@ class RepeatableStep(Generic[CheckT]):
                 applies,
                 only_if,
                 acceptable,
-                tuple(checks),
                 first,
                 last,
             )
@@ -154,20 +150,20 @@ class RepeatableStep(Generic[CheckT]):
 
         return declare
 
-    def list_gates(self, kind: str | None = None) -> list[DeclaredGate[CheckT]]:
+    def list_gates(self, kind: str | None = None) -> list[DeclaredGate]:
         """Return the gates of one kind of the procedure, or of all kinds, in running order.
 
         The gates in the step's own file come first, then those in the other files by file name,
         each in the order in which they are written. A gate's dependencies move in front of it.
         """
-        ordered: dict[str, DeclaredGate[CheckT]] = {}
+        ordered: dict[str, DeclaredGate] = {}
 
-        def add(declared: DeclaredGate[CheckT]) -> None:
+        def add(declared: DeclaredGate) -> None:
             for gate_id in declared.gate.depends_on:
                 add(self._gates[gate_id])
             ordered.setdefault(declared.gate.id, declared)
 
-        def rank(declared: DeclaredGate[CheckT]) -> tuple[object, ...]:
+        def rank(declared: DeclaredGate) -> tuple[object, ...]:
             is_in_own_file = declared.location[0] == f"test_{self.name}"
             return declared.last, not declared.first, not is_in_own_file, declared.location
 
@@ -175,11 +171,9 @@ class RepeatableStep(Generic[CheckT]):
             add(declared)
         return [entry for entry in ordered.values() if kind is None or entry.is_part_of(kind)]
 
-    def expand(
-        self, instance: Instance, cluster: Cluster, node: Node | None = None
-    ) -> StepTasks[CheckT]:
+    def expand(self, instance: Instance, cluster: Cluster, node: Node | None = None) -> StepTasks:
         """Return the step's tasks in running order, which for a rolling step are one node's."""
-        expanded = StepTasks[CheckT]()
+        expanded = StepTasks()
         keys: dict[str, tuple[str, ...]] = {}  # What it means to wait for each gate.
         for declared in self.list_gates():
             gate = declared.gate
@@ -197,29 +191,29 @@ class RepeatableStep(Generic[CheckT]):
 
 
 @dataclass
-class StepTasks(Generic[CheckT]):
+class StepTasks:
     """One run of a step: its tasks with their gates, and why each other gate is left out."""
 
-    tasks: list[tuple[Task, DeclaredGate[CheckT]]] = field(default_factory=list)
+    tasks: list[tuple[Task, DeclaredGate]] = field(default_factory=list)
     left_out: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, eq=False)
-class RepeatableProcedure(Generic[CheckT]):
+class RepeatableProcedure:
     """Steps in running order. No verdict of one instance of the procedure counts for another."""
 
-    steps: Sequence[RepeatableStep[CheckT]]
+    steps: Sequence[RepeatableStep]
 
-    def list_gates(self, kind: str | None = None) -> list[DeclaredGate[CheckT]]:
+    def list_gates(self, kind: str | None = None) -> list[DeclaredGate]:
         """Return the gates of all steps, for one kind of the procedure or for all kinds."""
         return [declared for step in self.steps for declared in step.list_gates(kind)]
 
-    def list_runs(self, nodes: Sequence[Node]) -> list[tuple[RepeatableStep[CheckT], Node | None]]:
+    def list_runs(self, nodes: Sequence[Node]) -> list[tuple[RepeatableStep, Node | None]]:
         """Return each step with its node, in running order.
 
         Consecutive rolling steps all finish for one node before they start for the next.
         """
-        runs: list[tuple[RepeatableStep[CheckT], Node | None]] = []
+        runs: list[tuple[RepeatableStep, Node | None]] = []
         for is_rolling, group in groupby(self.steps, key=lambda step: step.rolling):
             steps = list(group)
             runs += [(step, node) for node in (nodes if is_rolling else [None]) for step in steps]

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
+from enum import IntEnum, StrEnum
 from operator import not_
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
     from rke2_acceptance.inventory.cluster import Limits
 
@@ -25,7 +26,10 @@ def mentions_all(text: str, where: str) -> bool:
     A name that appears only as part of a path or of a longer name does not count.
     """
     names = filter(None, where.split(", "))
-    return all(re.search(rf"(?<![\w/-]){re.escape(name)}(?![\w-])", text) for name in names)
+    return all(
+        name in text and re.search(rf"(?<![\w/-]){re.escape(name)}(?![\w-])", text)
+        for name in names
+    )
 
 
 def _escape_quoted_newlines(hint: str, observed: str) -> str:
@@ -59,33 +63,97 @@ def get_hint_label(hint: str) -> str:
     return next((label for label, kind in HINT_TYPES.items() if isinstance(hint, kind)), "next")
 
 
-class Finding(str):  # noqa: SLOT000
-    """A problem that makes a check fail or inconclusive.
+def _join_steps(diagnose: tuple[str, ...], fix: tuple[str, ...]) -> str:
+    """Return the steps as one hint, which is labelled if they are all of one kind."""
+    hint = "\n".join((*diagnose, *fix))
+    if diagnose and fix:
+        return hint
+    return Fix(hint) if fix else Diagnose(hint)
 
-    A finding is a string that contains the complete message. It also keeps the parts of the message
-    as attributes, so that reports can lay them out.
+
+def _split_hint(hint: str) -> dict[str, tuple[str, ...]]:
+    """Return the steps of a hint as the attributes `diagnose` and `fix`."""
+    steps = tuple(filter(None, hint.split("\n")))
+    return {"diagnose": (), "fix": (), "fix" if isinstance(hint, Fix) else "diagnose": steps}
+
+
+class Level(StrEnum):
+    """How soon the operator has to act on a finding."""
+
+    FAIL = "FAIL"
+    """Act today."""
+    UNKNOWN = "UNKNOWN"
+    """This part could not be checked."""
+    WARN = "WARN"
+    """Act this week. The check still passes."""
+
+
+class Urgency(IntEnum):
+    """The order of findings that have the same level, most urgent first."""
+
+    CLUSTER_DOWN = 1
+    """The whole cluster is affected: no quorum, no writes, no API or no DNS."""
+    NODE_DOWN = 2
+    """A node is down or about to be: it is unreachable, or its disk is full or read-only."""
+    DEGRADED = 3
+    """A workload or a component is not working, or has lost its redundancy."""
+    AT_RISK = 4
+    """Nothing is broken yet: a certificate expires soon, or a backup is missing."""
+
+
+class Finding(str):  # noqa: SLOT000
+    """A problem that a gate, a health check or a gate of a roll has found.
+
+    A finding is a string that contains the complete message, and it compares like that string. It
+    also keeps the parts of the message as attributes, so that reports can lay them out.
 
     Attributes:
         observed: What was observed, for example `2 nodes hold the VIP 10.72.0.20`.
         where: The host or object, or a comma-separated list of them. The message starts with it
-            unless `observed` or `details` already mention it.
+            unless `observed` or `details` already mention it. In a health check it is part of the
+            finding's id, so it must be a node or a controller, and never a pod's name or a value.
         expected: What was expected. It follows `observed` after a comma, as in `expected 1`.
         hint: What to do next, with commands that can be copied whole. Wrap it in `Diagnose` if it
             only reads, or in `Fix` if it changes something.
-        cause: A root cause that may affect several gates. Findings with an equal cause are reported
-            once.
+        cause: A root cause that may affect several checks. Findings with an equal cause are
+            reported once.
+        code: The stable kind of the problem, such as `H11.memory`, so that neither waivers nor the
+            suite depend on the wording. It is not part of the message.
         details: Supporting information, one line per item.
-        code: A `FindingCode` if the suite itself reacts to this finding, so that its behaviour
-            does not depend on the wording. It is not part of the message.
+        level: `FAIL` by default. With `WARN` the check still passes, and with `UNKNOWN` it is
+            inconclusive unless it also has a failure.
+        urgency: The order among the findings of a health run that have the same level.
+        diagnose: The steps of the hint that only read. Give either `hint`, or this and `fix`.
+        fix: The steps of the hint that change something, in the order to run them.
+        symptom_of: Causes that would explain this finding. If a health run finds one of them, this
+            finding is shown on that cause's card.
+        namespace: Set this for a workload, so that a tenant's problem becomes a warning. Leave
+            it empty if the cause is a node, the network or storage.
+        waivable_as: Further pairs of a check and a place by which a waiver may name it.
+        notify: Whether the webhook reports it.
+        since: When health runs first saw it without interruption. The suite sets this.
+        waived: Whether a waiver turned it into a warning. The suite sets this.
+        excused_by: The id of the open roll that turned it into a warning. The suite sets this.
     """
 
-    observed: str
-    where: str
-    expected: str
-    hint: str
-    cause: str
-    code: str
-    details: tuple[str, ...]
+    observed: str = ""
+    where: str = ""
+    expected: str = ""
+    hint: str = ""
+    cause: str = ""
+    code: str = ""
+    details: tuple[str, ...] = ()
+    level: Level = Level.FAIL
+    urgency: Urgency = Urgency.DEGRADED
+    diagnose: tuple[str, ...] = ()
+    fix: tuple[str, ...] = ()
+    symptom_of: tuple[str, ...] = ()
+    namespace: str = ""
+    waivable_as: tuple[tuple[str, str], ...] = ()
+    notify: bool = True
+    since: str = ""
+    waived: bool = False
+    excused_by: str = ""
 
     def __new__(
         cls,
@@ -97,6 +165,14 @@ class Finding(str):  # noqa: SLOT000
         cause: str = "",
         code: str = "",
         details: Iterable[str] = (),
+        level: Level | None = None,
+        urgency: Urgency | None = None,
+        diagnose: Iterable[str] = (),
+        fix: Iterable[str] = (),
+        symptom_of: Iterable[str] = (),
+        namespace: str = "",
+        waivable_as: Iterable[tuple[str, str]] = (),
+        notify: bool = True,
     ) -> Self:
         """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
         arguments = {
@@ -106,18 +182,36 @@ class Finding(str):  # noqa: SLOT000
             "cause": cause,
             "code": code,
             "details": tuple(details),
+            "level": level and Level(level),
+            "urgency": urgency and Urgency(urgency),
+            "diagnose": tuple(diagnose),
+            "fix": tuple(fix),
+            "symptom_of": tuple(symptom_of),
+            "namespace": namespace,
+            "waivable_as": tuple(waivable_as),
         }
-        inherited = (
-            vars(observed) if isinstance(observed, Finding) else {"observed": str.__str__(observed)}
-        )
-        parts: dict[str, Any] = (
-            arguments | inherited | {name: value for name, value in arguments.items() if value}
-        )
+        changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
+        if not notify:
+            changes["notify"] = False
+        if isinstance(observed, Finding):
+            return cls._from_parts(vars(observed), changes)
+        return cls._from_parts({"observed": str.__str__(observed)}, changes)
+
+    @classmethod
+    def _from_parts(cls, inherited: Mapping[str, Any], changes: Mapping[str, Any]) -> Self:
+        """Return the finding with these attributes, and the message that they make up."""
+        parts = {name: getattr(Finding, name) for name in _PART_NAMES} | {**inherited, **changes}
+        if "hint" in changes:
+            given_steps = {name: changes[name] for name in ("diagnose", "fix") if name in changes}
+        else:
+            given_steps = {"diagnose": parts["diagnose"], "fix": parts["fix"]}
+            if "diagnose" in changes or "fix" in changes:
+                parts["hint"] = _join_steps(parts["diagnose"], parts["fix"])
         observed_text = " ".join([parts["observed"], *parts["details"]])
         parts["hint"] = _escape_quoted_newlines(parts["hint"], f"{parts['where']} {observed_text}")
-        mentions_location = mentions_all(observed_text, parts["where"])
+        parts |= _split_hint(parts["hint"]) | given_steps
         pieces = (
-            "" if mentions_location else f"{parts['where']}: ",
+            "" if mentions_all(observed_text, parts["where"]) else f"{parts['where']}: ",
             parts["observed"],
             parts["expected"] and f", {parts['expected']}",
             f" ({'; '.join(parts['details'])})" if parts["details"] else "",
@@ -130,6 +224,37 @@ class Finding(str):  # noqa: SLOT000
     def __str__(self) -> str:
         # Returning self preserves the attributes when the finding is the text of an exception.
         return self
+
+    def copy_with(self, **changes: Any) -> Self:
+        """Return a copy in which these attributes are replaced, also by empty values."""
+        if unknown := changes.keys() - _PART_NAMES:
+            raise TypeError(f"a finding has no attribute {min(unknown)!r}")
+        return self._from_parts(vars(self), changes)
+
+    @property
+    def id(self) -> str:
+        """Return the identifier that stays the same from one health run to the next."""
+        return f"{self.code} {self.where}"
+
+    @property
+    def check(self) -> str:
+        """Return the id of the health check that found it, which its code starts with."""
+        return self.code.rpartition(".")[0] or self.code
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        """Return the key that sorts the most urgent finding first."""
+        return list(Level).index(self.level), self.urgency
+
+    @property
+    def headline(self) -> str:
+        """Return one sentence with the place, the observation and the expectation."""
+        is_repeated = self.observed.startswith(self.where)
+        observed = self.observed if is_repeated else f"{self.where}: {self.observed}"
+        return f"{observed}, {self.expected}" if self.expected else observed
+
+
+_PART_NAMES: Final = tuple(Finding.__annotations__)
 
 
 class PermanentFinding(Finding):
@@ -188,20 +313,29 @@ class Wait(Protocol):
         ...
 
 
+def get_level(finding: str) -> Level:
+    """Return the level of a finding. A plain message is a failure."""
+    return finding.level if isinstance(finding, Finding) else Level.FAIL
+
+
 def combine_findings(findings: Iterable[str], inconclusive: Iterable[str]) -> Findings:
-    """Return the findings without duplicates. A failure outranks an inconclusive result.
+    """Return the failures without duplicates. A failure outranks an inconclusive result.
 
     Args:
-        findings: The problems that were found.
+        findings: The problems that were found. Those with the level `UNKNOWN` count as
+            inconclusive, and warnings are left out.
         inconclusive: The reasons why parts of the check could not be evaluated.
 
     Raises:
-        InconclusiveError: There are no findings, but part of the check was inconclusive.
+        InconclusiveError: There are no failures, but part of the check was inconclusive.
     """
-    findings, inconclusive = tuple(dict.fromkeys(findings)), tuple(dict.fromkeys(inconclusive))
-    if inconclusive and not findings:
-        raise InconclusiveError(format_findings(inconclusive))
-    return findings
+    by_level: dict[Level, dict[str, None]] = {level: {} for level in Level}
+    for finding in findings:
+        by_level[get_level(finding)][finding] = None
+    reasons = by_level[Level.UNKNOWN] | dict.fromkeys(inconclusive)
+    if reasons and not by_level[Level.FAIL]:
+        raise InconclusiveError(format_findings(reasons))
+    return tuple(by_level[Level.FAIL])
 
 
 def check_all(*checks: Callable[[], Findings]) -> Findings:
@@ -249,18 +383,25 @@ def format_findings(findings: Iterable[str], consequence: str = "", since: str =
     return message
 
 
+def split_into_findings(*causes: object) -> list[Finding]:
+    """Return the individual findings that these messages and exceptions contain."""
+    texts = map(str, causes)
+    return [Finding(part) for text in texts for part in getattr(text, "findings", [text]) if part]
+
+
 def require_no_findings(findings: Findings, consequence: str = "") -> None:
-    """Fail if there are any findings.
+    """Fail if there are any findings other than warnings.
 
     Args:
         findings: The result of a check.
         consequence: What follows from a failure. The message starts with it.
 
     Raises:
-        CheckFailedError: There is at least one finding.
+        CheckFailedError: There is at least one failure.
+        InconclusiveError: There is none, but a finding has the level `UNKNOWN`.
     """
-    if findings:
-        raise CheckFailedError(format_findings(findings, consequence))
+    if findings and (failures := combine_findings(findings, ())):
+        raise CheckFailedError(format_findings(failures, consequence))
 
 
 def wait_for(check: Callable[[], Findings], wait: Wait, limits: Limits, description: str) -> None:

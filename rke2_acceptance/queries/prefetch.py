@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TypeAlias, TypeVar, cast
 
 from rke2_acceptance.queries.requests import Client, KubeChange, NoResponse, is_secret
 
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.queries.requests import Request, Result
 
+T = TypeVar("T")
 SpeculativeCheck: TypeAlias = "Callable[[Client], object]"
 """A built-in, read-only check that uses this client and keeps nothing that it learns."""
 
@@ -46,8 +47,14 @@ class SpeculationEndedError(Exception):
 
 
 def end_speculation(*_arguments: object, **_options: object) -> NoReturn:
-    """Stand in for a function that a speculative run must not call, such as `wait`."""
+    """Stand in for a function that a speculative run must not call."""
     raise SpeculationEndedError
+
+
+def sample_once(observe: Callable[[], T], until: Callable[[T], bool], **_options: object) -> T:
+    """Stand in for `wait` in a speculative run, which ends where a real run would pause."""
+    sample = observe()
+    return sample if until(sample) else end_speculation()
 
 
 def prefetch(

@@ -20,7 +20,6 @@ HINT_LABELS: Final = frozenset({*HINT_TYPES, "next"})
 """The labels under which a card shows hints."""
 
 _HOST_COMMAND_HINT = re.compile(r"([a-z ]+; )?on ([\w.-]+(?:, [\w.-]+)*): (.+)")
-_LOG_KEYS = {"observed": "seen", "where": "where", "expected": "right", "cause": "cause"}
 
 
 class OmittedRow(str):  # noqa: SLOT000
@@ -42,7 +41,10 @@ def get_record_findings(record: GateRecord) -> list[Finding]:
     """Return a record's findings, escaped for display. If it has none, its summary is the one."""
     return [
         Finding(
-            **{name: to_single_line(str(entry.get(key, ""))) for name, key in _LOG_KEYS.items()},
+            to_single_line(str(entry.get("seen", ""))),
+            where=to_single_line(str(entry.get("where", ""))),
+            expected=to_single_line(str(entry.get("right", ""))),
+            cause=to_single_line(str(entry.get("cause", ""))),
             hint=HINT_TYPES.get(str(entry.get("hint_label")), str)(
                 "\n".join(map(to_single_line, str(entry.get("look", "")).split("\n")))
             ),

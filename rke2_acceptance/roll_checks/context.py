@@ -1,47 +1,44 @@
-"""The context of a gate of a roll: the cluster, the roll, the node, and ways to give a verdict."""
+"""The context of a gate of a roll, which adds the roll, the node, acceptances and health."""
 
 from __future__ import annotations
 
 import shlex
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import (
-    Finding,
-    Findings,
-    combine_findings,
-    require_no_findings,
-)
-from rke2_acceptance.queries.query import Query, Uncached, or_unknown, run_query
-from rke2_acceptance.queries.results import Unknown
-from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
+from rke2_acceptance.health import registry
+from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
+from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.inventory.health.catalog import explain_left_out
+from rke2_acceptance.queries.context import VALUES, Context
+from rke2_acceptance.queries.findings import Finding, Findings, Level, Urgency, get_level
+from rke2_acceptance.queries.prefetch import prefetch
+from rke2_acceptance.queries.query import Query
+from rke2_acceptance.queries.settling import WaitPolicy
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
-    from rke2_acceptance.queries.findings import Wait
-    from rke2_acceptance.queries.query import Observer
-    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.rolls.state import Roll
 
-ObserverT = TypeVar("ObserverT", bound="Observer")
 RollCheck: TypeAlias = Callable[["RollContext"], Query[Findings]]
-"""A generator that yields requests, like a query, and returns its findings."""
+"""A check that yields its requests, like a query, and returns its findings."""
+
+_PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})
 
 
-@dataclass(frozen=True, slots=True)
-class RollContext:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RollContext(Context):
     """The context of one running gate of a roll.
 
     Attributes:
         state: The roll. During the first `before`, it has no events, because it is not open yet.
-        gate_id: The id of the gate, such as `next.quorum`.
         current_node: The node of a rolling step. Use `node`.
-        facts: The facts for the gate's line in the apply log.
         saved: The facts to keep with the roll if the step passes, shared by the step's gates.
             They must be small. `before` adds them to `state.facts`, and the other steps store them
             in their event.
@@ -50,25 +47,21 @@ class RollContext:
         options: The values of the command's further options, by their names in Python.
         acceptable: Whether the roll's acceptances apply to this gate.
         note: Shows a sentence to the operator, such as what to do next.
+        add_history: Gives the context of a health check what this workstation's log knows.
+        list_open_undos: Returns the undos that are still open in this workstation's log.
     """
 
-    cluster: Cluster
-    client: Client
-    state: Roll
-    gate_id: str
-    wait: Wait
-    current_node: Node | None = None
+    now: datetime = field(default_factory=lambda: datetime.now(UTC))
     facts: dict[str, Any] = field(default_factory=dict)
+    state: Roll
+    current_node: Node | None = None
     saved: dict[str, Any] = field(default_factory=dict)
     baseline: dict[str, Any] = field(default_factory=dict)
     options: Mapping[str, Any] = field(default_factory=dict)
     acceptable: bool = False
     note: Callable[[str], None] = lambda _: None
-
-    @property
-    def limits(self) -> Limits:
-        """Return the thresholds and timeouts of this cluster."""
-        return self.cluster.limits
+    add_history: Callable[[HealthContext], HealthContext] = lambda context: context
+    list_open_undos: Callable[[], Iterable[GateRecord]] = tuple
 
     @property
     def node(self) -> Node:
@@ -81,47 +74,54 @@ class RollContext:
         """Return whether this is the `before` that opens the roll, and not one that resumes it."""
         return not self.state.events
 
-    def query(self, observer: type[ObserverT]) -> ObserverT:
-        """Return an observer, such as `Nodes`, whose subqueries a check can yield."""
-        return observer(self.cluster, self.client)
+    def check_health(
+        self, *check_ids: str, node: Node | None = None, excuse_roll: bool = False
+    ) -> list[Finding]:
+        """Run built-in health checks in one batch, and return their findings of every level.
 
-    def evaluate(self, *checks: RollCheck, refresh: bool = False) -> Findings:
-        """Run the checks concurrently, and return their findings that are not accepted.
+        The checks use the history in the log, but add nothing to it. A check for a part that the
+        cluster does not have is left out.
 
-        Raises:
-            InconclusiveError: There are no findings, but a check was inconclusive.
+        Args:
+            check_ids: The ids of the checks, such as `H13`.
+            node: Leaves out the findings that are only about other nodes.
+            excuse_roll: Whether a finding that the roll explains becomes a warning.
         """
-
-        def run_all() -> Query[list[Findings | Unknown]]:
-            subqueries = [or_unknown(check(self)) for check in checks]
-            results: list[Findings | Unknown] = yield (
-                Uncached(subqueries) if refresh else subqueries
-            )
-            return results
-
-        return self.combine_results(run_query(self.client, run_all()))
-
-    def combine_results(self, results: Sequence[Findings | Unknown]) -> Findings:
-        """Return the findings that are not accepted. An accepted one hides no unknown result."""
-        findings = (
-            finding for result in results if isinstance(result, tuple) for finding in result
-        )
-        return combine_findings(
-            self.drop_accepted(findings),
-            (result.reason for result in results if isinstance(result, Unknown)),
-        )
+        # The inventory names either the old version or the new one. The roll's gates check both.
+        pins = {key: pin for key, pin in self.cluster.versions.items() if key not in _PINS_OF_RKE2}
+        cluster = replace(self.cluster, versions=pins)
+        checks = registry.list_speculative_checks(cluster, check_ids, node)
+        prefetch(self.client, checks, include_secrets=True)
+        findings: list[Finding] = []
+        consistency_facts: Mapping[str, Any] = {}
+        for check_id in check_ids:
+            if explain_left_out(cluster, check_id) and not cluster.discovery_errors:
+                continue
+            ctx = self.add_history(HealthContext.without_history(cluster, self.client, check_id))
+            ctx = replace(ctx, roll=self.state if excuse_roll else None)
+            findings += registry.run_health_check(ctx, node)
+            if check_id == "H8":
+                consistency_facts = ctx.facts
+        if not any(finding.code == "H10.quorum" for finding in findings):
+            findings += _check_quorum(consistency_facts)
+        return findings
 
     def drop_accepted(self, findings: Iterable[str]) -> Findings:
         """Return the findings that were not accepted, and turn the others into warnings."""
+        step, _, name = self.check.partition(".")
+        # What was accepted before the first node holds when it is measured again for each node.
+        gate_ids = [self.check, f"before.{name}"] if step == "next" else [self.check]
         remaining = []
         for finding in findings:
-            if reason := self._find_acceptance(Finding(finding).where):
-                parts = Finding(finding)
+            parts = Finding(finding)
+            places = parts.where.split(", ") if parts.where else []
+            if not self.acceptable or get_level(finding) is not Level.FAIL:
+                remaining.append(finding)
+            elif reason := find_acceptance(self.state.accepted, gate_ids, places):
                 brief = Finding(parts.observed, where=parts.where, expected=parts.expected)
-                warnings = [*self.facts.get("remarks", ()), f"accepted ({reason}): {brief}"]
-                self.facts["remarks"] = list(dict.fromkeys(warnings))
+                self.warn(f"accepted ({reason}): {brief}")
             else:
-                remaining.append(self._offer_acceptance(finding) if self.acceptable else finding)
+                remaining.append(self._offer_acceptance(finding))
         return tuple(remaining)
 
     def _offer_acceptance(self, finding: str) -> str:
@@ -129,51 +129,59 @@ class RollContext:
         if not isinstance(finding, Finding) or "--accept" in finding.hint:
             return finding
         is_one_object = finding.where and " " not in finding.where
-        name = f"{self.gate_id}={finding.where}" if is_one_object else self.gate_id
+        name = f"{self.check}={finding.where}" if is_one_object else self.check
         step = f"to accept it for this roll, add --accept={shlex.quote(f'{name}: REASON')}"
         hint = type(finding.hint)("\n".join(filter(None, (finding.hint, step))))
-        return type(finding)(finding, hint=hint)
+        return finding.copy_with(hint=hint)
 
-    def _find_acceptance(self, where: str) -> str | None:
-        """Return the reason with which a finding about these objects was accepted, if it was."""
-        step, _, name = self.gate_id.partition(".")
-        # What was accepted before the first node holds when it is measured again for each node.
-        gate_ids = [self.gate_id, f"before.{name}"] if step == "next" else [self.gate_id]
-        accepted = self.state.accepted if self.acceptable else {}
+    def _apply_policy(self, findings: list[str]) -> Iterable[str]:
+        """Return the findings that are not accepted. An accepted one hides no unknown result."""
+        return self.drop_accepted(Context._apply_policy(self, findings))
 
-        def find_reason(name: str) -> str | None:
-            # A pattern covers objects whose names change, such as Longhorn's budgets.
-            patterns = (entry for entry in accepted if "=" in entry and fnmatchcase(name, entry))
-            return accepted.get(name) or next((accepted[entry] for entry in patterns), None)
+    def _get_wait_policy(self, within: float) -> WaitPolicy:
+        """Return the policy under which the gates of a step share one timeout."""
+        return WaitPolicy("roll", within, self.limits.roll_poll, self.limits.roll_settle)
 
-        for gate_id in gate_ids:
-            reasons = [where and find_reason(f"{gate_id}={item}") for item in where.split(", ")]
-            if reason := accepted.get(gate_id) or (all(reasons) and reasons[0]):
-                return reason
-        return None
 
-    def require(self, *checks: RollCheck) -> None:
-        """Run the checks once, and raise unless they all pass."""
-        require_no_findings(self.evaluate(*checks))
+def find_acceptance(
+    accepted: Mapping[str, str], names: Collection[str], places: Sequence[str]
+) -> str | None:
+    """Return the reason with which a finding about these places was accepted, if it was.
 
-    def require_eventually(self, *checks: RollCheck, description: str, within: float) -> None:
-        """Repeat the checks until they all pass, and raise if `within` seconds go by first.
+    Args:
+        accepted: The reasons by `NAME` or `NAME=OBJECT`. The object may be a pattern, for those
+            whose names change, such as Longhorn's budgets.
+        names: The names of the finding's gate, or of its health check and its code.
+        places: The hosts or objects of the finding. Each of them must be accepted.
+    """
+    lowercase_names = {name.lower() for name in names}
+    reasons: dict[str, str] = {}
+    for entry, reason in accepted.items():
+        name, has_object, pattern = entry.partition("=")
+        if name.lower() not in lowercase_names:
+            continue
+        if not has_object:
+            return reason
+        for place in places:
+            if place == pattern or fnmatchcase(place, pattern):
+                reasons.setdefault(place, reason)
+    return reasons[places[0]] if places and reasons.keys() >= set(places) else None
 
-        The gates of a step share that time. An inconclusive attempt is repeated too, because a node
-        that is restarting is unreachable for a while. A `PermanentFinding` ends the wait.
-        """
-        attempts = 0
 
-        def attempt() -> Findings:
-            nonlocal attempts
-            attempts += 1
-            if attempts == 1:
-                try:
-                    return self.evaluate(*checks)
-                except InconclusiveError as error:
-                    # `check_eventually` would give up on an inconclusive first attempt.
-                    return (str(error),)
-            return self.evaluate(*checks, refresh=True)
+def _check_quorum(consistency_facts: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yield a finding unless H8 saw a majority of members that have a leader.
 
-        policy = WaitPolicy("roll", within, self.limits.roll_poll, self.limits.roll_settle)
-        require_no_findings(check_eventually(attempt, self.wait, policy, description))
+    Otherwise accepting the findings about each unreachable member would accept lost quorum.
+    """
+    for row in consistency_facts.get(VALUES, ()):
+        if row["name"] == "etcd_members_with_leader" and 2 * row["value"] <= row["minimum"]:
+            message = f"only {row['value']:g} of {row['minimum']:g} members report a leader"
+            yield Finding(
+                message,
+                code="H10.quorum",
+                where="etcd",
+                level=Level.UNKNOWN,
+                urgency=Urgency.CLUSTER_DOWN,
+                expected="so etcd may have lost its quorum",
+                cause=ETCD_QUORUM_CAUSE,
+            )

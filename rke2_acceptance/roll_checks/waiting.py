@@ -37,7 +37,7 @@ def check_each_node(
 
 def with_acceptances_of(roll: RollContext, gate_id: str) -> RollContext:
     """Return the context in which another gate's check is repeated with that gate's acceptances."""
-    return replace(roll, gate_id=gate_id, acceptable=True)
+    return replace(roll, check=gate_id, acceptable=True)
 
 
 def wait_until(roll: RollContext, description: str, *checks: RollCheck) -> None:
@@ -45,7 +45,7 @@ def wait_until(roll: RollContext, description: str, *checks: RollCheck) -> None:
 
     Without quorum almost every check fails or is inconclusive, so that is reported first.
     """
-    is_node_step = roll.gate_id.startswith("node.")
+    is_node_step = roll.check.startswith("node.")
     within = roll.limits.roll_node if is_node_step else roll.limits.roll_recovery
     try:
         roll.require_eventually(*checks, description=description, within=within)

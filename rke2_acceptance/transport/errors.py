@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -21,7 +21,7 @@ class TransportError(InconclusiveError):
     The constructor takes the parts of a `Finding`.
     """
 
-    def __init__(self, observed: str, *details: str, **finding_fields: str) -> None:
+    def __init__(self, observed: str, *details: str, **finding_fields: Any) -> None:
         self.finding = Finding(observed, details=filter(None, details), **finding_fields)
         super().__init__(self.finding)
 
@@ -72,9 +72,8 @@ class CommandFailedError(TransportError):
 def add_error_details(error: Exception, *details: str, prefix: str = "") -> Finding:
     """Return the error's finding with more details, and `prefix` before its observed text."""
     finding = Finding(str(error))
-    return Finding(
-        **vars(finding)
-        | {"observed": prefix + finding.observed, "details": (*finding.details, *details)}
+    return finding.copy_with(
+        observed=prefix + finding.observed, details=(*finding.details, *details)
     )
 
 

@@ -13,25 +13,26 @@ checks is kept from one run to the next.
 
 import asyncio
 import json
-import runpy
 import threading
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from functools import cache
 from pathlib import Path
 
 from rke2_acceptance.applylog.health.history import HealthHistory
-from rke2_acceptance.applylog.health.results import Finding, get_findings, get_measurements
+from rke2_acceptance.applylog.health.results import get_findings, get_measurements
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.health.registry import list_run_checks, require_health_check, with_path_lookups
 from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.lab import scenario
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.server import Lab, LabSettings
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.prefetch import prefetch
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
@@ -109,27 +110,29 @@ class HealthLab:
     Attributes:
         history: What the earlier runs recorded. Increase `history.drills` to simulate a drill.
         requests: The requests that the checks of the last run used.
+        batched: The requests that were prefetched by the last run with `batch=True`.
     """
 
     def __init__(self, directory):
         self.directory = directory
         self.history = HealthHistory()
         self.requests = []
+        self.batched = set()
         self._facts = {}
 
     def run(self, check, *changes, parts=(), **options):
         """Run one check, and return its `Result`.
 
         Args:
-            check: Its id or name. Its test in `tests/health` is run, unless `parts` is given.
+            check: Its id or name. All of its functions are run, unless `parts` is given.
             changes: Parts of a scenario (dictionaries), scenario files, or functions that change
                 the lab's `World`.
-            parts: Functions such as `check_pods`, to run instead of the check's test.
+            parts: Functions such as `check_pods`, to run instead of the check's own.
             options: See `run_all`.
         """
         check = getattr(find_check(check), "id", check)
-        test = (lambda ctx: ctx.require(*(part(ctx) for part in parts))) if parts else None
-        return self._run({check: test or _load_tests()[check]}, changes, **options)[check]
+        test = (lambda ctx: with_path_lookups(ctx).require(*parts)) if parts else None
+        return self._run({check: test or require_health_check}, changes, **options)[check]
 
     def run_all(self, checks, *changes, **options):
         """Run several checks on the same cluster, and return their results by id.
@@ -144,7 +147,7 @@ class HealthLab:
                 Anything else replaces that attribute of the `Cluster`, such as
                 `platform_namespaces=("argocd",)`.
         """
-        return self._run({check: _load_tests()[check] for check in checks}, changes, **options)
+        return self._run(dict.fromkeys(checks, require_health_check), changes, **options)
 
     def _run(
         self,
@@ -158,6 +161,7 @@ class HealthLab:
         example=None,
         adapt=lambda cluster: cluster,
         roll=None,
+        batch=False,
         **cluster,
     ):
         scenarios = tuple(map(self._load_scenario, changes))
@@ -173,6 +177,9 @@ class HealthLab:
             loaded = adapt(loaded)
             client = RemoteClient(loaded, BastionTransport(loaded))
             try:
+                if batch:
+                    prefetch(client, list_run_checks(loaded, tests), include_secrets=True)
+                    self.batched = set(client._cache)
                 now = datetime.now(UTC) - ago
                 results = {
                     id_: self._check(id_, test, client, now, roll) for id_, test in tests.items()
@@ -216,18 +223,6 @@ class HealthLab:
             path.write_text(json.dumps({"name": "test", **change}))
             return scenario.load_scenario(path)
         return scenario.load_scenario(change)
-
-
-@cache
-def _load_tests():
-    """Return the test function of each check, by its id."""
-    functions = runpy.run_path(str(ROOT / "tests/health/test_health.py")).values()
-    return {
-        mark.args[0]: function
-        for function in functions
-        for mark in getattr(function, "pytestmark", ())
-        if mark.name == "health_check"
-    }
 
 
 @contextmanager

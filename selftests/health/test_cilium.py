@@ -178,5 +178,5 @@ def test_lost_events_are_counted_by_their_growth_under_the_name_of_the_pod(lab):
 
 def test_lost_events_of_an_unreachable_agent_are_unknown(lab):
     (finding,) = h26(lab, fault("agent-down")).findings
-    assert (finding.level, finding.subject) == ("UNKNOWN", "rke-cp02")
+    assert (finding.level, finding.where) == ("UNKNOWN", "rke-cp02")
     assert AGENTS in finding.symptom_of

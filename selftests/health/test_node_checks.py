@@ -12,10 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from rke2_acceptance.health.batch import collect_requests
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
 from rke2_acceptance.inventory.health.catalog import find_check
-from selftests.components.world import wetopi
 from selftests.health.harness import fault, merge, reply, timestamp
 from selftests.health.node_changes import (
     BASTION,
@@ -220,12 +218,11 @@ def test_a_healthy_cluster_has_no_findings_and_records_values(lab):
     assert [check for check, result in results.items() if not result.measurements] == []
 
 
-def test_only_the_keepalived_script_is_run_after_the_batch(lab):
-    lab.run("H5")
-    lab.run_all(CHECKS)
-    batch = {getattr(r, "command", None) for r in collect_requests(wetopi(), CHECKS)}
-    on_nodes = {r.command for r in lab.requests if getattr(r, "host", "").startswith("rke-")}
-    assert on_nodes - batch == {"sudo -n /etc/keepalived/check_rke2_api.sh"}
+def test_no_command_is_run_after_the_batch(lab):
+    lab.run_all(CHECKS, batch=True)
+    on_nodes = {r for r in lab.requests if getattr(r, "host", "").startswith("rke-")}
+    assert on_nodes
+    assert on_nodes <= lab.batched
 
 
 @pytest.mark.parametrize("change", [fault("bastion-down"), reply("*", "", "<html>\n")])

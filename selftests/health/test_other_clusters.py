@@ -153,7 +153,7 @@ def test_a_node_that_is_never_contacted_is_one_problem(lab):
 
     results = lab.run_all(["H1", "H11", "H13", "H15", "H16"], example="edge", adapt=mark)
     (problem,) = group_by_cause(list_findings(results))
-    assert (problem.main.message, problem.main.fix) == (reason.observed, (reason.hint,))
+    assert (problem.main.observed, problem.main.fix) == (reason.observed, (reason.hint,))
     assert [result.verdict for result in results.values()] == [*["UNKNOWN"] * 4, "PASS"]
 
 
@@ -180,4 +180,4 @@ def test_removing_a_part_reports_the_open_failure_of_its_portion_once(lab):
 
 def test_a_check_whose_part_could_not_be_detected_is_unknown(lab):
     result = lab.run("H24", example="single-server", discovery_errors=("the API refused",))
-    assert (result.verdict, result.findings[0].message) == ("UNKNOWN", "the API refused")
+    assert (result.verdict, result.findings[0].observed) == ("UNKNOWN", "the API refused")

@@ -2,17 +2,18 @@
 
 from datetime import UTC, datetime
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement
+from rke2_acceptance.applylog.health.results import serialize_finding
 from rke2_acceptance.applylog.record import GateRecord
-from rke2_acceptance.health.verdict import encode_for_log
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.monitoring.result import build_result
+from rke2_acceptance.queries.context import Measurement, serialize_measurement
+from rke2_acceptance.queries.findings import Finding, Level
 
 SECRET = "zq7xw3kd9fj2mm4r"
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-DISK = Finding("H11.disk", "rke-cp01", "/ is 99 % full")
-MEMORY = Finding("H11.memory", "rke-cp02", "2 % of the memory is free")
-UNREACHABLE = Finding("H11.unknown", "rke-cp01", "SSH timed out", Level.UNKNOWN)
+DISK = Finding("/ is 99 % full", code="H11.disk", where="rke-cp01")
+MEMORY = Finding("2 % of the memory is free", code="H11.memory", where="rke-cp02")
+UNREACHABLE = Finding("SSH timed out", code="H11.unknown", where="rke-cp01", level=Level.UNKNOWN)
 
 
 def record(*findings, subject="rke-cp01"):
@@ -21,7 +22,10 @@ def record(*findings, subject="rke-cp01"):
         Verdict(name) for name in ("FAIL", "UNKNOWN", "PASS") if name in {*levels, "PASS"}
     )
     value = Measurement("disk_free", 41.5, "percent", subject, minimum=10)
-    facts = {"results": list(map(encode_for_log, findings)), "values": [encode_for_log(value)] * 2}
+    facts = {
+        "results": list(map(serialize_finding, findings)),
+        "values": [serialize_measurement(value)] * 2,
+    }
     return GateRecord("H11", None, verdict, "summary", NOW, 0.1, facts=facts)
 
 

@@ -5,14 +5,13 @@ import os
 from dataclasses import replace as replace_field
 
 import pytest
-from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
-from rke2_acceptance.applylog.health.results import Level
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.monitoring import webhook
 from rke2_acceptance.monitoring.publish import Publisher
 from rke2_acceptance.monitoring.result import build_result, build_schema
+from rke2_acceptance.queries.findings import Level
 from selftests.monitoring.results import (
     DISK,
     MEMORY,
@@ -40,7 +39,7 @@ def test_the_schema_file_is_generated_from_the_classes():
 
 
 def test_only_changes_are_sent(publisher, hook):
-    drifted, warning = replace(DISK, message="/ is full"), replace(DISK, level=Level.WARN)
+    drifted, warning = DISK.copy_with(observed="/ is full"), DISK.copy_with(level=Level.WARN)
     for findings in ([], [DISK], [drifted], [warning], [], []):
         assert publisher.publish(result(*findings)) == []
     failed, warned, cleared = hook.texts
@@ -50,7 +49,7 @@ def test_only_changes_are_sent(publisher, hook):
 
 
 def test_a_finding_that_does_not_notify_is_not_sent(publisher, hook):
-    publisher.publish(result(replace(DISK, level=Level.WARN, notify=False)))
+    publisher.publish(result(DISK.copy_with(level=Level.WARN, notify=False)))
     assert hook.texts == []
 
 
@@ -110,7 +109,7 @@ def test_a_failed_delivery_is_retried(publisher, hook, monkeypatch, status, next
 
 
 def test_text_from_the_cluster_is_not_markup(publisher, hook):
-    publisher.publish(result(replace(DISK, message="` <!channel> @all [a](b) &\n# heading")))
+    publisher.publish(result(DISK.copy_with(observed="` <!channel> @all [a](b) &\n# heading")))
     line = hook.texts[0].splitlines()[-1]
     assert line.startswith("• FAIL `")
     assert line.count("`") == 2

@@ -20,7 +20,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
-from inspect import signature
 
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
@@ -34,6 +33,7 @@ from rke2_acceptance.rolls.rules import order_nodes
 from rke2_acceptance.rolls.state import NodeProgress, Roll
 from rke2_acceptance.session.rolls.procedure import load_procedure
 from rke2_acceptance.session.rolls.shared_state import redact_event_data
+from rke2_acceptance.transport.adaptation import PathLookupClient
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.health.harness import load_example
@@ -61,7 +61,9 @@ class RollLab:
 
     def __init__(self, lab, loop, client):
         self.lab, self._loop, self.client, self.cluster = lab, loop, client, client.cluster
-        self.roll, self.baseline, self.run = None, {}, None
+        self.roll = None
+        self.baseline = {}
+        self.ledger = None
 
     def apply(self, *changes):
         """Apply parts of scenarios, or functions of the `World`, which may be coroutines.
@@ -124,11 +126,12 @@ class RollLab:
         baseline = {} if gate_id.startswith("node.") else self.baseline
         return RollContext(
             cluster,
-            self.client,
-            self.roll,
+            PathLookupClient(cluster, self.client),
             gate_id,
-            wait,
-            current,
+            wait=wait,
+            state=self.roll,
+            current_node=current,
+            list_open_undos=lambda: self.ledger.read().open_undos if self.ledger else (),
             baseline=baseline,
             options=options,
         )
@@ -164,10 +167,9 @@ class RollLab:
         return result
 
     def _run_gate(self, declared, context, saved):
-        """Call a gate's test. One that takes the fixture `run` gets this object's `run`."""
-        fixtures = {"run": self.run} if "run" in signature(declared.test).parameters else {}
-        fields = {"gate_id": declared.gate.id, "acceptable": declared.acceptable}
-        declared.test(replace(context, facts={}, saved=saved, **fields), **fixtures)
+        """Call a gate's test."""
+        fields = {"check": declared.gate.id, "acceptable": declared.acceptable}
+        declared.test(replace(context, facts={}, saved=saved, **fields))
 
 
 @cache

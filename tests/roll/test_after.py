@@ -16,16 +16,13 @@ VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
 @before.gate(
     "baseline",
     stop="Without a baseline, the later steps cannot tell what the roll has broken.",
-    checks=[baseline.record_baseline],
 )
 def test_baseline(roll: RollContext) -> None:
     """A baseline of nodes, workloads and volumes is recorded."""
     roll.require(baseline.record_baseline)
 
 
-@after.gate(
-    "etcd", stop=f"etcd is not healthy. {REPAIR}", requires=[Part.ETCD], checks=[cluster.check_etcd]
-)
+@after.gate("etcd", stop=f"etcd is not healthy. {REPAIR}", requires=[Part.ETCD])
 def test_etcd(roll: RollContext) -> None:
     """The etcd cluster has one leader, and no learner or alarm."""
     wait_until(roll, "etcd is healthy", cluster.check_etcd)
@@ -35,7 +32,6 @@ def test_etcd(roll: RollContext) -> None:
     "versions",
     stop=f"A node runs another version than it should. {REPAIR}",
     depends_on=["after.etcd"],
-    checks=[cluster.check_versions],
 )
 def test_versions(roll: RollContext) -> None:
     """Every node runs the expected version."""
@@ -47,7 +43,6 @@ def test_versions(roll: RollContext) -> None:
     stop=f"A node has not stayed healthy. {REPAIR}",
     depends_on=["after.versions"],
     acceptable=True,
-    checks=[nodes.check_nodes],
 )
 def test_nodes(roll: RollContext) -> None:
     """Every node is Ready and uncordoned."""
@@ -59,7 +54,6 @@ def test_nodes(roll: RollContext) -> None:
     stop=f"An add-on still has its old version, or is broken. {REPAIR}",
     depends_on=["after.versions"],
     acceptable=True,
-    checks=[cluster.check_charts],
 )
 def test_charts(roll: RollContext) -> None:
     """RKE2's charts are installed."""
@@ -71,7 +65,6 @@ def test_charts(roll: RollContext) -> None:
     stop=f"A workload has not come back. {REPAIR}",
     depends_on=["after.nodes"],
     acceptable=True,
-    checks=WORKLOAD_CHECKS,
 )
 def test_workloads(roll: RollContext) -> None:
     """The add-ons and workloads of the baseline are available."""
@@ -83,7 +76,6 @@ def test_workloads(roll: RollContext) -> None:
     stop=f"A volume has not come back. {REPAIR}",
     depends_on=["after.nodes"],
     acceptable=True,
-    checks=VOLUME_CHECKS,
 )
 def test_volumes(roll: RollContext) -> None:
     """No volume is lost or degraded."""
@@ -95,7 +87,6 @@ def test_volumes(roll: RollContext) -> None:
     stop=f"Pods may be scheduled differently than before the roll. {REPAIR}",
     depends_on=["after.nodes"],
     acceptable=True,
-    checks=[cluster.check_labels_and_taints],
 )
 def test_labels(roll: RollContext) -> None:
     """The nodes have the labels and taints of the baseline."""
@@ -106,7 +97,6 @@ def test_labels(roll: RollContext) -> None:
     "encryption",
     stop=f"A server may be unable to read what the others write. {REPAIR}",
     depends_on=["after.nodes"],
-    checks=[cluster.check_encryption_hashes],
 )
 def test_encryption(roll: RollContext) -> None:
     """The servers' encryption hashes agree."""

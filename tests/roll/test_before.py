@@ -8,7 +8,6 @@ from rke2_acceptance.roll_checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls import health
 from rke2_acceptance.session.rolls.procedure import after, before, next_node
-from rke2_acceptance.session.run import Run
 
 UPGRADE = [RollKind.UPGRADE]
 SERVERS_CHANGE: Condition = (snapshots.changes_a_server, "this roll changes only agents")
@@ -27,12 +26,11 @@ DRAINS_ARE_AHEAD: Condition = (
 @before.gate(
     "health",
     stop="Repair these problems first, or accept each known one with a reason.",
-    checks=[health.plan_health_checks, versions.record_versions],
     first=True,
 )
-def test_health(roll: RollContext, run: Run) -> None:
+def test_health(roll: RollContext) -> None:
     """Health has no unaccepted failure, and no undo is open."""
-    health.require_health_before(roll, run)
+    health.require_health_before(roll)
     roll.require(versions.record_versions)
 
 
@@ -40,7 +38,6 @@ def test_health(roll: RollContext, run: Run) -> None:
     "target",
     stop="RKE2 prevents neither a downgrade nor a skipped minor version, and supports neither.",
     kinds=UPGRADE,
-    checks=[versions.check_target],
 )
 def test_target(roll: RollContext) -> None:
     """The target is newer, by at most one minor version."""
@@ -53,7 +50,6 @@ def test_target(roll: RollContext) -> None:
     kinds=UPGRADE,
     requires=[Part.AGENTS],
     acceptable=True,
-    checks=[versions.check_skew],
 )
 def test_skew(roll: RollContext) -> None:
     """No agent is a minor version ahead of a server."""
@@ -65,7 +61,6 @@ def test_skew(roll: RollContext) -> None:
     stop="An upgrade from an earlier etcd to 3.6 can bring back removed members and lose quorum.",
     kinds=UPGRADE,
     requires=[Part.ETCD],
-    checks=[versions.check_etcd_version],
 )
 def test_etcd_version(roll: RollContext) -> None:
     """Every etcd member can be upgraded to the target's etcd."""
@@ -77,11 +72,10 @@ def test_etcd_version(roll: RollContext) -> None:
     stop="Without a recent snapshot there is no way back. Take one, and run `before` again.",
     requires=[Part.ETCD],
     only_if=SNAPSHOT_IS_DUE,
-    checks=[snapshots.check_snapshot_before, snapshots.plan_verification],
 )
 def test_snapshot(roll: RollContext) -> None:
     """A recent on-demand snapshot is intact."""
-    roll.require(snapshots.check_snapshot_before)
+    roll.require(snapshots.check_snapshot_before, snapshots.plan_verification)
 
 
 @before.gate(
@@ -91,11 +85,10 @@ def test_snapshot(roll: RollContext) -> None:
     only_if=SNAPSHOT_IS_DUE,
     depends_on=["before.snapshot"],
     acceptable=True,
-    checks=[snapshots.check_snapshot_copy, snapshots.plan_copy],
 )
 def test_snapshot_copy(roll: RollContext) -> None:
     """The snapshot has an identical off-node copy."""
-    roll.require(snapshots.check_snapshot_copy)
+    roll.require(snapshots.check_snapshot_copy, snapshots.plan_copy)
 
 
 @before.gate(
@@ -103,7 +96,6 @@ def test_snapshot_copy(roll: RollContext) -> None:
     stop="The clients of these APIs will fail as soon as the servers are upgraded.",
     kinds=UPGRADE,
     acceptable=True,
-    checks=[api_metrics.check_removed_apis],
 )
 def test_removed_apis(roll: RollContext) -> None:
     """No API that the target removes is in use."""
@@ -115,7 +107,6 @@ def test_removed_apis(roll: RollContext) -> None:
     stop="RKE2 cannot start if it fails to unpack its new images. Free some space first.",
     kinds=UPGRADE,
     acceptable=True,
-    checks=[disk.check_disk_space],
 )
 def test_disk(roll: RollContext) -> None:
     """Every node has disk space for the new version."""
@@ -127,7 +118,6 @@ def test_disk(roll: RollContext) -> None:
     stop="A drain would wait forever. Change the budget, or accept one that is zero by design.",
     only_if=DRAINS_ARE_AHEAD,
     acceptable=True,
-    checks=[drain.check_budgets],
 )
 def test_budgets(roll: RollContext) -> None:
     """No PodDisruptionBudget forbids a drain."""
@@ -139,7 +129,6 @@ def test_budgets(roll: RollContext) -> None:
     stop="These pods would stay Pending for as long as their node is drained.",
     only_if=DRAINS_ARE_AHEAD,
     acceptable=True,
-    checks=[drain.check_room],
 )
 def test_room(roll: RollContext) -> None:
     """Each node's pods fit on the other nodes."""
@@ -149,7 +138,6 @@ def test_room(roll: RollContext) -> None:
 @before.gate(
     "access",
     stop="The suite would end together with its host, and could not check that node.",
-    checks=[access.check_access],
 )
 def test_access(roll: RollContext) -> None:
     """The roll does not take down the suite's own host."""
@@ -162,7 +150,6 @@ def test_access(roll: RollContext) -> None:
     stop="A rollback would lose everything that was written since the snapshot.",
     requires=[Part.ETCD],
     only_if=SNAPSHOT_IS_DUE,
-    checks=[snapshots.check_snapshot_still_recent],
 )
 def test_snapshot_still_recent(roll: RollContext) -> None:
     """The snapshot is still recent when the first node starts."""
@@ -175,7 +162,6 @@ def test_snapshot_still_recent(roll: RollContext) -> None:
     kinds=[kind for kind in RollKind if kind is not RollKind.REPLACE],
     only_if=DRAINS,
     acceptable=True,
-    checks=[drain.check_budgets],
 )
 def test_budgets_for_node(roll: RollContext) -> None:
     """No PodDisruptionBudget forbids this node's drain."""
@@ -187,18 +173,16 @@ def test_budgets_for_node(roll: RollContext) -> None:
     stop="Restoring an earlier snapshot would undo this roll. Take one, and run `after` again.",
     requires=[Part.ETCD],
     only_if=SERVERS_CHANGE,
-    checks=[snapshots.check_snapshot_after, snapshots.plan_verification],
 )
 def test_snapshot_after(roll: RollContext) -> None:
     """An intact snapshot was taken after the last node."""
-    roll.require(snapshots.check_snapshot_after)
+    roll.require(snapshots.check_snapshot_after, snapshots.plan_verification)
 
 
 @after.gate(
     "health",
     stop="These problems are new since `before`. Wait for them to end, or repair them.",
-    checks=[health.plan_health_checks],
 )
-def test_no_new_failures(roll: RollContext, run: Run) -> None:
+def test_no_new_failures(roll: RollContext) -> None:
     """Health has no new failure."""
-    health.require_no_new_failures(roll, run)
+    health.require_no_new_failures(roll)

@@ -22,7 +22,6 @@ RESTARTS = [RollKind.RESTART, RollKind.CERTIFICATES, RollKind.ENCRYPTION_KEY]
     "node-states",
     stop="Without this record, no gate could prove that a node has changed.",
     kinds=MAINTENANCE,
-    checks=[changes.save_state],
     last=True,
 )
 def test_node_states(roll: RollContext) -> None:
@@ -40,7 +39,6 @@ def test_node_states(roll: RollContext) -> None:
     "encryption",
     stop="Enable encryption, or finish the rotation that is under way.",
     kinds=[RollKind.ENCRYPTION_KEY],
-    checks=[encryption_key.check_rotation_possible],
 )
 def test_rotation_possible(roll: RollContext) -> None:
     """Secrets are encrypted, and no rotation is under way."""
@@ -52,7 +50,6 @@ def test_rotation_possible(roll: RollContext) -> None:
     stop="Repair the other etcd members before you remove one.",
     kinds=[RollKind.REPLACE],
     requires=[Part.ETCD],
-    checks=[replacement.check_other_members],
 )
 def test_other_members(roll: RollContext) -> None:
     """The etcd members that stay are healthy."""
@@ -63,7 +60,6 @@ def test_other_members(roll: RollContext) -> None:
     "node-state",
     stop="Without this record, no gate could prove that the node has changed.",
     kinds=IN_PLACE,
-    checks=[changes.save_state],
 )
 def test_node_state(roll: RollContext) -> None:
     """The state of the node can be read and is saved."""
@@ -74,7 +70,6 @@ def test_node_state(roll: RollContext) -> None:
     "key-rotated",
     stop="A restart during re-encryption, or in the wrong order, can make Secrets unreadable.",
     kinds=[RollKind.ENCRYPTION_KEY],
-    checks=[encryption_key.check_may_restart],
     first=True,
 )
 def test_key_rotated(roll: RollContext) -> None:
@@ -95,7 +90,6 @@ def test_key_rotated(roll: RollContext) -> None:
     "removed",
     stop="Do not start RKE2 on the new host while the cluster remembers the old one.",
     kinds=[RollKind.REPLACE],
-    checks=[replacement.check_old_node_removed],
     first=True,
 )
 def test_removed(roll: RollContext) -> None:
@@ -107,7 +101,6 @@ def test_removed(roll: RollContext) -> None:
     "wiped",
     stop="Rebuild the host, add its new host key to known_hosts, and do not start RKE2 yet.",
     kinds=[RollKind.REPLACE],
-    checks=[replacement.check_host_wiped],
     first=True,
 )
 def test_wiped(roll: RollContext) -> None:
@@ -120,7 +113,6 @@ def test_wiped(roll: RollContext) -> None:
     stop="Do not start RKE2. A server without `server` founds a new cluster.",
     kinds=[RollKind.REPLACE],
     depends_on=["next.wiped"],
-    checks=[configuration.check_join_settings],
     first=True,
 )
 def test_join_settings(roll: RollContext) -> None:
@@ -134,7 +126,6 @@ def test_join_settings(roll: RollContext) -> None:
     kinds=[RollKind.REPLACE],
     depends_on=["next.wiped"],
     acceptable=True,
-    checks=[configuration.check_join_token],
     first=True,
 )
 def test_join_token(roll: RollContext) -> None:
@@ -147,7 +138,6 @@ def test_join_token(roll: RollContext) -> None:
     stop="Starting RKE2 would change its version, without the gates of an upgrade.",
     kinds=MAINTENANCE,
     depends_on=["next.wiped"],
-    checks=[changes.check_installed_version],
 )
 def test_installed_version(roll: RollContext) -> None:
     """Starting RKE2 will not change the node's version."""
@@ -158,7 +148,6 @@ def test_installed_version(roll: RollContext) -> None:
     "restarted",
     stop="Restart RKE2 on the node.",
     kinds=RESTARTS,
-    checks=[changes.check_node_changed],
     first=True,
 )
 def test_restarted(roll: RollContext) -> None:
@@ -170,7 +159,6 @@ def test_restarted(roll: RollContext) -> None:
     "rebooted",
     stop="Reboot the node.",
     kinds=[RollKind.REBOOT],
-    checks=[changes.check_node_changed],
     first=True,
 )
 def test_rebooted(roll: RollContext) -> None:
@@ -182,7 +170,6 @@ def test_rebooted(roll: RollContext) -> None:
     "same-cluster",
     stop="If the node has another CA, stop it at once. Restore nothing.",
     kinds=[RollKind.REPLACE],
-    checks=[replacement.check_same_cluster],
     first=True,
 )
 def test_same_cluster(roll: RollContext) -> None:
@@ -195,7 +182,6 @@ def test_same_cluster(roll: RollContext) -> None:
     stop="The new node has not joined. RKE2's log on it says why.",
     kinds=[RollKind.REPLACE],
     depends_on=["node.same-cluster"],
-    checks=[changes.check_node_changed],
     first=True,
 )
 def test_replaced(roll: RollContext) -> None:
@@ -209,7 +195,6 @@ def test_replaced(roll: RollContext) -> None:
     kinds=[RollKind.RESTART],
     depends_on=["node.restarted"],
     acceptable=True,
-    checks=[configuration.check_arguments],
     first=True,
 )
 def test_arguments(roll: RollContext) -> None:
@@ -222,7 +207,6 @@ def test_arguments(roll: RollContext) -> None:
     stop="Rotate the node's certificates again, and leave the other nodes alone until it passes.",
     kinds=[RollKind.CERTIFICATES],
     depends_on=["node.restarted"],
-    checks=[certificates.check_certificates_renewed, certificates.check_same_authorities],
     first=True,
 )
 def test_certificates(roll: RollContext) -> None:
@@ -237,7 +221,6 @@ def test_certificates(roll: RollContext) -> None:
     kinds=[RollKind.ENCRYPTION_KEY],
     applies=lambda server: server.runs_api_server,
     depends_on=["node.restarted"],
-    checks=[encryption_key.check_new_key_loaded],
     first=True,
 )
 def test_encryption_key(roll: RollContext) -> None:
@@ -250,7 +233,6 @@ def test_encryption_key(roll: RollContext) -> None:
     stop="The node changed its version without the gates of an upgrade.",
     kinds=MAINTENANCE,
     depends_on=["node.restarted", "node.rebooted", "node.replaced"],
-    checks=[changes.check_installed_version, changes.check_running_version],
 )
 def test_same_version(roll: RollContext) -> None:
     """The node runs the same version as before."""

@@ -15,7 +15,6 @@ VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
     "quorum",
     stop="Changing this node could take etcd down. Wait for the other members, or repair them.",
     requires=[Part.ETCD],
-    checks=[control_plane.check_quorum_without_node],
 )
 def test_quorum(roll: RollContext) -> None:
     """The etcd members are healthy enough for this node to go."""
@@ -38,7 +37,6 @@ def test_outage(roll: RollContext) -> None:
     stop="Changing this node could take the API down. Wait for the other servers, or repair them.",
     only_if=(lambda _, cluster: len(cluster.api_servers) > 1, "there is only one API server"),
     depends_on=["next.quorum"],
-    checks=[control_plane.check_other_api_server],
 )
 def test_api(roll: RollContext) -> None:
     """An API server on another node is ready."""
@@ -50,7 +48,6 @@ def test_api(roll: RollContext) -> None:
     stop="Only one node may be in transition. Wait for the node that is named, or repair it.",
     depends_on=["next.quorum", "next.api"],
     acceptable=True,
-    checks=[nodes.check_nodes],
 )
 def test_nodes(roll: RollContext) -> None:
     """No node is in transition."""
@@ -63,7 +60,6 @@ def test_nodes(roll: RollContext) -> None:
     kinds=[RollKind.UPGRADE],
     applies=lambda node: node.role is Role.WORKER,
     depends_on=["next.nodes"],
-    checks=[nodes.check_servers_upgraded],
 )
 def test_order(roll: RollContext) -> None:
     """Every server runs the target before this agent goes."""
@@ -75,7 +71,6 @@ def test_order(roll: RollContext) -> None:
     stop="The first upgraded server updates these charts for the whole cluster. Repair them first.",
     depends_on=["next.nodes"],
     acceptable=True,
-    checks=[workloads.check_add_ons],
 )
 def test_add_ons(roll: RollContext) -> None:
     """DNS, the CNI and ingress are available."""
@@ -87,7 +82,6 @@ def test_add_ons(roll: RollContext) -> None:
     stop="The next node could take the remaining pods away. Wait for the workload, or repair it.",
     depends_on=["next.addons"],
     acceptable=True,
-    checks=[workloads.check_workloads],
 )
 def test_workloads(roll: RollContext) -> None:
     """The workloads of the baseline are available."""
@@ -99,7 +93,6 @@ def test_workloads(roll: RollContext) -> None:
     stop="This node may hold a volume's last healthy replica. Wait for the rebuild, or repair it.",
     depends_on=["next.nodes"],
     acceptable=True,
-    checks=VOLUME_CHECKS,
 )
 def test_volumes(roll: RollContext) -> None:
     """No volume is lost or degraded."""
@@ -109,7 +102,6 @@ def test_volumes(roll: RollContext) -> None:
 @next_node.gate(
     "recheck",
     stop="The cluster changed while the other gates were waiting. Wait for it, or repair it.",
-    checks=[nodes.check_safety_again],
     last=True,
 )
 def test_recheck(roll: RollContext) -> None:

@@ -27,7 +27,6 @@ CHANGE_GATES = [
     "version",
     stop=f"RKE2 itself does not run the target on this node. {REPAIR}",
     kinds=[RollKind.UPGRADE],
-    checks=[versions.check_rke2_version],
 )
 def test_version(roll: RollContext) -> None:
     """The RKE2 binary and process are the target version."""
@@ -39,7 +38,6 @@ def test_version(roll: RollContext) -> None:
     stop=f"etcd has not regained this member. {REPAIR}",
     applies=lambda node: node.runs_etcd,
     depends_on=CHANGE_GATES,
-    checks=[etcd.check_voter],
 )
 def test_etcd(roll: RollContext) -> None:
     """The server is an etcd voter, under one leader."""
@@ -50,7 +48,6 @@ def test_etcd(roll: RollContext) -> None:
     "service",
     stop=f"RKE2 has not finished starting. {REPAIR}",
     depends_on=[*CHANGE_GATES, "node.etcd"],
-    checks=[recovery.check_service],
 )
 def test_service(roll: RollContext) -> None:
     """RKE2 has finished starting."""
@@ -61,7 +58,6 @@ def test_service(roll: RollContext) -> None:
     "ready",
     stop=f"The kubelet has not come back. {REPAIR}",
     depends_on=["node.service"],
-    checks=[recovery.check_kubelet],
 )
 def test_ready(roll: RollContext) -> None:
     """The right kubelet has reported Ready since the restart."""
@@ -72,7 +68,6 @@ def test_ready(roll: RollContext) -> None:
     "static-pods",
     stop=f"A static pod is outdated or down, although the node is Ready. {REPAIR}",
     depends_on=["node.ready"],
-    checks=[versions.check_static_pods],
 )
 def test_static_pods(roll: RollContext) -> None:
     """Every static pod is up to date and Ready."""
@@ -84,7 +79,6 @@ def test_static_pods(roll: RollContext) -> None:
     stop=f"This server's API server cannot stand in for the others. {REPAIR}",
     applies=lambda node: node.runs_api_server,
     depends_on=["node.static-pods", "node.encryption-key"],
-    checks=[recovery.check_api_server],
 )
 def test_api(roll: RollContext) -> None:
     """Its own API server is up to date and can read Secrets."""
@@ -96,7 +90,6 @@ def test_api(roll: RollContext) -> None:
     stop=f"Pods on this node may lack their network, storage or logging. {REPAIR}",
     depends_on=["node.static-pods", "node.api"],
     acceptable=True,
-    checks=[recovery.check_daemon_set_pods],
 )
 def test_pods(roll: RollContext) -> None:
     """Its CNI pod and its DaemonSet pods are Ready."""
@@ -108,16 +101,13 @@ def test_pods(roll: RollContext) -> None:
     "schedulable",
     stop=f"The node accepts no pods, so the next drain would have less room. {REPAIR}",
     depends_on=["node.pods"],
-    checks=[recovery.check_uncordoned],
 )
 def test_schedulable(roll: RollContext) -> None:
     """The node is uncordoned."""
     wait_until(roll, f"{roll.node.name} is uncordoned", recovery.check_uncordoned)
 
 
-@node.gate(
-    "settled", stop=f"The node is not stable. {REPAIR}", checks=[settling.check_node], last=True
-)
+@node.gate("settled", stop=f"The node is not stable. {REPAIR}", last=True)
 def test_settled(roll: RollContext) -> None:
     """The node stays healthy for the settling time."""
     settling.require_settled(roll)

@@ -11,7 +11,6 @@ from rke2_acceptance.session.rolls.procedure import after, before, next_node
     stop="Correct the Plan. As it is, the upgrade would stall or change servers unchecked.",
     kinds=[RollKind.UPGRADE],
     acceptable=True,
-    checks=[plans.check_plan_settings],
 )
 def test_plan_settings(roll: RollContext) -> None:
     """No Plan for RKE2 has unsafe settings."""
@@ -23,7 +22,6 @@ def test_plan_settings(roll: RollContext) -> None:
     stop="Make the Plan wait for the release label before you edit its version.",
     kinds=[RollKind.UPGRADE],
     acceptable=True,
-    checks=[plans.check_plans_wait_for_release],
 )
 def test_plan_selector(roll: RollContext) -> None:
     """No Plan can start a node by itself."""
@@ -34,7 +32,6 @@ def test_plan_selector(roll: RollContext) -> None:
     "release-label",
     stop="Remove the label, because a Plan may start any node that has it.",
     kinds=[RollKind.UPGRADE],
-    checks=[plans.check_no_stray_labels],
 )
 def test_no_earlier_release(roll: RollContext) -> None:
     """No node carries the label of an earlier roll."""
@@ -47,7 +44,6 @@ def test_no_earlier_release(roll: RollContext) -> None:
     kinds=[RollKind.UPGRADE],
     depends_on=["next.quorum", "next.api"],
     acceptable=True,
-    checks=[plans.check_no_other_node_can_start],
 )
 def test_plans_start_no_other_node(roll: RollContext) -> None:
     """No Plan would stall or start another node."""
@@ -59,7 +55,6 @@ def test_plans_start_no_other_node(roll: RollContext) -> None:
     stop="Remove the label, because only one node at a time may have it.",
     kinds=[RollKind.UPGRADE],
     depends_on=["next.quorum", "next.api"],
-    checks=[plans.check_no_stray_labels],
 )
 def test_no_other_release(roll: RollContext) -> None:
     """No other node carries the release label."""
@@ -70,7 +65,6 @@ def test_no_other_release(roll: RollContext) -> None:
     "release-label",
     stop="Remove the label, because the next edit of a Plan would start that node.",
     kinds=[RollKind.UPGRADE],
-    checks=[plans.check_no_stray_labels],
 )
 def test_no_release_is_left(roll: RollContext) -> None:
     """No node carries the release label any more."""

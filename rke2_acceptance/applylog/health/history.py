@@ -15,15 +15,10 @@ from rke2_acceptance.applylog.health.counters import (
     find_previous_reading,
     is_wildcard,
 )
-from rke2_acceptance.applylog.health.results import (
-    RESULTS,
-    Finding,
-    Level,
-    get_findings,
-    get_measurements,
-)
+from rke2_acceptance.applylog.health.results import RESULTS, get_findings, get_measurements
 from rke2_acceptance.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.findings import Finding, Level
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
@@ -146,7 +141,7 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
 
 
 class HealthHistory(msgspec.Struct):
-    """The history of every check. It holds plain data only, so msgspec can store it.
+    """The history of every check. It holds plain data only, so a checkpoint can store it.
 
     Attributes:
         drills: How many drills have been started so far.

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from enum import IntEnum, StrEnum
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+import json
+from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar
 
 import msgspec
 
 from rke2_acceptance.applylog.record import list_or_empty
+from rke2_acceptance.queries.context import VALUES, Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
@@ -16,134 +18,60 @@ T = TypeVar("T")
 
 RESULTS: Final = "results"
 """The key in a check's `facts` that holds its findings."""
-VALUES: Final = "values"
-"""The key in a check's `facts` that holds its measurements."""
 LEFT_OUT: Final = "left_out"
 """The key in a check's `facts` that gives the reason for each portion that it left out."""
 
 
-class Level(StrEnum):
-    """How soon the operator has to act on a finding."""
-
-    FAIL = "FAIL"
-    """Act today."""
-    UNKNOWN = "UNKNOWN"
-    """This part could not be checked."""
-    WARN = "WARN"
-    """Act this week. The check still passes."""
-
-
-class Urgency(IntEnum):
-    """The order of findings that have the same level, most urgent first."""
-
-    CLUSTER_DOWN = 1
-    """The whole cluster is affected: no quorum, no writes, no API or no DNS."""
-    NODE_DOWN = 2
-    """A node is down or about to be: it is unreachable, or its disk is full or read-only."""
-    DEGRADED = 3
-    """A workload or a component is not working, or has lost its redundancy."""
-    AT_RISK = 4
-    """Nothing is broken yet: a certificate expires soon, or a backup is missing."""
-
-
-class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One problem that a health check found.
-
-    Attributes:
-        code: The stable kind of the problem, such as `H11.memory`.
-        subject: The node or controller that has it. This is never a pod's name or a value.
-        message: What was observed. The subject is shown in front of it, so it need not name it.
-        expected: What was expected, written to follow a comma: `expected at least 10 %`.
-        details: Further observations, one per line.
-        diagnose: Complete commands that only read.
-        fix: Steps and complete commands that change something, in the order to run them.
-        cause: A name for the underlying problem. Findings with the same cause share a card.
-        symptom_of: Causes that would explain this finding. If a run finds one of them, this
-            finding is shown on that cause's card.
-        namespace: Set this for a workload, so that a tenant's problem becomes a warning. Leave
-            it empty if the cause is a node, the network or storage.
-        waivable_as: Further pairs of a check and a place by which a waiver may name it.
-        notify: Whether the webhook reports it.
-        since: When it was first seen without interruption. The context fills this in.
-        waived: Whether a waiver turned it into a warning. The context fills this in.
-        excused_by: The id of the open roll that turned it into a warning, if one did.
-    """
-
+class _RequiredFields(TypedDict):
     code: str
     subject: str
     message: str
-    level: Level = Level.FAIL
-    urgency: Urgency = Urgency.DEGRADED
-    expected: str = ""
-    details: tuple[str, ...] = ()
-    diagnose: tuple[str, ...] = ()
-    fix: tuple[str, ...] = ()
-    cause: str = ""
-    symptom_of: tuple[str, ...] = ()
-    namespace: str = ""
-    waivable_as: tuple[tuple[str, str], ...] = ()
-    notify: bool = True
-    since: str = ""
-    waived: bool = False
-    excused_by: str = ""
-
-    @property
-    def id(self) -> str:
-        """Return the identifier that stays the same for this finding from one run to the next."""
-        return f"{self.code} {self.subject}"
-
-    @property
-    def check(self) -> str:
-        """Return the id of the check that found it."""
-        return self.code.partition(".")[0]
-
-    @property
-    def rank(self) -> tuple[int, int]:
-        """Return the key that sorts the most urgent finding first."""
-        return list(Level).index(self.level), self.urgency
-
-    @property
-    def headline(self) -> str:
-        """Return one sentence with the subject, the observation and the expectation."""
-        repeated = not self.subject or self.message.startswith(self.subject)
-        observed = self.message if repeated else f"{self.subject}: {self.message}"
-        return f"{observed}, {self.expected}" if self.expected else observed
 
 
-class Measurement(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A number that a health check read.
+class _LoggedFields(_RequiredFields, total=False):
+    """The keys and types under which log format 1 stores a health check's finding."""
 
-    Attributes:
-        name: What was measured, in lowercase words with underscores: `disk_free`.
-        value: The number.
-        unit: `percent`, `bytes`, `days`, `hours` or `seconds`. It is empty for a count.
-        subject: The node or object that was measured. It is empty for the whole cluster.
-        minimum: The check reports a value below this.
-        maximum: The check reports a value above this.
-        trend: Whether the report draws its history, because it tends to fill up or run out.
-    """
-
-    name: str
-    value: float
-    unit: str = ""
-    subject: str = ""
-    minimum: float | None = None
-    maximum: float | None = None
-    trend: bool = False
+    level: Level
+    urgency: Urgency
+    expected: str
+    details: tuple[str, ...]
+    diagnose: tuple[str, ...]
+    fix: tuple[str, ...]
+    cause: str
+    symptom_of: tuple[str, ...]
+    namespace: str
+    waivable_as: tuple[tuple[str, str], ...]
+    notify: bool
+    since: str
+    waived: bool
+    excused_by: str
 
 
-def node_cause(name: str) -> str:
-    """Return the cause that stands for a node that is down or unreachable."""
-    return f"node {name}"
+_ATTRIBUTES: Final = {
+    **{key: key for key in _LoggedFields.__annotations__},
+    "subject": "where",
+    "message": "observed",
+}
 
 
-API_CAUSE: Final = "api"
-"""The cause that stands for a Kubernetes API that cannot be queried."""
+def serialize_finding(finding: Finding) -> dict[str, Any]:
+    """Return a health check's finding as the log stores it, without default values."""
+    fields = {
+        key: getattr(finding, name)
+        for key, name in _ATTRIBUTES.items()
+        if key in _RequiredFields.__annotations__
+        or getattr(finding, name) != getattr(Finding, name)
+    }
+    row: dict[str, Any] = json.loads(json.dumps(fields))
+    return row
 
 
 def get_findings(record: GateRecord) -> list[Finding]:
     """Return the structured findings of a check's row. Rows of earlier releases have none."""
-    return _decode(record.facts.get(RESULTS), Finding)
+    return [
+        Finding("").copy_with(**{_ATTRIBUTES[key]: value for key, value in row.items()})
+        for row in _decode(record.facts.get(RESULTS), _LoggedFields)
+    ]
 
 
 def get_measurements(record: GateRecord) -> list[Measurement]:

@@ -27,6 +27,7 @@ _SOURCE_PATTERNS: Final = (
     "rolls/events.py",
     "runbook/**/*.py",
     "queries/finding_codes.py",
+    "queries/findings.py",
     "queries/milestones.py",
     "inventory/verdicts.py",
 )
@@ -37,6 +38,10 @@ _DATA_CLASSES: Final = {
     ("collections", "deque"),
     *(("datetime", name) for name in ("datetime", "timedelta", "timezone")),
     (f"{PACKAGE_DIR.name}.inventory.verdicts", "Verdict"),
+    *(
+        (f"{PACKAGE_DIR.name}.queries.findings", name)
+        for name in ("Finding", "Level", "Urgency", "Diagnose", "Fix")
+    ),
     *((f"{PACKAGE_DIR.name}.rolls.events", name) for name in ("EventType", "RollEvent")),
 }
 

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from rke2_acceptance.applylog.health.history import CheckHistory
-from rke2_acceptance.applylog.health.results import Finding, Level
 from rke2_acceptance.health.checks import (
     certificates,
     control_plane,
@@ -26,9 +25,10 @@ from rke2_acceptance.health.checks import volumes as volume_checks
 from rke2_acceptance.health.checks.addons import argocd
 from rke2_acceptance.health.checks.addons import cilium as cilium_checks
 from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.health.gate_findings import convert_message
+from rke2_acceptance.health.policy import classify_message
 from rke2_acceptance.health.queries.objects import get_first_page, read_pages
-from rke2_acceptance.queries.findings import Finding as GateFinding
+from rke2_acceptance.health.registry import with_path_lookups
+from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.query import Observer
 from rke2_acceptance.queries.results import Unknown
 
@@ -39,12 +39,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.health.queries.objects import Pager
     from rke2_acceptance.inventory.cluster import Node
 
-Found: TypeAlias = "Iterable[Finding | str | tuple[str, str]]"
+Found: TypeAlias = "Iterable[str | tuple[str, str]]"
 """Today's findings, or those of 0.2: a message, or a place for waivers and a message."""
 _Check: TypeAlias = "Callable[[HealthContext], Iterable[Finding]]"
 
 
-class Remark(GateFinding):
+class Remark(Finding):
     """A message that becomes a warning."""
 
 
@@ -103,13 +103,15 @@ class Look(Observer):
         The cache keeps the check from recording its counters twice.
         """
         if check not in self._results:
-            self._results[check] = list(self.context.isolate("cluster", check(self.context)))
+            self._results[check] = list(
+                self.context.isolate("cluster", check(with_path_lookups(self.context)))
+            )
         return self._results[check]
 
     def _convert(self, found: Found) -> Iterator[Finding]:
         """Yield a `Finding` for each finding, plain message or (location, message) pair."""
         for item in found:
-            if isinstance(item, Finding):
+            if isinstance(item, Finding) and "." in item.code:
                 yield item
                 continue
             place, text = item if isinstance(item, tuple) else (getattr(item, "where", ""), item)
@@ -118,7 +120,7 @@ class Look(Observer):
                 kind, level = "unknown", Level.UNKNOWN
             fields = {"level": level, "waivable_as": ((self.check, place),)}
             code = f"{self.check}.{kind}"
-            yield from convert_message(code, place or "cluster", text, self.cluster, **fields)
+            yield from classify_message(code, place or "cluster", text, self.cluster, **fields)
 
 
 def _adapt(*checks: Callable[..., Iterable[Finding]]) -> Callable[..., Found]:
@@ -127,7 +129,7 @@ def _adapt(*checks: Callable[..., Iterable[Finding]]) -> Callable[..., Found]:
     def run(look: Look, *node: Node) -> Found:
         for check in checks:
             subject = node[0].name if node else "cluster"
-            yield from look.context.isolate(subject, check(look.context, *node))
+            yield from look.context.isolate(subject, check(with_path_lookups(look.context), *node))
 
     return run
 
@@ -140,7 +142,7 @@ def _adapt_per_node(check: _Check) -> Callable[[Look, Node], Found]:
 
     def run(look: Look, node: Node) -> Found:
         others = {other.name for other in look.cluster.nodes} - {node.name}
-        return (finding for finding in look.run_once(check) if finding.subject not in others)
+        return (finding for finding in look.run_once(check) if finding.where not in others)
 
     return run
 

@@ -1,1 +1,1 @@
-"""One module per component. Each has `check_…` functions and `list_requests`."""
+"""One module per component. `health/registry.py` lists the `check_…` functions by id."""

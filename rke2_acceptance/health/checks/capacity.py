@@ -8,13 +8,6 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from msgspec import field
 
-from rke2_acceptance.applylog.health.results import (
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     format_duration,
@@ -25,24 +18,22 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
-from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
+from rke2_acceptance.health.queries.nodes import get_nodes
 from rke2_acceptance.health.queries.objects import (
     Object,
     Reference,
     Status,
     Struct,
     get_objects,
-    request_list,
-    request_lists,
 )
-from rke2_acceptance.health.queries.pods import PODS, get_pods, parse_quantity
+from rke2_acceptance.health.queries.pods import get_pods, parse_quantity
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 
 class _QuotaStatus(Struct, frozen=True):
@@ -87,14 +78,6 @@ class _Budget(Object, frozen=True):
 class _Namespace(Object, frozen=True):
     path: ClassVar[str] = "/api/v1/namespaces"
     status: Status = Status()
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    return [
-        *request_lists(cluster, _Quota, _Autoscaler, _Budget, _Namespace, KubeNode),
-        request_list(cluster, PODS),
-    ]
 
 
 @needs_api
@@ -225,5 +208,12 @@ def _warn(code: str, kind: str, name: Reference, message: str, **fields: Any) ->
 
 def _warn_cluster(code: str, resource: str, message: str, expected: str, command: str) -> Finding:
     """Return a warning about the cluster's CPU or memory. `command` is kubectl's arguments."""
-    diagnose = (f"kubectl {command}",)
-    return Finding(code, resource, message, Level.WARN, Urgency.AT_RISK, expected, (), diagnose)
+    return Finding(
+        message,
+        code=code,
+        where=resource,
+        level=Level.WARN,
+        urgency=Urgency.AT_RISK,
+        expected=expected,
+        diagnose=(f"kubectl {command}",),
+    )

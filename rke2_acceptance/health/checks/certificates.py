@@ -8,17 +8,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cryptography import x509
 
-from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
 from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
-from rke2_acceptance.health.queries.installation import (
-    list_node_requests,
-    query_localized,
-)
+from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.cluster import Node, Role
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import RKE2, TLS
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -31,11 +29,9 @@ from rke2_acceptance.queries.results import (
 from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 _CA_FILES: Final = tuple(
     f"{name}-ca.crt" for name in ("server", "client", "request-header", "etcd/server", "etcd/peer")
@@ -102,27 +98,17 @@ class Certificates(Observer):
         ).admin.certificate
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    on_servers = Certificates.supervisor_expiry, Certificates.ca_files
-    return [
-        *Certificates.kubeconfig_chain.first_requests(cluster),
-        *list_node_requests(cluster, cluster.nodes, Certificates.node_certificates),
-        *list_node_requests(cluster, cluster.control_planes, *on_servers),
-    ]
-
-
 def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if one of the node's certificates expires soon or is not valid yet."""
     expiries: dict[str, datetime] = {}
-    for row in query_localized(ctx, Certificates).node_certificates(node):
+    for row in ctx.query(Certificates).node_certificates(node):
         # A file that holds a chain has one row for each of its certificates.
         expiry = fields.require_time(row.expiry_time, "ExpiryTime")
         expiries[row.filename] = min(expiry, expiries.get(row.filename, expiry))
         if row.status == "NOT YET VALID":
             message = f"{row.filename} is not valid yet"
             diagnose = (f"on {node.name}: timedatectl",)
-            yield Finding("H1.not-yet-valid", node.name, message, diagnose=diagnose)
+            yield Finding(message, code="H1.not-yet-valid", where=node.name, diagnose=diagnose)
     if expiries:
         first = min(expiries.values())
         names = [name for name, expiry in expiries.items() if (expiry - first).days == 0]
@@ -131,7 +117,7 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
     # RKE2 exits 0 whatever it finds, and leaves out the files that it cannot read.
     if missing := sorted(_list_required_files(node).keys() - expiries.keys()):
         message = f"`rke2 certificate check` does not list {', '.join(missing)}"
-        yield Finding("H1.unknown", node.name, message, Level.UNKNOWN)
+        yield Finding(message, code="H1.unknown", where=node.name, level=Level.UNKNOWN)
 
 
 def _list_required_files(node: Node) -> dict[str, str]:
@@ -168,22 +154,22 @@ def check_supervisor_certificate(ctx: HealthContext, node: Node) -> Iterator[Fin
 
 def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding for each CA file with a certificate that expires. RKE2 never renews CAs."""
-    files = query_localized(ctx, Certificates).ca_files(node)
+    files = ctx.query(Certificates).ca_files(node)
     limit, days_left = ctx.limits.ca_fail_days, []
     for name in _CA_FILES:
         try:
             certificate = _find_first_to_expire(files[name])
         except ValueError:
             message = f"{name} is missing, or is not a PEM certificate"
-            yield Finding("H3.unknown", node.name, message, Level.UNKNOWN)
+            yield Finding(message, code="H3.unknown", where=node.name, level=Level.UNKNOWN)
             continue
         expiry = certificate.not_valid_after_utc
         days_left.append(_count_days(ctx, expiry))
         if days_left[-1] < limit:
             yield Finding(
-                "H3.expiry",
-                node.name,
                 f"a certificate in {name} {_describe_expiry(ctx, expiry)}",
+                code="H3.expiry",
+                where=node.name,
                 urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.CLUSTER_DOWN,
                 expected=f"expected at least {limit:g} days",
                 details=(f"{name}: {certificate.subject.rfc4514_string()}",),
@@ -203,9 +189,9 @@ def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
         server = ctx.cluster.api_servers[0]
         source = (server.paths or Rke2Paths()).kubeconfig
         yield Finding(
-            "H4.expiry",
-            host,
             f"the kubeconfig's certificate {_describe_expiry(ctx, expiry)}",
+            code="H4.expiry",
+            where=host,
             urgency=Urgency.AT_RISK,
             expected=f"expected at least {limit:g} days",
             fix=(
@@ -227,11 +213,11 @@ def _check_renewable(
     fails = days < limits.certificate_fail_days
     if fails or days <= limits.certificate_warn_days:
         yield Finding(
-            code,
-            node.name,
             f"{name} {_describe_expiry(ctx, expiry)}",
-            Level.FAIL if fails else Level.WARN,
-            Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
+            code=code,
+            where=node.name,
+            level=Level.FAIL if fails else Level.WARN,
+            urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
             fix=(
                 "A restart renews it. Restart one node at a time, and not while etcd is full.",
                 f"on {node.name}: sudo systemctl restart {get_rke2_unit_name(node)}",

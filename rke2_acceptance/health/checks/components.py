@@ -6,30 +6,22 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rke2_acceptance.applylog.health.results import (
-    API_CAUSE,
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.components.nodes.api import build_local_readyz_command, read_local_readyz
-from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import needs_api
+from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks.addons.vip import check_one_holder
-from rke2_acceptance.health.queries.installation import localize_request
-from rke2_acceptance.health.queries.nodes import KubeNode, query_kubelets
-from rke2_acceptance.health.queries.objects import request_lists
+from rke2_acceptance.health.queries.nodes import query_kubelets
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.requests import ConnectionRejected, HttpResponse, KubeGet, NoResponse
 from rke2_acceptance.queries.results import ParseError, require_success
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -59,18 +51,6 @@ _COUNTERS: Final = (
 _ETCD_CAUSES: Final = (causes.ETCD_QUORUM_CAUSE, causes.ETCD_NOSPACE_CAUSE)
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests. The kubelets follow once it is known which nodes are Ready."""
-    holders = Vip.status.first_requests(cluster) if cluster.has(Part.KUBE_VIP) else ()
-    return [
-        *request_lists(cluster, KubeNode),
-        _request_endpoint_readiness(cluster),
-        *(localize_request(cluster, request) for request in holders),
-        *(_request_readiness(cluster, node) for node in cluster.api_servers),
-        *(_request_metrics(cluster, node) for node in cluster.api_servers),
-    ]
-
-
 def _request_endpoint_readiness(cluster: Cluster) -> KubeGet:
     """Build the request for /readyz at the API's endpoint, whose certificate is verified."""
     return KubeGet("/readyz", cluster.limits.api_request)
@@ -78,14 +58,14 @@ def _request_endpoint_readiness(cluster: Cluster) -> KubeGet:
 
 def _request_readiness(cluster: Cluster, node: Node) -> Request:
     """Build the command that requests /readyz from a node's own API server."""
-    return localize_request(cluster, build_local_readyz_command(cluster, node.name))
+    return build_local_readyz_command(cluster, node.name)
 
 
 def _request_metrics(cluster: Cluster, node: Node) -> Request:
     """Build the command that reads selected metrics from a node's own API server."""
     request = build_local_readyz_command(cluster, node.name)
     command = f"{request.command.removesuffix('/readyz')}/metrics | grep -E '^({_API_SERIES})'"
-    return localize_request(cluster, replace(request, command=command))
+    return replace(request, command=command)
 
 
 @needs_api
@@ -110,9 +90,9 @@ def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Fi
             else "no response"
         )
         yield Finding(
-            "H34.unreachable",
-            name,
             "the API server cannot reach the kubelet, so `kubectl logs` and `exec` fail",
+            code="H34.unreachable",
+            where=name,
             details=(reason,),
             diagnose=(objects.format_kubectl_hint(result), _format_journal_command(name)),
             symptom_of=(node_cause(name), API_CAUSE),
@@ -155,9 +135,9 @@ def _check_endpoint(ctx: HealthContext) -> Iterator[Finding]:
         isinstance(result, HttpResponse) and result.status >= 500
     ):
         yield Finding(
-            "H35.down",
-            "cluster",
             f"the Kubernetes API is not ready at {place}",
+            code="H35.down",
+            where="cluster",
             urgency=Urgency.CLUSTER_DOWN,
             details=_list_failures(result.body.decode(errors="replace"))
             if isinstance(result, HttpResponse)
@@ -183,9 +163,9 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     ctx.record(Measurement("api_server_ready", int(readyz.ready), subject=name, minimum=1))
     if not readyz.ready:
         yield Finding(
-            "H35.not-ready",
-            name,
             f"its API server is not ready: {readyz}",
+            code="H35.not-ready",
+            where=name,
             diagnose=(_format_journal_command(name),),
             cause=f"workload kube-system/kube-apiserver-{name}",
             symptom_of=(node_cause(name), *_ETCD_CAUSES, causes.etcd_member_cause(name), API_CAUSE),
@@ -272,7 +252,9 @@ def _count_slower(series: _Series, metric: str, seconds: float) -> tuple[float, 
 def _warn(code: str, name: str, message: str, symptom_of: tuple[str, ...] = ()) -> Finding:
     """Return a warning about the node `name` that advises reading RKE2's journal."""
     diagnose = (_format_journal_command(name),)
-    return Finding(code, name, message, Level.WARN, diagnose=diagnose, symptom_of=symptom_of)
+    return Finding(
+        message, code=code, where=name, level=Level.WARN, diagnose=diagnose, symptom_of=symptom_of
+    )
 
 
 def _format_journal_command(name: str) -> str:

@@ -5,13 +5,6 @@ from __future__ import annotations
 from base64 import b64decode
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from rke2_acceptance.applylog.health.results import (
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     format_duration,
@@ -20,8 +13,8 @@ from rke2_acceptance.health.api_findings import (
     workload_cause,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
-from rke2_acceptance.health.queries.endpoints import EndpointSlice, get_endpoints
-from rke2_acceptance.health.queries.nodes import KubeNode, Lease, get_nodes, measure_age
+from rke2_acceptance.health.queries.endpoints import get_endpoints
+from rke2_acceptance.health.queries.nodes import Lease, get_nodes, measure_age
 from rke2_acceptance.health.queries.objects import (
     Object,
     Reference,
@@ -29,17 +22,15 @@ from rke2_acceptance.health.queries.objects import (
     Struct,
     get_first_page,
     get_objects,
-    request_lists,
 )
-from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 _ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
 
@@ -70,16 +61,6 @@ class _ApiService(Object, frozen=True):
     status: Status = Status()
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    return [
-        *request_lists(
-            cluster, Lease, KubeNode, EndpointSlice, _Validating, _Mutating, _ApiService
-        ),
-        *(clocks.build_clock_request(cluster, node.name) for node in cluster.api_servers),
-    ]
-
-
 @needs_api
 def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the components without a leader. Their pods can be Running while they do nothing."""
@@ -103,9 +84,9 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
             message = f"its Lease has not been renewed for {format_duration(age)}"
             explanations.append(node_cause(holder))
         yield Finding(
-            "H18.no-leader",
-            name,
             f"{name} has no leader: {message}",
+            code="H18.no-leader",
+            where=name,
             urgency=Urgency.CLUSTER_DOWN,
             diagnose=(f"kubectl -n kube-system logs -l component={name}",),
             symptom_of=tuple(explanations),
@@ -150,9 +131,9 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
         )
         if service and not is_served and webhook.failure_policy != "Ignore":
             yield Finding(
-                "H21.no-endpoint",
-                str(name),
                 f"webhook {webhook.name} has no ready endpoint",
+                code="H21.no-endpoint",
+                where=str(name),
                 details=("The API server rejects every request that the webhook matches.",),
                 diagnose=(service.kubectl("describe", "service"),),
                 cause=workload_cause(service),

@@ -5,16 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import (
-    API_CAUSE,
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.components.secrets.at_rest import SecretRef, SecretsAtRest, StorageFormat
 from rke2_acceptance.components.secrets.encryption import (
     ClusterEncryption,
@@ -22,33 +12,23 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
 )
 from rke2_acceptance.health import rolls
-from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE, etcd_member_cause
+from rke2_acceptance.health.causes import API_CAUSE, ETCD_QUORUM_CAUSE, etcd_member_cause
 from rke2_acceptance.health.queries import installation
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus, Roll
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 # RKE2 creates this Secret in every cluster, so it serves as a sample of what etcd stores.
 _SAMPLE: Final = SecretRef("kube-system", "rke2-serving")
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    requests = [
-        *Encryption.cluster_status.first_requests(cluster),
-        *(SecretsAtRest.read_prefix.first_requests(cluster, _SAMPLE) if cluster.etcd_nodes else ()),
-        *installation.list_settings_requests(cluster),
-    ]
-    return [installation.localize_request(cluster, request) for request in requests]
 
 
 def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
@@ -63,7 +43,7 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
             providers[node.name] = installation.get_setting(
                 ctx, node, "secrets-encryption-provider"
             )
-    state = installation.query_localized(ctx, Encryption).cluster_status()
+    state = ctx.query(Encryption).cluster_status()
     enabled = sum(getattr(status, "enabled", False) for status in state.statuses.values())
     ctx.record(Measurement("encrypting_servers", enabled, minimum=len(servers)))
     for finding in ctx.from_gate(
@@ -73,16 +53,16 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
         urgency=Urgency.AT_RISK,
         cause="encryption",
     ):
-        outages = (*finding.symptom_of, API_CAUSE, etcd_member_cause(finding.subject))
+        outages = (*finding.symptom_of, API_CAUSE, etcd_member_cause(finding.where))
         if finding.level is Level.UNKNOWN:
-            yield replace(finding, symptom_of=outages)
+            yield finding.copy_with(symptom_of=outages)
         elif ctx.roll and _is_key_being_rotated(ctx, ctx.roll, state):
             yield rolls.excuse(finding, ctx.roll, "the servers differ until all have restarted")
         else:
-            server = next((node for node in servers if node.name == finding.subject), servers[0])
+            server = next((node for node in servers if node.name == finding.where), servers[0])
             status = installation.format_rke2_command(ctx, server, "secrets-encrypt status")
             advice = ("Rotate and restart nothing yet, and compare this on every server:", status)
-            yield replace(finding, symptom_of=(), diagnose=advice)
+            yield finding.copy_with(symptom_of=(), diagnose=advice)
     has_etcd = ctx.applies("the stored sample Secret", Part.ETCD, "H29.plaintext")
     if has_etcd and enabled == len(servers):
         first = ctx.cluster.etcd_nodes[0].name
@@ -103,15 +83,12 @@ def _is_key_being_rotated(ctx: HealthContext, roll: Roll, state: ClusterEncrypti
 
 def _check_sample(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if etcd stores a Secret as plaintext although encryption is enabled."""
-    if (
-        installation.query_localized(ctx, SecretsAtRest).read_prefix(_SAMPLE).storage_format
-        is StorageFormat.PLAIN
-    ):
+    if ctx.query(SecretsAtRest).read_prefix(_SAMPLE).storage_format is StorageFormat.PLAIN:
         server = ctx.cluster.api_servers[0]
         yield Finding(
-            "H29.plaintext",
-            "encryption",
             f"encryption is enabled, but etcd stores {_SAMPLE} as plaintext",
+            code="H29.plaintext",
+            where="encryption",
             urgency=Urgency.AT_RISK,
             diagnose=(installation.format_rke2_command(ctx, server, "secrets-encrypt status"),),
             fix=("Take a snapshot, and then rotate the keys, which encrypts all data again.",),

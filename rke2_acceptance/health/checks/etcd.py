@@ -5,15 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import (
-    API_CAUSE,
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-)
 from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
 from rke2_acceptance.components.etcd.status import (
     EtcdStatus,
@@ -21,6 +12,7 @@ from rke2_acceptance.components.etcd.status import (
     check_etcd_voter_condition,
 )
 from rke2_acceptance.health.causes import (
+    API_CAUSE,
     ETCD_NOSPACE_CAUSE,
     ETCD_QUORUM_CAUSE,
     etcd_member_cause,
@@ -35,6 +27,8 @@ from rke2_acceptance.health.queries.etcd import (
 )
 from rke2_acceptance.health.rates import forecast_hours
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.kube.nodes import Nodes
 
@@ -43,8 +37,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.etcd import Member
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.inventory.cluster import Node
 
 _ALARM_CAUSES: Final = {"NOSPACE": ETCD_NOSPACE_CAUSE, "CORRUPT": "etcd CORRUPT alarm"}
 _COUNT_OBJECTS_COMMAND: Final = (
@@ -53,29 +46,15 @@ _COUNT_OBJECTS_COMMAND: Final = (
 )
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    etcdctl = [
-        *Etcd.membership.first_requests(cluster),
-        *EtcdStatus.via_all_servers.first_requests(cluster),
-    ]
-    on_servers = EtcdMetrics.metrics, EtcdMetrics.alarms
-    return [
-        *(installation.localize_request(cluster, request) for request in etcdctl),
-        *installation.list_settings_requests(cluster),
-        *installation.list_node_requests(cluster, cluster.etcd_nodes, *on_servers),
-    ]
-
-
 def check_quota(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings for alarms, and for databases that are full, filling up or fragmented."""
     members = find_members(ctx)
     is_full = any("NOSPACE" in error for member in members for error in member.errors)
     if is_full:
         yield Finding(
-            "H7.nospace",
-            "etcd",
             "etcd has a NOSPACE alarm and refuses all writes",
+            code="H7.nospace",
+            where="etcd",
             urgency=Urgency.CLUSTER_DOWN,
             details=tuple(_describe_size(member) for member in members),
             diagnose=(_COUNT_OBJECTS_COMMAND,),
@@ -99,14 +78,14 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
         if not member.has_leader:
             name = member.node.name
             yield Finding(
-                "H8.no-leader",
-                name,
                 "the etcd member has no leader",
+                code="H8.no-leader",
+                where=name,
                 urgency=Urgency.CLUSTER_DOWN,
                 diagnose=(format_unit_hint(name, "rke2-server"),),
                 cause=ETCD_QUORUM_CAUSE,
             )
-    sample = installation.query_localized(ctx, EtcdStatus).via_all_servers.polling()
+    sample = ctx.query(EtcdStatus).via_all_servers.polling()
 
     def compare_members() -> Iterator[Finding]:
         views, revisions = sample(), dict[int, set[int]]()
@@ -117,9 +96,9 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
             node = cluster.etcd_nodes[0]
             etcdctl = format_etcdctl(installation.get_data_dir(ctx, node))
             yield Finding(
-                "H8.diverged",
-                "etcd",
                 "etcd members that have applied the same entries have different revisions",
+                code="H8.diverged",
+                where="etcd",
                 urgency=Urgency.CLUSTER_DOWN,
                 diagnose=(f"on {node.name}: {etcdctl} endpoint hashkv --cluster -w table",),
                 fix=("Change nothing until you know which member differs from the others.",),
@@ -145,9 +124,9 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
     stopped = [node.name for node in servers if node not in responding and _is_stopped(ctx, node)]
     for name in stopped:
         yield Finding(
-            "H10.stopped",
-            name,
             "etcd is not running",
+            code="H10.stopped",
+            where=name,
             urgency=Urgency.NODE_DOWN,
             diagnose=(format_unit_hint(name, "rke2-server"),),
             cause=etcd_member_cause(name),
@@ -155,9 +134,9 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
         )
     if len(servers) - len(stopped) < quorum:
         yield Finding(
-            "H10.quorum",
-            "etcd",
             f"etcd has lost its quorum: it is not running on {', '.join(stopped)}",
+            code="H10.quorum",
+            where="etcd",
             urgency=Urgency.CLUSTER_DOWN,
             expected=f"expected at least {quorum} of {len(servers)} members",
             diagnose=tuple(format_unit_hint(name, "rke2-server") for name in stopped),
@@ -166,16 +145,16 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
         )
     if len(servers) % 2 == 0:
         yield Finding(
-            "H10.even",
-            "etcd",
             f"etcd has {len(servers)} members, which survive no more failures than "
             f"{len(servers) - 1} would",
-            Level.WARN,
-            Urgency.AT_RISK,
+            code="H10.even",
+            where="etcd",
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
             expected="expected an odd number",
             fix=("Add one more server with etcd.",),
         )
-    membership = installation.query_localized(ctx, Etcd).membership
+    membership = ctx.query(Etcd).membership
     for check in (
         lambda: check_etcd_voter_on_every_server(membership(), cluster),
         lambda: check_etcd_voter_condition(ctx.query(Nodes).via_api(), servers),
@@ -194,31 +173,31 @@ def _check_database(
     ctx.record(Measurement("etcd_size", member.size, "bytes", node.name))
     ctx.record(Measurement("etcd_in_use", member.in_use, "bytes", node.name))
     finding = Finding(
-        "H7.quota",
-        node.name,
         f"etcd is at {percent:.0f} % of its quota",
+        code="H7.quota",
+        where=node.name,
         expected=f"expected under {limit:g} %",
         details=(_describe_size(member),),
         diagnose=(_COUNT_OBJECTS_COMMAND,),
         fix=steps,
         cause=cause,
     )
-    warning = replace(finding, level=Level.WARN, urgency=Urgency.AT_RISK, expected="")
+    warning = finding.copy_with(level=Level.WARN, urgency=Urgency.AT_RISK, expected="")
     reclaimable = member.size * limits.etcd_in_use_percent / 100
     if percent >= limit:
         yield finding
     elif hours := forecast_hours(ctx, used, 100):
         message = f"etcd will reach its quota in about {hours:.0f} hours at its current growth"
-        yield replace(warning, code="H7.growth", message=message)
+        yield warning.copy_with(code="H7.growth", observed=message)
     elif limits.etcd_defragment_bytes < member.in_use < reclaimable:
         message = f"only {100 * member.in_use / member.size:.0f} % of etcd's file is in use"
-        yield replace(warning, code="H7.fragmented", message=message)
+        yield warning.copy_with(code="H7.fragmented", observed=message)
     for error in member.errors:
         if "NOSPACE" not in error:
             yield Finding(
-                "H7.error",
-                node.name,
                 f"etcd reports an error: {error}",
+                code="H7.error",
+                where=node.name,
                 diagnose=(format_unit_hint(node.name, "rke2-server"),),
             )
 
@@ -242,13 +221,13 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
     remote = [node.name for node in ctx.cluster.etcd_nodes if not node.runs_api_server]
     for finding in findings:
         commands = " ".join((*finding.diagnose, *finding.fix))
-        name, text = finding.subject, " ".join((finding.message, *finding.details))
+        name, text = finding.where, " ".join((finding.observed, *finding.details))
         # The alarm names come from etcd's own output, which the gates quote unchanged.
         if alarm := next((alarm for alarm in _ALARM_CAUSES if alarm in text), None):
             yield Finding(
-                f"{finding.check}.alarm",
-                "etcd",
                 f"etcd has a {alarm} alarm",
+                code=f"{finding.check}.alarm",
+                where="etcd",
                 urgency=Urgency.CLUSTER_DOWN if alarm == "CORRUPT" else Urgency.DEGRADED,
                 diagnose=finding.diagnose,
                 fix=finding.fix,
@@ -258,17 +237,19 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
         elif finding.level is Level.UNKNOWN:
             # The member of an etcd-only server is queried through another server's kubectl.
             members = [name, *(server for server in remote if f"etcd-{server} " in commands)]
-            yield replace(finding, symptom_of=(*_list_member_causes(members), API_CAUSE))
+            yield finding.copy_with(symptom_of=(*_list_member_causes(members), API_CAUSE))
         elif finding.cause:
             yield finding
         else:
             cause = etcd_member_cause(name) if name in servers else "etcd members"
             # One member can report that another one is unhealthy.
             others = [
-                server for server in servers if server != name and server in finding.message.split()
+                server
+                for server in servers
+                if server != name and server in finding.observed.split()
             ]
             causes = (*list_etcd_outage_causes(name), *_list_member_causes(others))
-            yield replace(finding, cause=cause, symptom_of=causes)
+            yield finding.copy_with(cause=cause, symptom_of=causes)
 
 
 def _list_member_causes(names: Iterable[str]) -> Iterator[str]:

@@ -4,20 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.queries.etcd import EtcdMetrics
-from rke2_acceptance.health.queries.installation import list_node_requests
 from rke2_acceptance.health.rates import measure_increase
 from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.etcd import Metrics
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.inventory.cluster import Node
 
 _FSYNC_METRIC: Final = "etcd_disk_wal_fsync_duration_seconds"
 _COMMIT_METRIC: Final = "etcd_disk_backend_commit_duration_seconds"
@@ -30,11 +29,6 @@ _SERVER_ERRORS: Final = (
 )
 _MIN_OBSERVATIONS: Final = 100
 """One slow operation among fewer than this says nothing about the 99th percentile."""
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    return list_node_requests(cluster, cluster.etcd_nodes, EtcdMetrics.metrics)
 
 
 def check_performance(ctx: HealthContext) -> Iterator[Finding]:
@@ -132,11 +126,11 @@ def _build_finding(code: str, node: Node, message: str, level: Level = Level.WAR
     # Failed writes and elections are what an alarm or a lost member leads to; a slow disk is not.
     has_own_cause = code in {"H9.fsync", "H9.commit"}
     return Finding(
-        code,
-        node.name,
         message,
-        level,
-        Urgency.DEGRADED if level is Level.FAIL else Urgency.AT_RISK,
+        code=code,
+        where=node.name,
+        level=level,
+        urgency=Urgency.DEGRADED if level is Level.FAIL else Urgency.AT_RISK,
         diagnose=(f"on {node.name}: vmstat 1 5",),
         fix=("Find out what competes with etcd for its disk, CPU or network.",),
         cause="etcd performance",

@@ -5,23 +5,23 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
 from rke2_acceptance.health.api_findings import needs_api
 from rke2_acceptance.health.detection import parts
 from rke2_acceptance.health.detection.network import find_shared_endpoint, read_server_settings
 from rke2_acceptance.health.detection.nodes import ReportedNode
-from rke2_acceptance.health.gate_findings import convert_message
-from rke2_acceptance.health.queries.objects import get_objects, request_lists
+from rke2_acceptance.health.policy import classify_message
+from rke2_acceptance.health.queries.objects import get_objects
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
 
 # What the other checks call the loss of a part, so that it is reported once.
 _PART_CAUSES: Final = {
@@ -30,13 +30,6 @@ _PART_CAUSES: Final = {
     Part.CEPH: ("H20.driver ceph-csi",),
     Part.ARGOCD: ("H27.not-installed argocd",),
 }
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    if cluster.discovered:
-        return []
-    return [*request_lists(cluster, ReportedNode), *parts.list_requests(cluster)]
 
 
 def check_inventory(ctx: HealthContext) -> Iterator[Finding]:
@@ -52,13 +45,13 @@ def _check_discovery(cluster: Cluster) -> Iterator[Finding]:
     """Yield what discovery could not find out, and what has gone since an earlier run."""
     reasons = (cluster.endpoint_error, *(node.unreachable_reason for node in cluster.nodes))
     for reason in dict.fromkeys([*cluster.discovery_errors, *filter(None, reasons)]):
-        yield from convert_message("H37.unknown", "cluster", reason, cluster, level=Level.UNKNOWN)
+        yield from classify_message("H37.unknown", "cluster", reason, cluster, level=Level.UNKNOWN)
     for entry in cluster.vanished:
         kind, _, name = entry.partition(" ")
         yield Finding(
-            f"H37.{kind}-gone",
-            name,
             f"an earlier run saw this {kind}, and now it is gone",
+            code=f"H37.{kind}-gone",
+            where=name,
             fix=(f"If it was removed on purpose, run this command once with --forget={name}.",),
         )
 
@@ -156,7 +149,9 @@ def _build_finding(
 ) -> Finding:
     """Return a finding about a difference, with the advice to correct one side or the other."""
     fix = (f"If the cluster was changed on purpose, update {ctx.cluster.source}.",)
-    return Finding(f"H37.{kind}", subject, message, urgency=Urgency.AT_RISK, fix=fix, **fields)
+    return Finding(
+        message, code=f"H37.{kind}", where=subject, urgency=Urgency.AT_RISK, fix=fix, **fields
+    )
 
 
 def _describe_role(node: Node | ReportedNode) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     format_duration,
@@ -15,23 +14,22 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
-from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
+from rke2_acceptance.health.queries.nodes import get_nodes
 from rke2_acceptance.health.queries.objects import (
     Object,
     Reference,
     Status,
     Struct,
     get_objects,
-    request_lists,
 )
 from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 _HELM_JOB_PREFIX: Final = "helm-install-"
 
@@ -89,11 +87,6 @@ class _CronJob(Object, frozen=True):
     status: _CronJobStatus = _CronJobStatus()
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    return request_lists(cluster, HelmChart, _Job, _CronJob, KubeNode)
-
-
 @needs_api
 def check_charts(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the charts whose installation failed or is stuck. RKE2 itself does not report it."""
@@ -101,9 +94,9 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("charts", len(charts)))
     if not charts and not _is_coredns_disabled(ctx):
         yield Finding(
-            "H19.missing",
-            "cluster",
             "there is no HelmChart, although RKE2's bundled charts are not disabled",
+            code="H19.missing",
+            where="cluster",
             expected="expected at least rke2-coredns",
             diagnose=("kubectl -n kube-system get addons,helmcharts",),
         )
@@ -123,9 +116,9 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
         if job.installs_chart and is_overdue and not (job.status.succeeded or job.complete):
             logs = Reference(f"job/{job.metadata.name}", job.metadata.namespace).kubectl("logs")
             yield Finding(
-                "H19.incomplete",
-                str(job.metadata),
                 "the Job that installs the chart has not completed",
+                code="H19.incomplete",
+                where=str(job.metadata),
                 diagnose=(logs,),
                 cause=workload_cause(job.metadata),
             )
@@ -191,11 +184,11 @@ def _build_finding(
     """Return a finding about a Job or CronJob, with the reason why `job` failed."""
     failure = job.status.find("Failed", "True")
     return Finding(
-        code,
-        str(name),
         message,
-        level,
-        Urgency.AT_RISK,
+        code=code,
+        where=str(name),
+        level=level,
+        urgency=Urgency.AT_RISK,
         details=(str(failure),) if failure else (),
         diagnose=(job.metadata.kubectl("describe", "job"),),
         cause=workload_cause(name),

@@ -5,20 +5,19 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.vip.design import check_keepalived_config
-from rke2_acceptance.components.vip.keepalived import Keepalived, build_keepalived_commands
+from rke2_acceptance.components.vip.keepalived import Keepalived
 from rke2_acceptance.components.vip.vip import (
     Vip,
     check_no_worker_has_vip,
     check_vip_on_preferred_server,
 )
 from rke2_acceptance.health import causes
+from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks.addons.vip import check_one_holder
-from rke2_acceptance.health.queries.installation import localize_request, query_localized
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.queries.results import require_known
 
@@ -27,23 +26,8 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.components.vip.vip import InterfaceAddress
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.results import Unknown
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    requests = [*Vip.status.first_requests(cluster)]
-    if cluster.keepalived:
-        requests += Vip.worker_addresses.first_requests(cluster)
-    for node in cluster.api_servers:
-        requests += (
-            build_keepalived_commands(cluster, node.name)
-            if cluster.keepalived
-            else Units.keepalived.first_requests(cluster, node)
-        )
-    return [localize_request(cluster, request) for request in requests]
 
 
 def check_keepalived(ctx: HealthContext) -> Iterator[Finding]:
@@ -64,7 +48,9 @@ def _check_running(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     unit = ctx.query(Units).keepalived(node)
     if unit.load == "not-found":
         message = "keepalived is not installed, so this server cannot take over the VIP"
-        yield Finding("H24.stopped", node.name, message, Level.WARN, Urgency.AT_RISK)
+        yield Finding(
+            message, code="H24.stopped", where=node.name, level=Level.WARN, urgency=Urgency.AT_RISK
+        )
         return
     check = partial(check_unit_running, unit, node.name)
     yield from ctx.from_gate(
@@ -77,7 +63,7 @@ def _check_design(ctx: HealthContext) -> Iterator[Finding]:
 
     These are the checks of gates C.3 and B.7, evaluated on a single reading.
     """
-    cluster, vip = ctx.cluster, query_localized(ctx, Vip)
+    cluster, vip = ctx.cluster, ctx.query(Vip)
     vip_status, workers = vip.status(), vip.worker_addresses()
     ctx.record(Measurement("vip_holders", len(vip_status.holders), minimum=1, maximum=1))
     # keepalived gives up the VIP when it stops, and when the local API server is not ready.
@@ -94,13 +80,13 @@ def _check_design(ctx: HealthContext) -> Iterator[Finding]:
     for name, addresses in workers.items():
         check = partial(_check_worker, name, addresses)
         yield from ctx.from_gate("H24.vip", name, check)
-    configuration = query_localized(ctx, Keepalived).configuration
+    configuration = ctx.query(Keepalived).configuration
     for finding in ctx.from_gate(
         "H24.configuration", "VIP", lambda: check_keepalived_config(configuration(), cluster)
     ):
         # The check script can only be tried while the local API server is ready.
-        outages = (*finding.symptom_of, *not_ready, causes.etcd_member_cause(finding.subject))
-        yield replace(finding, symptom_of=outages) if finding.level is Level.UNKNOWN else finding
+        outages = (*finding.symptom_of, *not_ready, causes.etcd_member_cause(finding.where))
+        yield finding.copy_with(symptom_of=outages) if finding.level is Level.UNKNOWN else finding
 
 
 def _check_worker(name: str, addresses: tuple[InterfaceAddress, ...] | Unknown) -> Iterable[str]:

@@ -6,20 +6,17 @@ import re
 import shlex
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
-from rke2_acceptance.health.queries.installation import list_node_requests
 from rke2_acceptance.health.rates import measure_increase
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import require_executed
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.inventory.cluster import Node
 
 _CONNTRACK: Final = "/proc/sys/net/netfilter/nf_conntrack"
 _FILES: Final = (
@@ -51,11 +48,6 @@ class Kernel(Observer):
         return files
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    return list_node_requests(cluster, cluster.nodes, Kernel.files)
-
-
 def check_kernel_tables(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if the node is running out of conntrack entries, PIDs or file descriptors."""
     files, limits = ctx.query(Kernel).files(node), ctx.limits
@@ -82,11 +74,11 @@ def check_kernel_tables(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         ctx.record(Measurement(name, percent, "percent", node.name, maximum=limit))
         if percent > min(limit, limits.kernel_table_warn_percent):
             yield Finding(
-                code,
-                node.name,
                 f"{int(used)} of {int(size)} {entries} are in use ({percent:.0f} %)",
-                Level.FAIL if percent > limit else Level.WARN,
-                Urgency.NODE_DOWN if percent > limit else Urgency.AT_RISK,
+                code=code,
+                where=node.name,
+                level=Level.FAIL if percent > limit else Level.WARN,
+                urgency=Urgency.NODE_DOWN if percent > limit else Urgency.AT_RISK,
                 fix=(f"Find the workload that uses them, or raise the sysctl {sysctl}.",),
             )
 
@@ -158,18 +150,20 @@ def _check_raid(node: Node, mdstat: str) -> Iterator[Finding]:
         if counts and int(counts[2]) < int(counts[1]):
             rebuilding = "recovery" in text
             yield Finding(
-                "H41.raid-degraded",
-                node.name,
-                f"RAID array {name} has {counts[2]} of {counts[1]} disks"
-                + (", and is being rebuilt" if rebuilding else ""),
-                Level.WARN if rebuilding else Level.FAIL,
+                (
+                    f"RAID array {name} has {counts[2]} of {counts[1]} disks"
+                    + (", and is being rebuilt" if rebuilding else "")
+                ),
+                code="H41.raid-degraded",
+                where=node.name,
+                level=Level.WARN if rebuilding else Level.FAIL,
                 diagnose=(f"on {node.name}: cat /proc/mdstat",),
                 cause=f"RAID {node.name}",
             )
         if failed := re.findall(r"(\S+)\[\d+\](?:\(\w\))*\(F\)", text):
             message = f"{', '.join(failed)} in RAID array {name} has failed"
             warning = _warn("H41.raid-disk", node, message, "cat /proc/mdstat")
-            yield replace(warning, cause=f"RAID {node.name}")
+            yield warning.copy_with(cause=f"RAID {node.name}")
 
 
 def _get_boot_time(files: dict[str, str]) -> float:
@@ -180,11 +174,11 @@ def _get_boot_time(files: dict[str, str]) -> float:
 def _warn(code: str, node: Node, message: str, command: str) -> Finding:
     """Return a warning about the node that advises running `command` there."""
     return Finding(
-        code,
-        node.name,
         message,
-        Level.WARN,
-        Urgency.AT_RISK,
+        code=code,
+        where=node.name,
+        level=Level.WARN,
+        urgency=Urgency.AT_RISK,
         diagnose=(f"on {node.name}: {command}",),
         cause=f"load {node.name}" if code.startswith("H42") else "",
     )

@@ -5,13 +5,6 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.applylog.health.results import (
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import (
@@ -25,17 +18,15 @@ from rke2_acceptance.health.queries.objects import (
     Reference,
     get_first_page,
     get_objects,
-    request_lists,
 )
-from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
     from datetime import datetime
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 # By convention a node's condition names a problem. These endings name the good state instead.
 _GOOD_WHEN_TRUE: Final = re.compile(r"(?<!Not)(Ready|Healthy|Available|Voter|Valid|Up|OK)$")
@@ -46,14 +37,6 @@ _CONDITION_CAUSES: Final = {
     "EtcdIsVoter": causes.etcd_member_cause,
     "NetworkUnavailable": node_cause,
 }
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    return [
-        *request_lists(cluster, KubeNode, NodeLease),
-        *(clocks.build_clock_request(cluster, node.name) for node in cluster.nodes),
-    ]
 
 
 @needs_api
@@ -153,9 +136,9 @@ def _build_node_down_finding(code: str, name: str, message: str, **fields: Any) 
     """Return a finding that a node is down, with commands to diagnose it."""
     describe = Reference(name).kubectl("describe", "node")
     return Finding(
-        code,
-        name,
         f"{name} {message}",
+        code=code,
+        where=name,
         urgency=Urgency.NODE_DOWN,
         diagnose=(describe, f"on {name}: sudo journalctl -u 'rke2-*' -n 100"),
         cause=node_cause(name),

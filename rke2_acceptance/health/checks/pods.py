@@ -5,12 +5,6 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.applylog.health.results import (
-    Finding,
-    Level,
-    Measurement,
-    node_cause,
-)
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import (
     format_duration,
@@ -19,19 +13,19 @@ from rke2_acceptance.health.api_findings import (
     workload_cause,
 )
 from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
-from rke2_acceptance.health.queries.objects import request_list
-from rke2_acceptance.health.queries.pods import PODS, get_pods
+from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterator, Mapping
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.pods import Container, Pod
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
 
 _ALL_RESTARTS: Final = "restarts:*"
 # The kubelet resets its back-off once a container has run for this long.
@@ -43,14 +37,6 @@ _SERVER_PODS: Final = (
     ("kube-controller-manager", "control-plane", "controller-manager"),
     ("kube-scheduler", "control-plane", "scheduler"),
 )
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    return [
-        *(request_list(cluster, path) for path in (PODS, KubeNode.path)),
-        *(_request_oom_kills(cluster, node) for node in cluster.nodes),
-    ]
 
 
 def _request_oom_kills(cluster: Cluster, node: Node) -> HostCommand:
@@ -71,10 +57,10 @@ def _check_kernel(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     ctx.record(Measurement("kernel_oom_kills", kills, subject=node.name, maximum=0))
     if kills:
         yield Finding(
-            "H14.kernel",
-            node.name,
             f"{format_count(kills, 'OOM kill')} in 24 hours",
-            Level.WARN,
+            code="H14.kernel",
+            where=node.name,
+            level=Level.WARN,
             diagnose=(f"on {node.name}: sudo journalctl -k -g oom",),
             symptom_of=(causes.memory_cause(node.name),),
         )
@@ -258,9 +244,9 @@ def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
         ):
             unit = "rke2-server" if node.has_role("control-plane") else "'rke2-*'"
             yield Finding(
-                "H17.static-pod",
-                f"kube-system/{component}-{name}",
                 f"{name} has no {component} pod",
+                code="H17.static-pod",
+                where=f"kube-system/{component}-{name}",
                 diagnose=(f"on {name}: sudo journalctl -u {unit} -n 100",),
                 cause=workload_cause(f"kube-system/{component}-{name}"),
                 symptom_of=(node_cause(name), causes.etcd_member_cause(name)),
@@ -283,4 +269,4 @@ def _build_finding(code: str, pod: Pod, message: str, **fields: Any) -> Finding:
     if pod.owner == "Node" and not pod.name.startswith("kube-proxy"):
         etcd = causes.etcd_member_cause(pod.node), causes.ETCD_NOSPACE_CAUSE
         defaults["symptom_of"] = (*etcd, causes.ETCD_QUORUM_CAUSE)
-    return Finding(code, pod.workload, message, **defaults | fields)
+    return Finding(message, code=code, where=pod.workload, **defaults | fields)

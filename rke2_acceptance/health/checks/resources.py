@@ -7,26 +7,19 @@ import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.queries.installation import (
-    DATA_DIR,
-    list_node_requests,
-    lookup_path,
-    query_localized,
-)
 from rke2_acceptance.health.rates import forecast_hours
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import require_executed, require_success
+from rke2_acceptance.transport.adaptation import DATA_DIR, lookup_path
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
+    from rke2_acceptance.inventory.cluster import Node
 
 _DIRECTORIES: Final = (
     f"/var/lib/rancher {DATA_DIR} {DATA_DIR}/agent/containerd {DATA_DIR}/server/db/etcd "
@@ -92,28 +85,24 @@ def _parse_row(row: str) -> FileSystem:
     return FileSystem(target, 100 * int(free) / int(size), inodes_free)
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    queries = Resources.file_systems, Resources.read_only_mounts, Resources.memory_available_percent
-    return list_node_requests(cluster, cluster.nodes, *queries)
-
-
 def check_disks(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding for each file system of RKE2 that is full, filling up or read-only."""
-    systems, errors = query_localized(ctx, Resources).file_systems(node)
+    systems, errors = ctx.query(Resources).file_systems(node)
     for system in systems:
         yield from _check_free(ctx, node, system.target, "disk", system.space_free_percent)
         if system.inodes_free_percent is not None:
             yield from _check_free(ctx, node, system.target, "inodes", system.inodes_free_percent)
     if errors:
         message = "df cannot read a file system"
-        yield Finding("H11.unknown", node.name, message, Level.UNKNOWN, details=tuple(errors))
+        yield Finding(
+            message, code="H11.unknown", where=node.name, level=Level.UNKNOWN, details=tuple(errors)
+        )
     read_only = ctx.query(Resources).read_only_mounts(node)
     for target in (system.target for system in systems if system.target in read_only):
         yield Finding(
-            "H11.read-only",
-            node.name,
             f"{target} is mounted read-only",
+            code="H11.read-only",
+            where=node.name,
             urgency=Urgency.NODE_DOWN,
             diagnose=(f"on {node.name}: sudo journalctl -k -p warning -n 50",),
             fix=("If the kernel logged disk errors, repair the file system before remounting it.",),
@@ -128,9 +117,9 @@ def check_memory(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     ctx.record(Measurement("memory_available", percent, "percent", node.name, limit))
     if percent < limit:
         yield Finding(
-            "H11.memory",
-            node.name,
             f"only {int(percent)} % of the memory is available",
+            code="H11.memory",
+            where=node.name,
             urgency=Urgency.NODE_DOWN,
             expected=f"expected at least {limit:g} %",
             diagnose=(f"on {node.name}: ps -eo rss,pid,comm --sort=-rss | head",),
@@ -150,9 +139,9 @@ def _check_free(
     used = 100 - int(percent)
     du = f"sudo du -x -d2 {'-h' if is_space else '--inodes'} {shlex.quote(target)} | sort -h | tail"
     finding = Finding(
-        "H11.disk" if is_space else "H11.inodes",
-        node.name,
         f"{target} is {used} % full" if is_space else f"{target} has used {used} % of its inodes",
+        code="H11.disk" if is_space else "H11.inodes",
+        where=node.name,
         urgency=Urgency.NODE_DOWN,
         expected=f"expected at least {limit:g} % free",
         diagnose=(f"on {node.name}: {du}",),
@@ -161,10 +150,9 @@ def _check_free(
     if percent < limit:
         yield finding
     elif percent < ctx.limits.disk_forecast_percent and (hours := forecast_hours(ctx, free, 0)):
-        yield replace(
-            finding,
+        yield finding.copy_with(
             code="H11.disk-filling" if is_space else "H11.inodes-filling",
-            message=f"{finding.message}, and will run out in about {hours:.0f} hours",
+            observed=f"{finding.observed}, and will run out in about {hours:.0f} hours",
             level=Level.WARN,
             urgency=Urgency.AT_RISK,
             expected="",

@@ -8,14 +8,6 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.health.results import (
-    API_CAUSE,
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.components.restore.snapshot.files import (
     PAGE_BYTES,
     TRAILER_BYTES,
@@ -23,23 +15,25 @@ from rke2_acceptance.components.restore.snapshot.files import (
     parse_trailer,
 )
 from rke2_acceptance.health import causes
+from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.queries import installation
-from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
-from rke2_acceptance.health.queries.objects import request_lists
+from rke2_acceptance.health.queries.nodes import get_nodes
 from rke2_acceptance.health.queries.schedule import find_longest_interval
 from rke2_acceptance.health.queries.snapshots import Snapshots
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.files import is_file_missing, parse_sha256sum
 from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.snapshots import Snapshot
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.queries.requests import Result
 
 _DEFAULT_SCHEDULE: Final = "0 */12 * * *"
 _HOUR: Final = timedelta(hours=1)
@@ -47,17 +41,6 @@ _VERIFIED_FILES_KEY: Final = "sound"
 """The key in H5's facts that lists the verified files, so that each is hashed only once."""
 _ZIP_END: Final = re.compile("504b0506.{36}$")
 _COPY_NAME: Final = re.compile(r"(?P<name>.*-(?P<taken>\d{10}))(?P<extensions>(?:\.\w+){0,2})")
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    return [
-        *Snapshots.api_snapshots.first_requests(cluster),
-        *(Snapshots.copies.first_requests(cluster) if _has_copy_directory(cluster) else ()),
-        *request_lists(cluster, KubeNode),
-        *installation.list_settings_requests(cluster),
-        *installation.list_node_requests(cluster, cluster.etcd_nodes, Snapshots.files),
-    ]
 
 
 def _has_copy_directory(cluster: Cluster) -> bool:
@@ -86,7 +69,7 @@ def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
         yield from _check_newest(ctx, node, node_snapshots[-1] if node_snapshots else None)
         if not node_snapshots or node_snapshots[-1].defect:
             return
-        files = installation.query_localized(ctx, Snapshots).files(node)
+        files = ctx.query(Snapshots).files(node)
         path = posixpath.normpath(node_snapshots[-1].path)
         file = files.get(path)
         key = file and f"{node.name}:{path}:{file.size}:{file.modified.timestamp():.0f}"
@@ -115,11 +98,20 @@ def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> It
     disabled = installation.get_setting(ctx, node, "etcd-disable-snapshots")
     if disabled.lower() in {"true", "yes", "1"}:
         message = "scheduled snapshots are turned off by etcd-disable-snapshots"
-        yield Finding("H5.disabled", node.name, message, Level.WARN, Urgency.AT_RISK)
+        yield Finding(
+            message, code="H5.disabled", where=node.name, level=Level.WARN, urgency=Urgency.AT_RISK
+        )
     elif newest is None and _awaits_first_snapshot(ctx, node):
         message = f"{node.name} is new, and its first scheduled snapshot is not due yet"
         fix = (installation.format_rke2_command(ctx, node, "etcd-snapshot save"),)
-        yield Finding("H5.overdue", node.name, message, Level.WARN, Urgency.AT_RISK, fix=fix)
+        yield Finding(
+            message,
+            code="H5.overdue",
+            where=node.name,
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
+            fix=fix,
+        )
     elif newest is None:
         yield _build_finding(ctx, "H5.overdue", node.name, f"{node.name} has no snapshot")
     else:
@@ -161,11 +153,11 @@ def _build_finding(
 ) -> Finding:
     """Return a finding about the snapshots of a server."""
     return Finding(
-        code,
-        host,
         message,
-        level,
-        Urgency.AT_RISK,
+        code=code,
+        where=host,
+        level=level,
+        urgency=Urgency.AT_RISK,
         diagnose=(f"on {host}: sudo journalctl -u rke2-server -g snapshot -n 20",),
         fix=(
             "Fix what the journal reports, and then take a snapshot.",
@@ -195,7 +187,9 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     if uploads and uploads[-1].defect:
         message = f"the newest upload, {uploads[-1].spec.snapshot_name}, {uploads[-1].defect}"
         diagnose = ("kubectl get etcdsnapshotfiles -o wide",)
-        yield Finding("H6.upload", "s3", message, urgency=Urgency.AT_RISK, diagnose=diagnose)
+        yield Finding(
+            message, code="H6.upload", where="s3", urgency=Urgency.AT_RISK, diagnose=diagnose
+        )
     has_directory = _has_copy_directory(ctx.cluster)
     if not (has_directory or uploads or _uses_s3(ctx)):
         steps = ["Set `etcd-s3` in RKE2's configuration on the servers."]
@@ -206,11 +200,11 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
                 "`operations.snapshots` in the inventory."
             )
         yield Finding(
-            "H6.no-copy",
-            "snapshots",
             "no copy outside the servers is known, so losing them may lose the cluster",
-            Level.WARN,
-            Urgency.AT_RISK,
+            code="H6.no-copy",
+            where="snapshots",
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
             fix=(" ".join(steps),),
         )
         return
@@ -247,9 +241,9 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
             else "Check the `etcd-s3` settings, and the servers' journals for failed uploads."
         )
         yield Finding(
-            "H6.no-copy",
-            host if has_directory else "s3",
             f"there is no copy of a snapshot from the last {limit / _HOUR:.0f} hours {places}",
+            code="H6.no-copy",
+            where=host if has_directory else "s3",
             urgency=Urgency.AT_RISK,
             details=tuple(rejected),
             fix=(fix,),
@@ -298,5 +292,11 @@ def _check_tokens(ctx: HealthContext, snapshots: Sequence[Snapshot]) -> Iterator
         return
     fix = "Keep the earlier token until those snapshots are gone, and take new ones on each server."
     yield Finding(
-        "H6.token", "snapshots", message, level, Urgency.AT_RISK, "", tuple(outdated), fix=(fix,)
+        message,
+        code="H6.token",
+        where="snapshots",
+        level=level,
+        urgency=Urgency.AT_RISK,
+        details=outdated,
+        fix=(fix,),
     )

@@ -6,30 +6,23 @@ import shlex
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.health.results import (
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.queries.installation import list_node_requests
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host import clocks
 from rke2_acceptance.queries.host.units import Units, format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.clock import Skew
     from rke2_acceptance.queries.host.units import Unit
-    from rke2_acceptance.queries.requests import Request
 
 
 class System(Observer):
@@ -54,15 +47,6 @@ class System(Observer):
         return {row[0]: row[3] for row in map(str.split, lines) if row}
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    queries = System.skew, System.is_synchronized, System.broken_units, Units.rke2
-    return [
-        *list_node_requests(cluster, cluster.nodes, *queries),
-        *list_node_requests(cluster, list_keepalived_nodes(cluster), Units.keepalived),
-    ]
-
-
 def list_keepalived_nodes(cluster: Cluster) -> tuple[Node, ...]:
     """Return the servers that can hold keepalived's VIP."""
     return cluster.api_servers if cluster.has(Part.KEEPALIVED) else ()
@@ -78,9 +62,11 @@ def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     report = partial(Finding, diagnose=(f"on {node.name}: timedatectl",), cause="clocks")
     if skew.exceeds(limit):
         message = f"the clock differs from this machine's by {skew.ahead:+.0f} s"
-        yield report("H12.skew", node.name, message, expected=f"expected at most {limit:g} s")
+        yield report(
+            message, code="H12.skew", where=node.name, expected=f"expected at most {limit:g} s"
+        )
     if not ctx.query(System).is_synchronized(node):
-        yield report("H12.unsynchronized", node.name, "the clock is not synchronized")
+        yield report("the clock is not synchronized", code="H12.unsynchronized", where=node.name)
 
 
 def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -98,11 +84,11 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         if name not in checked:
             failed = state != "auto-restart"
             yield Finding(
-                "H13.failed-unit" if failed else "H13.crash-loop",
-                node.name,
                 f"{name} has failed" if failed else f"{name} has exited and is being restarted",
-                Level.WARN,
-                Urgency.AT_RISK,
+                code="H13.failed-unit" if failed else "H13.crash-loop",
+                where=node.name,
+                level=Level.WARN,
+                urgency=Urgency.AT_RISK,
                 diagnose=(f"on {node.name}: systemctl status -- {shlex.quote(name)}",),
                 symptom_of=(
                     causes.full_disk_cause(node.name),
@@ -120,24 +106,24 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
     # `enabled-runtime` is stored in /run, so it does not survive a reboot.
     if unit.load == "loaded" and unit.file_state != "enabled":
         yield Finding(
-            "H13.disabled",
-            node.name,
             f"{unit.name} is {unit.file_state or 'not enabled'}, so it will not start at boot",
+            code="H13.disabled",
+            where=node.name,
             urgency=Urgency.AT_RISK,
             fix=(f"on {node.name}: sudo systemctl enable {unit.name}",),
         )
     if unit.restarts is None:
         message = f"systemd does not report NRestarts for {unit.name}"
-        yield Finding("H13.unknown", node.name, message, Level.UNKNOWN)
+        yield Finding(message, code="H13.unknown", where=node.name, level=Level.UNKNOWN)
         return
     restarts = ctx.measure_growth(f"{node.name} {unit.name}", unit.restarts)
     limit, subject = ctx.limits.service_restarts, f"{node.name}:{unit.name}"
     ctx.record(Measurement("service_restarts", restarts, "", subject, maximum=limit, trend=True))
     if restarts > limit:
         yield Finding(
-            "H13.restarts",
-            node.name,
             f"systemd restarted {unit.name} {restarts} times in 24 hours",
+            code="H13.restarts",
+            where=node.name,
             expected=f"expected at most {limit}",
             diagnose=(format_unit_hint(node.name, unit.name),),
             symptom_of=(cause, causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE),

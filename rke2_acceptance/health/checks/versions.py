@@ -5,11 +5,8 @@ from __future__ import annotations
 import dataclasses
 import re
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
 from rke2_acceptance.components.etcd.status import EtcdStatus, check_etcd_version_matches
 from rke2_acceptance.components.nodes.registration import (
     check_node_matches_inventory,
@@ -18,9 +15,11 @@ from rke2_acceptance.components.nodes.registration import (
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_complete
 from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.health import rolls
-from rke2_acceptance.health.queries import installation
+from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.queries.installation import Installation
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
@@ -29,14 +28,12 @@ from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus, Roll
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.components.pods.rollouts import Rollout
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.kube.pods import PodList
-    from rke2_acceptance.queries.query import QueryMethod
-    from rke2_acceptance.queries.requests import Request
 
 _CAUSE: Final = "versions"
 _SELECTOR: Final = "component in (kube-apiserver,kube-controller-manager,kube-scheduler,kube-proxy)"
@@ -53,22 +50,6 @@ class StaticPods(Observer):
             (yield objects.build_list_request(self.cluster, path, label_selector=_SELECTOR)),
             parse_selected_pods,
         )
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    queries: list[QueryMethod[Any, [], Any]] = [Nodes.via_api, StaticPods.pods]
-    queries += [Rollouts.cilium] if cluster.has(Part.CILIUM) else []
-    queries += [Rollouts.csi] if cluster.has(Part.CEPH) else []
-    queries += [EtcdStatus.via_all_servers] if _has_etcd_pin(cluster) else []
-    return [
-        *(
-            installation.localize_request(cluster, request)
-            for query in queries
-            for request in query.first_requests(cluster)
-        ),
-        *installation.list_node_requests(cluster, cluster.nodes, Installation.version),
-    ]
 
 
 def _has_etcd_pin(cluster: Cluster) -> bool:
@@ -97,10 +78,10 @@ def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -
     expected = {node.name: rolls.list_expected_versions(roll, node.name) for node in nodes.nodes}
     if finding.code == "H15.mixed":
         return all(node.kubelet in expected[node.name] for node in nodes.nodes if node.kubelet)
-    if (finding.code, finding.subject) == ("H15.inventory", "etcd"):
-        views = installation.query_localized(ctx, EtcdStatus).via_all_servers()
+    if (finding.code, finding.where) == ("H15.inventory", "etcd"):
+        views = ctx.query(EtcdStatus).via_all_servers()
         return rolls.has_two_etcd_versions_at_most(views, cluster)
-    registered = nodes.find_node(finding.subject)
+    registered = nodes.find_node(finding.where)
     if (
         registered is None
         or registered.kubelet not in expected[registered.name]
@@ -109,7 +90,7 @@ def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -
         return False
     if finding.code == "H15.binary":
         node = cluster.node(registered.name)
-        return installation.query_localized(ctx, Installation).version(node) == roll.target
+        return ctx.query(Installation).version(node) == roll.target
     # The inventory may pin either version. Nothing else about the node may differ from it.
     old = roll.facts["versions"].get(registered.name)
     return finding.code == "H15.inventory" and any(
@@ -136,7 +117,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
     if not cluster.versions.keys() & {"rke2", "kubernetes"}:
         reason = "no version is pinned, so the nodes are compared with each other"
         ctx.leave_out("the expected version", reason)
-    etcd = installation.query_localized(ctx, EtcdStatus).via_all_servers
+    etcd = ctx.query(EtcdStatus).via_all_servers
     checks = {"nodes": lambda: check_nodes_match_inventory(nodes, cluster.nodes, cluster)}
     if _has_etcd_pin(cluster):
         checks["etcd"] = lambda: check_etcd_version_matches(etcd(), cluster)
@@ -144,7 +125,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         yield from ctx.from_gate("H15.inventory", subject, check, cause=_CAUSE)
 
     def check_binary(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-        on_disk = installation.query_localized(ctx, Installation).version(node)
+        on_disk = ctx.query(Installation).version(node)
         if on_disk != (active := kubelets.get(node.name, on_disk)):
             message = f"the rke2 binary on disk is {on_disk}, but {active} is running"
             fix = f"The next restart changes the version. Plan it, or reinstall {active}."
@@ -158,7 +139,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
             message = f"{pod.name} runs {image[1]}, but the kubelet is {expected}"
             fix = "Look for an image override in RKE2's configuration, or finish the upgrade."
             finding = _build_finding("H15.static-pod", pod.node, message, fix)
-            yield replace(finding, waivable_as=(("H15", f"{pod.namespace}/{pod.name}"),))
+            yield finding.copy_with(waivable_as=(("H15", f"{pod.namespace}/{pod.name}"),))
     rollouts, pods = ctx.query(Rollouts), ctx.query(Components)
     if ctx.applies("Cilium's rollout", Part.CILIUM, "H15.rollout cilium"):
         yield from _check_rollout(ctx, rollouts.cilium(), pods.agents())
@@ -191,9 +172,9 @@ def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Itera
 def _build_finding(code: str, subject: str, message: str, fix: str) -> Finding:
     """Return a finding about node versions that marks the cluster as at risk."""
     return Finding(
-        code,
-        subject,
         message,
+        code=code,
+        where=subject,
         urgency=Urgency.AT_RISK,
         diagnose=("kubectl get nodes",),
         fix=(fix,),

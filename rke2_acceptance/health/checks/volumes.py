@@ -5,13 +5,6 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
-from rke2_acceptance.applylog.health.results import (
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.components.pods.system_components import (
     CSI_NODE_PLUGIN,
     Components,
@@ -27,7 +20,7 @@ from rke2_acceptance.health.api_findings import (
     workload_cause,
 )
 from rke2_acceptance.health.checks.addons import ceph
-from rke2_acceptance.health.queries.nodes import KubeNode, query_kubelets
+from rke2_acceptance.health.queries.nodes import query_kubelets
 from rke2_acceptance.health.queries.objects import (
     Object,
     Reference,
@@ -35,20 +28,19 @@ from rke2_acceptance.health.queries.objects import (
     Struct,
     decode,
     get_objects,
-    request_list,
-    request_lists,
 )
-from rke2_acceptance.health.queries.pods import PODS, get_pods
+from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.pods import PodList
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.queries.requests import Result
 
 _DRIVER: Final = "ceph-csi-rbd"
 _DRIVER_CAUSES: Final = tuple(
@@ -111,16 +103,6 @@ class _PodStats(Struct, frozen=True):
 
 class _Summary(Struct, frozen=True):
     pods: tuple[_PodStats, ...]
-
-
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of this check."""
-    return [
-        *request_lists(cluster, _StorageClass, _Claim, _Volume, _Attachment, KubeNode),
-        request_list(cluster, PODS),
-        *(Components.csi.first_requests(cluster) if cluster.has(Part.CEPH) else ()),
-        *ceph.list_requests(cluster),
-    ]
 
 
 @needs_api
@@ -187,11 +169,11 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
         return
     for pod in (pod for pod in pods if pod.finished):
         yield Finding(
-            "H20.ended-pod",
-            _DRIVER,
             f"pod {pod.name} has ended but was not removed",
-            Level.WARN,
-            Urgency.AT_RISK,
+            code="H20.ended-pod",
+            where=_DRIVER,
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
             fix=(Reference(pod.name, pod.namespace).kubectl("delete", "pod"),),
         )
     listed = {node.name for node in ctx.cluster.nodes}

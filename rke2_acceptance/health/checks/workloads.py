@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, Urgency
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     has_lasted,
@@ -16,27 +15,25 @@ from rke2_acceptance.health.api_findings import (
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
 from rke2_acceptance.health.checks.jobs import HelmChart
 from rke2_acceptance.health.checks.pods import find_outside_causes, is_starting, waits_by_design
-from rke2_acceptance.health.queries.endpoints import EndpointSlice, get_endpoints
+from rke2_acceptance.health.queries.endpoints import get_endpoints
 from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
 from rke2_acceptance.health.queries.objects import (
     Object,
     Status,
     Struct,
     get_objects,
-    request_list,
-    request_lists,
 )
-from rke2_acceptance.health.queries.pods import PODS, get_pods
+from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.text import format_first_names
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.pods import Pod
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request
 
 _COREDNS: Final = "kube-system/rke2-coredns-rke2-coredns"
 # The main workload of each chart that RKE2 bundles.
@@ -140,14 +137,6 @@ class _DaemonSet(_Deployment, frozen=True):
 _KINDS: Final = (_Deployment, _StatefulSet, _DaemonSet)
 
 
-def list_requests(cluster: Cluster) -> Iterable[Request]:
-    """Return the first requests of these checks."""
-    return [
-        *request_lists(cluster, *_KINDS, HelmChart, EndpointSlice, KubeNode),
-        request_list(cluster, PODS),
-    ]
-
-
 @needs_api
 def check_controllers(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Deployments, StatefulSets and DaemonSets that differ from their desired state."""
@@ -242,9 +231,9 @@ def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
             continue
         state = "is scaled to 0" if workload in wanted else "does not exist"
         yield Finding(
-            "H30.add-on",
-            workload,
             f"{workload} {state}, although the chart {chart.metadata.name} is enabled",
+            code="H30.add-on",
+            where=workload,
             diagnose=(f"kubectl -n {workload.partition('/')[0]} get deployments,daemonsets",),
             cause=workload_cause(workload),
             symptom_of=(workload_cause(f"kube-system/helm-install-{chart.metadata.name}"),),
@@ -267,9 +256,9 @@ def check_networking(ctx: HealthContext) -> Iterator[Finding]:
         for program in pod.programs
     ):
         yield Finding(
-            "H30.add-on",
-            "kube-vip",
             "kube-vip has no pod, so nothing moves the VIP when a server fails",
+            code="H30.add-on",
+            where="kube-vip",
             diagnose=("kubectl get daemonsets,pods -A | grep kube-vip",),
         )
 
@@ -296,9 +285,9 @@ def check_cni_agents(ctx: HealthContext, code: str, cni: Cni) -> Iterator[Findin
     else:
         return
     yield Finding(
-        code,
-        subject,
         message,
+        code=code,
+        where=subject,
         urgency=Urgency.NODE_DOWN if served else Urgency.CLUSTER_DOWN,
         diagnose=(f"kubectl -n {subject.partition('/')[0]} get daemonsets,pods -o wide",),
         cause=workload_cause(subject),
@@ -332,9 +321,9 @@ def check_required_workloads(ctx: HealthContext, code: str, *names: str) -> Iter
         else:
             continue
         yield Finding(
-            code,
-            subject,
             f"{subject} {state}",
+            code=code,
+            where=subject,
             diagnose=(f"kubectl -n {subject.partition('/')[0]} get all -o wide | grep {name}",),
             cause=workload_cause(subject),
             symptom_of=tuple(
@@ -357,9 +346,9 @@ def check_dns(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("dns_endpoints", ready, minimum=1))
     if not ready:
         yield Finding(
-            "H31.no-endpoint",
-            _COREDNS,
             "CoreDNS has no ready endpoint, so pods cannot resolve names",
+            code="H31.no-endpoint",
+            where=_COREDNS,
             urgency=Urgency.CLUSTER_DOWN,
             diagnose=(
                 "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns",

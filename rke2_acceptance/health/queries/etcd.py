@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.status import EtcdStatus
-from rke2_acceptance.health.queries.installation import query_localized
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import Unknown, require_executed, require_success
@@ -93,7 +92,7 @@ class EtcdMetrics(Observer):
 
 def get_member(ctx: HealthContext, node: Node) -> Member:
     """Return the member's state according to etcdctl on any server, or else to its metrics."""
-    views = query_localized(ctx, EtcdStatus).via_all_servers()
+    views = ctx.query(EtcdStatus).via_all_servers()
     for view in sorted(views, key=lambda view: view.node != node.name):
         if isinstance(view.cluster_status, Unknown):
             continue

@@ -1,122 +1,30 @@
-"""Finds RKE2's binary, data directory and settings on a node.
-
-If the inventory states a node's paths, the transport applies them. Otherwise a command that needs
-one of these paths starts with a few shell statements that look it up. The lookup therefore runs on
-the node, in the same round trip as the command.
-"""
+"""Reads RKE2's version, data directory and settings on a node."""
 
 from __future__ import annotations
 
 import json
 import re
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2, RKE2_CONFIG
-from rke2_acceptance.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_executed, require_success
+from rke2_acceptance.transport.adaptation import DATA_DIR, build_config_dump_command
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.query import QueryMethod
-    from rke2_acceptance.queries.requests import Client, Request, Result
+    from rke2_acceptance.inventory.cluster import Node
 
-ObserverT = TypeVar("ObserverT", bound=Observer)
-
-DATA_DIR: Final = "/var/lib/rancher/rke2"
-"""The default data directory. `localize_request` replaces it with the node's own."""
 _KEYS: Final = (
     "data-dir|RKE2_DATA_DIR|encryption-provider"
     "|etcd-snapshot-dir|etcd-snapshot-schedule-cron|etcd-disable-snapshots"
 )
 # A value ends at a colon or a quote, so a token on the same line never leaves the node.
 _SETTING: Final = rf"""({_KEYS})[\"']?[ :=]+[\"']?[^#:\"']*"""
-
-
-def build_config_dump_command(node: Node) -> str:
-    """Return a command that prints every source of settings, in the order of their precedence."""
-    unit = get_rke2_unit_name(node).removesuffix(".service")
-    files = (
-        f"/etc/default/{unit} /etc/sysconfig/{unit} /usr/local/lib/systemd/system/{unit}.env "
-        f"/opt/rke2/lib/systemd/system/{unit}.env "
-        f"{RKE2_CONFIG}/config.yaml {RKE2_CONFIG}/config.yaml.d/*.y*ml"
-    )
-    return f"{{ sudo -n sh -c 'grep -hs . {files}'; systemctl cat {unit} 2>/dev/null; }}"
-
-
-def lookup_path(node: Node, keys: str) -> str:
-    """Return a shell expression for the path that a setting has on the node, or for nothing."""
-    extract = rf"s,^[^#]*({keys})[^/#a-z]*(/[[:alnum:]_./@+-]*).*,\2,p"
-    return f"$({build_config_dump_command(node)} | sed -nE '{extract}' | tail -n 1)"
-
-
-def localize_request(cluster: Cluster, request: Request) -> Request:
-    """Return the request with the node's own paths in place of RKE2's default paths.
-
-    The default paths must not be quoted in the command.
-    """
-    node = next(
-        (
-            candidate
-            for candidate in cluster.nodes
-            if candidate.name == getattr(request, "host", None)
-        ),
-        None,
-    )
-    if node is None or node.paths or not isinstance(request, HostCommand):
-        return request
-    command, lookups = request.command, ""
-    if f"{RKE2} " in command:
-        extract = r"s,^ExecStart=(/[^ ]*/rke2) .*,\1,p"
-        unit = f"systemctl cat {get_rke2_unit_name(node)} 2>/dev/null"
-        lookups = f"rke2=$({unit} | sed -nE '{extract}' | tail -n 1); "
-        # RKE2's subcommands do not read config.yaml.
-        command += "" if command.endswith("--version") else f" --data-dir {DATA_DIR}"
-        command = command.replace(RKE2, f'"${{rke2:-{RKE2}}}"')
-    if DATA_DIR in command:
-        lookups += f"data={lookup_path(node, 'data-dir|RKE2_DATA_DIR')}; "
-        command = command.replace(DATA_DIR, f'"${{data:-{DATA_DIR}}}"')
-    return replace(request, command=lookups + command)
-
-
-@dataclass(frozen=True, slots=True)
-class _LocalizingClient:
-    """A client that applies `localize_request` to every request before sending it."""
-
-    cluster: Cluster
-    client: Client
-
-    def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Send the requests, adapted to this RKE2 installation, and allow cached results."""
-        return self._send_localized(self.client.send, requests)
-
-    def refresh(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Send the requests, adapted to this RKE2 installation, and bypass the cache."""
-        return self._send_localized(self.client.refresh, requests)
-
-    def _send_localized(
-        self,
-        send: Callable[[Sequence[Request]], Mapping[Request, Result]],
-        requests: Sequence[Request],
-    ) -> Mapping[Request, Result]:
-        """Adapt and send the requests, and key the results by the original requests."""
-        localized = {request: localize_request(self.cluster, request) for request in requests}
-        results = send(list(localized.values()))
-        return {request: results[sent] for request, sent in localized.items()}
-
-
-def query_localized(ctx: HealthContext, observer: type[ObserverT]) -> ObserverT:
-    """Return an observer whose commands use each node's own paths."""
-    return observer(ctx.cluster, _LocalizingClient(ctx.cluster, ctx.client))
 
 
 class Installation(Observer):
@@ -168,22 +76,3 @@ def get_setting(ctx: HealthContext, node: Node, key: str, default: str = "") -> 
             return "true" if value.startswith("--") else value
     # The full name of the provider's key would keep the query out of the node's bundle.
     return ctx.query(Installation).settings(node).get(key.removeprefix("secrets-")) or default
-
-
-def list_settings_requests(cluster: Cluster) -> list[Request]:
-    """Return the requests that `get_setting` needs for every server."""
-    settings = list_node_requests(cluster, cluster.control_planes, Installation.settings)
-    return [*Nodes.via_api.first_requests(cluster), *settings]
-
-
-def list_node_requests(
-    cluster: Cluster, nodes: Iterable[Node], *queries: QueryMethod[Any, [Node], Any]
-) -> list[Request]:
-    """Return the localized first requests of these queries for each of the nodes."""
-    requests = (
-        request
-        for node in nodes
-        for query in queries
-        for request in query.first_requests(cluster, node)
-    )
-    return [localize_request(cluster, request) for request in requests]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from datetime import UTC, datetime
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Protocol, TypeVar, cast
 from urllib.parse import quote
 
@@ -15,7 +14,7 @@ from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
@@ -25,6 +24,8 @@ LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """Stands for a missing timestamp, so that a missing one never excuses a bad state."""
 _PAGE_SIZE: Final = 500
 _MAX_PAGES: Final = 2000
+_LISTS: Final[dict[tuple[Result, type], object]] = {}
+T = TypeVar("T")
 
 
 class Struct(msgspec.Struct, frozen=True, rename="camel", gc=False):
@@ -131,9 +132,6 @@ class _Page(Struct, Generic[StructT], frozen=True):
 class Pager(Protocol):
     """A client that can read the later pages of a list without holding on to them."""
 
-    def __hash__(self) -> int:
-        """Make the client usable as a cache key."""
-
     def send_uncached(self, request: Request) -> Result:
         """Send a request without keeping its result, either for reuse or as evidence."""
 
@@ -141,11 +139,6 @@ class Pager(Protocol):
 def request_list(cluster: Cluster, path: str) -> KubeGet:
     """Return the request for the first page of a list."""
     return KubeGet(f"{path}?limit={_PAGE_SIZE}", cluster.limits.kubectl)
-
-
-def request_lists(cluster: Cluster, *kinds: type[Object]) -> list[Request]:
-    """Return the requests for the first pages of these lists."""
-    return [request_list(cluster, kind.path) for kind in kinds]
 
 
 def get_first_page(ctx: HealthContext, path: str) -> Result:
@@ -156,13 +149,24 @@ def get_first_page(ctx: HealthContext, path: str) -> Result:
 
 def get_objects(ctx: HealthContext, kind: type[ObjectT]) -> list[ObjectT]:
     """Return all objects of a kind. The list is shared between checks and must not be changed."""
-    return _read_all(cast("Pager", ctx.client), get_first_page(ctx, kind.path), cast("Any", kind))
+    return read_once(ctx, kind.path, kind, list)
 
 
-@lru_cache(maxsize=32)
-def _read_all(client: Pager, first_page: Result, kind: type[Object]) -> list[Any]:
-    """Return the objects of all pages of a list. The result is cached."""
-    return list(read_pages(client, first_page, kind))
+def read_once(
+    ctx: HealthContext, path: str, kind: type[StructT], summarize: Callable[[Iterator[StructT]], T]
+) -> T:
+    """Return what `summarize` makes of a list's objects, which is kept as long as its first page.
+
+    The client is no part of the key, because a speculative run uses another one than the real run.
+    """
+    first_page = get_first_page(ctx, path)
+    key = (first_page, kind)
+    if key not in _LISTS:
+        _LISTS[key] = summarize(read_pages(cast("Pager", ctx.client), first_page, kind))
+        for earlier in list(_LISTS)[:-1]:
+            if earlier[1] is kind:
+                del _LISTS[earlier]
+    return cast("T", _LISTS[key])
 
 
 def read_pages(client: Pager, result: Result, kind: type[StructT]) -> Iterator[StructT]:

@@ -6,7 +6,7 @@ import re
 from datetime import datetime
 from functools import lru_cache
 from sys import intern
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from msgspec import field
 
@@ -16,15 +16,14 @@ from rke2_acceptance.health.queries.objects import (
     Reference,
     Status,
     Struct,
-    get_first_page,
-    read_pages,
+    read_once,
 )
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.objects import Pager
-    from rke2_acceptance.queries.requests import Result
 
 PODS: Final = "/api/v1/pods"
 _QUANTITY: Final = re.compile(r"([+-]?[\d.]+(?:[eE][+-]?\d+)?)([A-Za-z]{0,2})")
@@ -157,13 +156,12 @@ class _Pod(Struct, frozen=True):
 
 def get_pods(ctx: HealthContext) -> list[Pod]:
     """Return the pods of all namespaces. The list is shared and must not be changed."""
-    return _read_pods(cast("Pager", ctx.client), get_first_page(ctx, PODS))
+    return read_once(ctx, PODS, _Pod, _summarize_all)
 
 
-@lru_cache(maxsize=1)
-def _read_pods(client: Pager, first_page: Result) -> list[Pod]:
-    """Read all pages of the pod list, and raise ParseError if it is empty."""
-    pods = list(map(_summarize, read_pages(client, first_page, _Pod)))
+def _summarize_all(objects: Iterable[_Pod]) -> list[Pod]:
+    """Return the summary of each pod, and raise ParseError if there is none."""
+    pods = list(map(_summarize, objects))
     if not pods:
         raise ParseError("the list has no pod, although kube-system always has some")
     return pods

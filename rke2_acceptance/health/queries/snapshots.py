@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import field
 
 from rke2_acceptance.components.restore.snapshot.files import TRAILER_BYTES
-from rke2_acceptance.health.queries.installation import DATA_DIR, lookup_path
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
@@ -20,6 +19,7 @@ from rke2_acceptance.queries.kube import kubectl, objects
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_executed, require_success
+from rke2_acceptance.transport.adaptation import DATA_DIR, lookup_path
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node

@@ -16,7 +16,6 @@ class Check(NamedTuple):
     """A health check.
 
     Attributes:
-        module: The module in `rke2_acceptance.health.checks` that implements it.
         kinds: The kinds of its findings, separated by spaces. The code of a finding is the id
             of its check, a dot and its kind.
         requires: The parts without which the check is left out.
@@ -24,7 +23,6 @@ class Check(NamedTuple):
 
     id: str
     name: str
-    module: str
     kinds: str = ""
     requires: tuple[Part, ...] = ()
 
@@ -36,101 +34,89 @@ class Check(NamedTuple):
 
 _ETCD: Final = (Part.ETCD,)
 CHECKS: Final = (
-    Check("H1", "node-certificates", "certificates", "not-yet-valid expiry"),
-    Check("H2", "supervisor-certificate", "certificates", "expiry"),
-    Check("H3", "ca-certificates", "certificates", "expiry"),
-    Check("H4", "kubeconfig-certificate", "certificates", "expiry", (Part.KUBECONFIG,)),
-    Check("H5", "snapshots", "snapshots", "older failed disabled overdue missing corrupt", _ETCD),
-    Check("H6", "snapshot-copies", "snapshots", "upload no-copy token", _ETCD),
-    Check("H7", "etcd-quota", "etcd", "nospace quota growth fragmented error alarm", _ETCD),
-    Check("H8", "etcd-consistency", "etcd", "no-leader diverged member alarm", _ETCD),
+    Check("H1", "node-certificates", "not-yet-valid expiry"),
+    Check("H2", "supervisor-certificate", "expiry"),
+    Check("H3", "ca-certificates", "expiry"),
+    Check("H4", "kubeconfig-certificate", "expiry", (Part.KUBECONFIG,)),
+    Check("H5", "snapshots", "older failed disabled overdue missing corrupt", _ETCD),
+    Check("H6", "snapshot-copies", "upload no-copy token", _ETCD),
+    Check("H7", "etcd-quota", "nospace quota growth fragmented error alarm", _ETCD),
+    Check("H8", "etcd-consistency", "no-leader diverged member alarm", _ETCD),
     Check(
         "H9",
         "etcd-performance",
-        "etcd_performance",
         "fsync commit peer-latency slow-requests failed-requests elections proposals",
         _ETCD,
     ),
-    Check("H10", "etcd-members", "etcd", "stopped quorum member alarm even", _ETCD),
+    Check("H10", "etcd-members", "stopped quorum member alarm even", _ETCD),
     Check(
         "H11",
         "disks-and-memory",
-        "resources",
         "read-only memory disk inodes disk-filling inodes-filling",
     ),
-    Check("H12", "clocks", "system", "skew unsynchronized"),
-    Check("H13", "services", "system", "failed-unit crash-loop stopped disabled restarts"),
-    Check("H14", "oom-kills", "pods", "container kernel"),
-    Check("H15", "versions", "versions", "mixed inventory binary static-pod rollout roll-overdue"),
-    Check(
-        "H16", "nodes", "nodes", "missing unlisted not-ready heartbeat cordoned condition flapping"
-    ),
-    Check("H17", "pods", "pods", "crash-loop not-ready terminating restarts static-pod"),
-    Check("H18", "leader-leases", "control_plane", "no-leader"),
-    Check("H19", "charts", "jobs", "missing failed incomplete"),
+    Check("H12", "clocks", "skew unsynchronized"),
+    Check("H13", "services", "failed-unit crash-loop stopped disabled restarts"),
+    Check("H14", "oom-kills", "container kernel"),
+    Check("H15", "versions", "mixed inventory binary static-pod rollout roll-overdue"),
+    Check("H16", "nodes", "missing unlisted not-ready heartbeat cordoned condition flapping"),
+    Check("H17", "pods", "crash-loop not-ready terminating restarts static-pod"),
+    Check("H18", "leader-leases", "no-leader"),
+    Check("H19", "charts", "missing failed incomplete"),
     Check(
         "H20",
         "volumes",
-        "volumes",
         "claim volume released attachment driver monitors ended-pod space inodes",
     ),
-    Check("H21", "webhooks", "control_plane", "no-endpoint ca-bundle"),
-    Check("H22", "api-services", "control_plane", "unavailable"),
-    Check("H24", "keepalived", "keepalived", "vip configuration stopped", (Part.KEEPALIVED,)),
+    Check("H21", "webhooks", "no-endpoint ca-bundle"),
+    Check("H22", "api-services", "unavailable"),
+    Check("H24", "keepalived", "vip configuration stopped", (Part.KEEPALIVED,)),
     Check(
         "H25",
         "cilium",
-        "addons.cilium",
         "missing error warning addresses identities pod-network probes-disabled "
         "other-cni node pod-cidr policies hubble-port",
         (Part.CILIUM,),
     ),
-    Check("H26", "hubble", "addons.cilium", "lost-events", (Part.HUBBLE, Part.CILIUM_CLI)),
+    Check("H26", "hubble", "lost-events", (Part.HUBBLE, Part.CILIUM_CLI)),
     Check(
         "H27",
         "argocd",
-        "addons.argocd",
         "not-installed missing stale deleting error warning unhealthy suspended out-of-sync "
         "sync-stuck sync-failed",
         (Part.ARGOCD,),
     ),
-    Check("H29", "secrets-encryption", "encryption", "encryption plaintext"),
-    Check("H30", "controllers", "workloads", "unavailable generation rollout misscheduled add-on"),
-    Check("H31", "dns", "workloads", "no-endpoint"),
-    Check("H32", "jobs", "jobs", "failed running cron-job"),
+    Check("H29", "secrets-encryption", "encryption plaintext"),
+    Check("H30", "controllers", "unavailable generation rollout misscheduled add-on"),
+    Check("H31", "dns", "no-endpoint"),
+    Check("H32", "jobs", "failed running cron-job"),
     Check(
         "H33",
-        "capacity",
         "capacity",
         "pods overcommit quota-overcommit quota autoscaler disruption-budget",
     ),
     Check(
         "H34",
         "kubelets",
-        "components",
         "unreachable evictions client-certificate server-certificate pleg pod-start client-errors",
     ),
     Check(
         "H35",
         "api-servers",
-        "components",
         "down not-ready errors terminated client-errors aggregated vip",
     ),
-    Check("H36", "namespaces", "capacity", "terminating"),
+    Check("H36", "namespaces", "terminating"),
     Check(
         "H37",
         "inventory",
-        "inventory",
         "node-added node-gone role address cni network profile part-added part-gone",
     ),
-    Check("H40", "kernel-tables", "kernel", "pids file-descriptors conntrack"),
+    Check("H40", "kernel-tables", "pids file-descriptors conntrack"),
     Check(
         "H41",
         "raid-and-network",
-        "kernel",
         "bond receive-errors transmit-errors raid-degraded raid-disk",
     ),
-    Check("H42", "load", "kernel", "load cpu page-faults disk-queue"),
+    Check("H42", "load", "load cpu page-faults disk-queue"),
 )
 _BY_ID_OR_NAME: Final = {key.lower(): check for check in CHECKS for key in (check.id, check.name)}
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import Finding, Level, get_findings
+from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.inventory.text import format_count, format_first_names
+from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.report.findings import unique_nonempty
@@ -69,7 +70,7 @@ def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]
     everything = [*problem.findings, *problem.symptoms]
     others = [finding for finding in problem.findings[1:] if finding.level is not Level.UNKNOWN]
     if main.level is Level.UNKNOWN and not main.cause:
-        others = [finding for finding in problem.findings if finding.subject != main.subject]
+        others = [finding for finding in problem.findings if finding.where != main.where]
     symptoms = [finding for finding in problem.symptoms if finding.level is not Level.UNKNOWN]
     unchecked = unique_nonempty(
         finding.check for finding in everything if finding.level is Level.UNKNOWN
@@ -96,7 +97,7 @@ def _summarize(findings: Iterable[Finding], main_finding: Finding | None = None)
         groups.setdefault(_get_kind(finding), []).append(finding)
     lines = []
     for kind, group in groups.items():
-        subjects = list(dict.fromkeys(finding.subject for finding in group))
+        subjects = list(dict.fromkeys(finding.where for finding in group))
         if main_finding and kind == _get_kind(main_finding):
             lines.append(f"the same on {format_first_names(subjects, 5)}")
         else:
@@ -108,4 +109,4 @@ def _summarize(findings: Iterable[Finding], main_finding: Finding | None = None)
 def _get_kind(finding: Finding) -> tuple[str, str]:
     """Return a key that is equal for findings that differ only in their subject."""
     code = "" if finding.level is Level.UNKNOWN else finding.code
-    return code, finding.message.replace(finding.subject, "")
+    return code, finding.observed.replace(finding.where, "")

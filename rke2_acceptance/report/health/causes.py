@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import dropwhile
+from operator import is_not
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.health.results import Finding, Level
+from rke2_acceptance.queries.findings import Finding, Level
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -55,7 +58,7 @@ def group_by_cause(findings: Iterable[Finding]) -> list[Problem]:
 def _get_cause(finding: Finding) -> str:
     """Return the stated cause. Without one, the same problem on several nodes is one cause."""
     if finding.level is Level.UNKNOWN:
-        return finding.cause or finding.message.replace(finding.subject, "")
+        return finding.cause or finding.observed.replace(finding.where, "")
     return finding.cause or finding.code
 
 
@@ -73,7 +76,7 @@ def _find_root(finding: Finding, by_name: Mapping[str, Finding]) -> Finding:
         ]
         if not causes:
             return current
-        if causes[0] in path:
-            cycle = path[path.index(causes[0]) :]
+        # Findings of different checks can have the same text, so they are compared by identity.
+        if cycle := list(dropwhile(partial(is_not, causes[0]), path)):
             return min(cycle, key=lambda member: (member.rank, member.id))
         path.append(causes[0])

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.applylog.health.history import CheckHistory, HealthHistory
-    from rke2_acceptance.applylog.health.results import Measurement
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.queries.context import Measurement
 
 # The plot area within the chart's viewBox of 360 by 150.
 LEFT: Final = 76

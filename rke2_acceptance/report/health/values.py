@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.applylog.health.results import Level, get_findings, get_measurements
+from rke2_acceptance.applylog.health.results import get_findings, get_measurements
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.findings import Level
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.health.results import Measurement
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.queries.context import Measurement
 
 _BYTE_UNITS: Final = ("bytes", "KiB", "MiB", "GiB", "TiB")
 _SYMBOLS: Final = {"percent": "%", "seconds": "s", "hours": "h"}

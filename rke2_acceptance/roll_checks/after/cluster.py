@@ -14,7 +14,6 @@ from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import Unknown, excerpt
 from rke2_acceptance.roll_checks.baseline import get_labels, get_taints, query_versions
-from rke2_acceptance.roll_checks.localize import localize
 from rke2_acceptance.roll_checks.next.nodes import VERSION_CHECKS
 from rke2_acceptance.roll_checks.node import versions
 from rke2_acceptance.roll_checks.node.etcd import check_leader_and_alarms, query_members
@@ -130,7 +129,7 @@ def check_labels_and_taints(roll: RollContext) -> Query[Findings]:
 
 def check_encryption_hashes(roll: RollContext) -> Query[Findings]:
     """Return a finding unless all servers have the same encryption configuration."""
-    state = yield localize(roll.cluster, roll.query(Encryption).cluster_status.subquery())
+    state = yield roll.query(Encryption).cluster_status.subquery()
     statuses = {
         name: item for name, item in state.statuses.items() if not isinstance(item, Unknown)
     }

@@ -13,7 +13,6 @@ from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.results import ParseError, Unknown, parse_stdout, require_success
 from rke2_acceptance.roll_checks.before.versions import get_target
-from rke2_acceptance.roll_checks.localize import localize
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -60,7 +59,7 @@ def read_api_metrics(cluster: Cluster, node: Node) -> Query[tuple[ApiMetrics, fl
     command = readyz.command.removesuffix("/readyz")
     command += f"/metrics | grep -E '^({_DEPRECATED}|{_START_TIME})'"
     result, clock = yield (
-        localize(cluster, replace(readyz, command=command)),
+        replace(readyz, command=command),
         build_clock_request(cluster, node.name),
     )
     metrics = parse_stdout(require_success(result), parse_api_metrics)

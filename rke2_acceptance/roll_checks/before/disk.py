@@ -6,14 +6,13 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.restore.snapshot.files import parse_available_bytes
 from rke2_acceptance.health.etcd_advice import format_size
-from rke2_acceptance.health.queries.installation import DATA_DIR
 from rke2_acceptance.queries.findings import Diagnose, Finding, combine_findings
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown, parse_stdout, require_executed, require_success
-from rke2_acceptance.roll_checks.localize import localize
 from rke2_acceptance.rolls.state import NodeStatus
+from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
@@ -52,8 +51,7 @@ def _read_free_bytes(cluster: Cluster, name: str) -> Query[int]:
         for path in (DATA_DIR, f"{DATA_DIR}/agent/containerd")
     )
     data, images = yield [
-        localize(cluster, HostCommand(name, command, cluster.limits.command))
-        for command in commands
+        HostCommand(name, command, cluster.limits.command) for command in commands
     ]
     # A node with its own container runtime has no containerd directory.
     results = [data] if is_file_missing(require_executed(images)) else [data, images]

@@ -23,7 +23,6 @@ from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown, parse_stdout
 from rke2_acceptance.roll_checks.before import copies
 from rke2_acceptance.roll_checks.before.api_metrics import read_api_metrics
-from rke2_acceptance.roll_checks.localize import localize
 from rke2_acceptance.roll_checks.maintenance.hosts import format_advice
 from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.roll_checks.node.versions import normalize_version
@@ -271,7 +270,7 @@ def _list_snapshots(
 def _list_on_node(roll: RollContext, node: Node) -> Query[list[LocalSnapshot]]:
     """Return the snapshots that are stored on the node."""
     entries, clock = yield (
-        localize(roll.cluster, roll.query(Snapshots).on_node.subquery(node)),
+        roll.query(Snapshots).on_node.subquery(node),
         build_clock_request(roll.cluster, node.name),
     )
     skew = read_clock_skew(clock)
@@ -305,7 +304,7 @@ def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Fi
     """Return findings unless the snapshot is intact, and record what a restore needs to know."""
     # Only the digest of the token leaves the server.
     command = f"sudo -n cut -d: -f4 {TOKEN_PATH} | tr -d '\\n' | sha256sum"
-    request = localize(roll.cluster, HostCommand(snapshot.node, command, roll.limits.command))
+    request = HostCommand(snapshot.node, command, roll.limits.command)
     file, token = yield _read_file(roll, snapshot), request
     if file and file.path.endswith(".zip") and _ZIP_END.search(file.trailer):
         roll.note(f"{snapshot.name} is compressed, so only the end of the archive was verified.")

@@ -11,7 +11,6 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, combine_findings
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import Unknown, excerpt
-from rke2_acceptance.roll_checks.localize import localize
 from rke2_acceptance.rolls.version import Rke2Version
 
 if TYPE_CHECKING:
@@ -101,7 +100,7 @@ def check_skew(roll: RollContext) -> Query[Findings]:
 def check_etcd_version(roll: RollContext) -> Query[Findings]:
     """Return a finding for each etcd member that is too old to be upgraded to etcd 3.6."""
     cluster, target = roll.cluster, get_target(roll)
-    views = yield localize(cluster, roll.query(EtcdStatus).via_all_servers.subquery())
+    views = yield roll.query(EtcdStatus).via_all_servers.subquery()
     statuses = [view.cluster_status for view in views]
     reported = {
         status.find_server_name(member.endpoint, cluster): member.version

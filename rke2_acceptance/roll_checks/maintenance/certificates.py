@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.health.queries.installation import DATA_DIR
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2, TLS
@@ -14,6 +13,7 @@ from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.results import require_executed
 from rke2_acceptance.roll_checks.maintenance.hosts import build_command, format_advice
 from rke2_acceptance.roll_checks.maintenance.saved_state import get_saved
+from rke2_acceptance.transport.adaptation import DATA_DIR
 from rke2_acceptance.transport.kube.certificate import parse_certificate
 
 if TYPE_CHECKING:

@@ -12,11 +12,6 @@ from urllib.parse import urlsplit
 
 from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.nodes.rke2_config import parse_all_settings
-from rke2_acceptance.health.queries.installation import (
-    DATA_DIR,
-    build_config_dump_command,
-    lookup_path,
-)
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -34,6 +29,7 @@ from rke2_acceptance.queries.results import (
     require_success,
 )
 from rke2_acceptance.roll_checks.maintenance.hosts import build_command, find_peer, format_advice
+from rke2_acceptance.transport.adaptation import DATA_DIR, build_config_dump_command, lookup_path
 from rke2_acceptance.transport.routes import get_known_names
 
 if TYPE_CHECKING:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.health.queries.installation import localize_request
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.transport.adaptation import adapt_command
 
@@ -15,9 +14,8 @@ if TYPE_CHECKING:
 
 
 def build_command(cluster: Cluster, node: Node, command: str, *, secret: bool = False) -> Request:
-    """Return a request that runs the command with the node's own paths in place of the defaults."""
-    request = HostCommand(node.name, command, cluster.limits.command, secret=secret)
-    return localize_request(cluster, request)
+    """Return a request that runs the command on the node, with the default timeout."""
+    return HostCommand(node.name, command, cluster.limits.command, secret=secret)
 
 
 def format_advice(cluster: Cluster, node: Node, command: str) -> str:

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.health.results import Urgency, node_cause
 from rke2_acceptance.health.rolls import REPORTED_BY_PEER
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Urgency
 from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.health.results import Finding
+    from rke2_acceptance.queries.findings import Finding
     from rke2_acceptance.rolls.state import Roll
 
 # Every start of RKE2 renews the certificates that expire within 120 days.
@@ -35,7 +36,7 @@ def is_repaired(finding: Finding, roll: Roll) -> bool:
     if roll.kind is RollKind.REPLACE:
         return any(_is_caused_by_node(finding, name) for name in roll.nodes)
     return finding.code in _REPAIRED_IN_CLUSTER.get(roll.kind, ()) or (
-        finding.subject in roll.nodes and finding.code in _REPAIRED_ON_NODE.get(roll.kind, ())
+        finding.where in roll.nodes and finding.code in _REPAIRED_ON_NODE.get(roll.kind, ())
     )
 
 
@@ -46,9 +47,9 @@ def _is_caused_by_node(finding: Finding, name: str) -> bool:
     """
     if finding.urgency is Urgency.CLUSTER_DOWN:
         return False
-    if finding.subject == name:
+    if finding.where == name:
         return True
     suspects = {cause for cause in finding.symptom_of if cause.startswith(node_cause(""))}
     if finding.code in REPORTED_BY_PEER:
-        suspects.discard(node_cause(finding.subject))
+        suspects.discard(node_cause(finding.where))
     return suspects == {node_cause(name)}

@@ -11,7 +11,6 @@ from rke2_acceptance.components.etcd.etcd import (
 )
 from rke2_acceptance.components.etcd.etcdctl import build_etcdctl_command
 from rke2_acceptance.health.etcd_advice import format_etcdctl
-from rke2_acceptance.health.queries.installation import DATA_DIR, localize_request
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.commands import RKE2
@@ -25,6 +24,7 @@ from rke2_acceptance.queries.results import parse_stdout, require_executed, requ
 from rke2_acceptance.roll_checks.maintenance.certificates import query_authorities
 from rke2_acceptance.roll_checks.maintenance.hosts import build_command, find_peer, format_advice
 from rke2_acceptance.roll_checks.maintenance.saved_state import get_saved
+from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
@@ -43,7 +43,7 @@ def _list_other_members(roll: RollContext) -> list[Node]:
 
 def _build_etcdctl(roll: RollContext, node: Node, arguments: str) -> Request:
     """Return the request that runs etcdctl against the member on that node."""
-    return localize_request(roll.cluster, build_etcdctl_command(roll.cluster, node.name, arguments))
+    return build_etcdctl_command(roll.cluster, node.name, arguments)
 
 
 def _query_members(roll: RollContext, node: Node) -> Query[list[str]]:

@@ -20,7 +20,6 @@ from rke2_acceptance.queries.results import (
     require_known,
     require_success,
 )
-from rke2_acceptance.roll_checks.localize import localize
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -84,12 +83,9 @@ def _query_members_through(roll: RollContext, server: Node) -> Query[list[Member
     # For a server without an API server, kubectl runs on the first node that has one.
     nodes = sorted(roll.cluster.nodes, key=lambda node: node == roll.current_node)
     cluster = replace(roll.cluster, nodes=tuple(nodes))
-    listing, view = yield localize(
-        cluster,
-        (
-            build_etcdctl_command(cluster, server.name, "member list"),
-            EtcdStatus(cluster, roll.client).via_node.subquery(server),
-        ),
+    listing, view = yield (
+        build_etcdctl_command(cluster, server.name, "member list"),
+        EtcdStatus(cluster, roll.client).via_node.subquery(server),
     )
     statuses = {status.member_id: status for status in view.statuses}
     applied = next((status.applied for status in view.statuses if status.is_leader), 0)

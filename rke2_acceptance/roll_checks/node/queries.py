@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.api import Readyz, build_local_readyz_command, parse_readyz
-from rke2_acceptance.health.queries.installation import DATA_DIR
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.host import units
 from rke2_acceptance.queries.host.partial_results import unexpected_result_error
@@ -22,7 +21,7 @@ from rke2_acceptance.queries.results import (
     require_executed,
     require_success,
 )
-from rke2_acceptance.roll_checks.localize import localize
+from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
@@ -65,7 +64,7 @@ class NodeRuntime(Observer):
     @query
     def binary_version(self, node: Node) -> Query[str]:
         """Return the version of the binary on disk."""
-        request = localize(self.cluster, self.command_on(node.name, f"sudo -n {RKE2} --version"))
+        request = self.command_on(node.name, f"sudo -n {RKE2} --version")
         return parse_stdout(require_success((yield request)), parse_rke2_version)
 
     @query
@@ -79,7 +78,7 @@ class NodeRuntime(Observer):
     def manifests(self, node: Node) -> Query[dict[str, Manifest]]:
         """Return the manifests of the static pods by component."""
         command = f"""sudo -n grep -rHE '^[ -]*"?(uid|image)"?:' {MANIFESTS}"""
-        result = yield localize(self.cluster, self.command_on(node.name, command))
+        result = yield self.command_on(node.name, command)
         output = require_executed(result)
         if output.rc == 1 or (output.rc == 2 and "No such file" in output.stderr_text):
             return {}
@@ -116,7 +115,7 @@ class NodeRuntime(Observer):
         """Send a GET request to the API server on the node, from the node itself."""
         request = build_local_readyz_command(self.cluster, node.name)
         request = replace(request, command=request.command.removesuffix("/readyz") + path)
-        output = require_executed((yield localize(self.cluster, request)))
+        output = require_executed((yield request))
         if output.rc in _CURL_ERRORS:
             return Readyz("127.0.0.1", None, refusal=f"connection {_CURL_ERRORS[output.rc]}")
         if output.rc != 0:

@@ -19,7 +19,6 @@ from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.nodes import Nodes, build_node_request
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import excerpt, require_known
-from rke2_acceptance.roll_checks.localize import localize
 from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.rolls.version import Rke2Version
 
@@ -103,7 +102,7 @@ def check_static_pods(roll: RollContext) -> Query[Findings]:
     node, runtime = roll.node, roll.query(NodeRuntime)
     manifests, sandboxes, pods, node_result = yield (
         runtime.manifests.subquery(node),
-        localize(roll.cluster, roll.query(ContainerRuntime).pod_sandboxes.subquery(node)),
+        roll.query(ContainerRuntime).pod_sandboxes.subquery(node),
         runtime.pods.subquery(node),
         build_node_request(roll.cluster, node),
     )

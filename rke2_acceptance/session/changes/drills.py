@@ -17,12 +17,12 @@ from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
 from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError, StopRequestedError
-from rke2_acceptance.drills.notes import split_into_findings, summarize_finding
+from rke2_acceptance.drills.notes import summarize_finding
 from rke2_acceptance.drills.step import build_display_fields
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding, format_findings
+from rke2_acceptance.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.rolls.store import RollStore

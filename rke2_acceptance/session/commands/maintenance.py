@@ -18,10 +18,10 @@ from rke2_acceptance.components.secrets.cleanup_stop import (
     list_checked_credentials,
 )
 from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.drills.notes import split_into_findings, summarize_finding
+from rke2_acceptance.drills.notes import summarize_finding
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.findings import Finding, format_findings
+from rke2_acceptance.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.session import target
 from rke2_acceptance.session.leftovers import aborted_restore, unfinished_drills
 from rke2_acceptance.session.leftovers.changed_objects import create_undo_context, undo_object_edit

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.gates import build_graph
-from rke2_acceptance.health.batch import collect_requests
+from rke2_acceptance.health.registry import list_run_checks
+from rke2_acceptance.queries.prefetch import list_first_requests
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
     ApiGet,
@@ -66,7 +67,7 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     health = [item for item in items if item.get_closest_marker("health_check")]
     batch = []
     if health:
-        requests = collect_requests(cluster, [get_gate_key(item) for item in health])
+        requests = list_first_requests(list_run_checks(cluster, map(get_gate_key, health)))
         batch.append(PlanSection(None, "health", requests, is_complete=False))
     sections = [*build_plan_sections(cluster, items), *batch]
     for section in sections:

@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
 from rke2_acceptance.components.restore.seal import ServerSeal
-from rke2_acceptance.drills.notes import format_notes, split_into_findings, summarize_finding
+from rke2_acceptance.drills.notes import format_notes, summarize_finding
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import split_into_findings
 from rke2_acceptance.queries.results import value_or_unknown
 
 if TYPE_CHECKING:

@@ -19,18 +19,13 @@ from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_serve
 from rke2_acceptance.components.workers.cordon import check_node_schedulable
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
-from rke2_acceptance.drills.notes import (
-    format_cause_lines,
-    format_notes,
-    split_into_findings,
-    summarize_finding,
-)
+from rke2_acceptance.drills.notes import format_cause_lines, format_notes, summarize_finding
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, check_all
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, check_all, split_into_findings
 from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
 from rke2_acceptance.report.drill_advice import build_unlock_options, describe_leftover
 from rke2_acceptance.session.leftovers import aborted_restore

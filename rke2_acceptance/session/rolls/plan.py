@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.drills.dry_run import RUN_PLACEHOLDER, DryRunLocks
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.drills.plan import PlanningClient
+from rke2_acceptance.drills.plan import PlanningClient, PlanNote
+from rke2_acceptance.health.registry import list_speculative_checks
+from rke2_acceptance.queries.context import collect_findings
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.prefetch import list_first_requests, sample_once
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.roll_checks.context import RollContext
 from rke2_acceptance.roll_checks.maintenance.encryption_key import find_rotated_server
@@ -22,17 +26,19 @@ from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_ancho
 from rke2_acceptance.session.rolls import identity, procedure
 from rke2_acceptance.session.rolls.opening import draft_roll
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
+from rke2_acceptance.transport.adaptation import add_path_lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     import pytest
 
+    from rke2_acceptance.drills.plan import PlanEntry
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedure.repeatable import DeclaredGate
-    from rke2_acceptance.roll_checks.context import RollCheck
+    from rke2_acceptance.procedure.repeatable import DeclaredGate, RepeatableStep
+    from rke2_acceptance.queries.context import Check
+    from rke2_acceptance.queries.findings import Finding, Findings
     from rke2_acceptance.rolls.state import Roll
-    from rke2_acceptance.session.rolls.procedure import RollStep
     from rke2_acceptance.session.rolls.request import RollRequest
 
 
@@ -48,6 +54,46 @@ def format_plan(config: pytest.Config) -> Iterator[str]:
         yield from plan.format_section(cluster, section)
     yield ""
     yield plan.format_total(sections)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _PlanningContext(RollContext):
+    """A context that records the requests of a gate's checks, and lets every check pass.
+
+    Attributes:
+        errors: What kept checks from starting, such as the lack of the real roll's baseline.
+    """
+
+    errors: list[Exception] = field(default_factory=list)
+
+    def evaluate(self, *parts: Check | Iterable[str], refresh: bool = False) -> Findings:  # noqa: ARG002
+        """Record the requests of each check."""
+        for part in parts:
+            try:
+                run_query(self.client, collect_findings(self.start(part)))
+            except Exception as error:
+                self.errors.append(error)
+        return ()
+
+    def check_health(
+        self,
+        *check_ids: str,
+        node: Node | None = None,
+        excuse_roll: bool = False,  # noqa: ARG002
+    ) -> list[Finding]:
+        """Record the first requests of the health checks."""
+        self.client.send(
+            list_first_requests(list_speculative_checks(self.cluster, check_ids, node))
+        )
+        return []
+
+
+def _add_lookups(cluster: Cluster, entry: PlanEntry) -> PlanEntry:
+    """Return a gate's entry with the commands as the gate's client would send them."""
+    if isinstance(entry, PlanNote):
+        return entry
+    requests = tuple(add_path_lookups(cluster, request) for request in entry.requests)
+    return replace(entry, requests=requests)
 
 
 class _Planner:
@@ -96,7 +142,7 @@ class _Planner:
         target = make_placeholder("target") if kind is RollKind.UPGRADE else None
         return replace(roll, target=target, drains=True, events=[opened])
 
-    def _plan_step(self, step: RollStep, node: Node | None) -> Iterator[PlanSection]:
+    def _plan_step(self, step: RepeatableStep, node: Node | None) -> Iterator[PlanSection]:
         """Yield the sections of one step: its preparation, its gates, and its record."""
         client, first, name = self.client, self.rolls[0], node.name if node else None
         client.clear_cache()
@@ -121,7 +167,7 @@ class _Planner:
                 if task.key not in planned:
                     planned.add(task.key)
                     is_complete = self._dry_run(declared, cluster, roll, node)
-                    entries = client.pop_entries()
+                    entries = [_add_lookups(cluster, entry) for entry in client.pop_entries()]
                     yield PlanSection(task.gate, task.key, entries=entries, is_complete=is_complete)
             for gate_id in sorted(expanded.left_out.keys() - planned):
                 planned.add(gate_id)
@@ -129,24 +175,23 @@ class _Planner:
         yield self._plan_event(f"record the decision of `{step.name}`")
 
     def _dry_run(
-        self, declared: DeclaredGate[RollCheck], cluster: Cluster, roll: Roll, node: Node | None
+        self, declared: DeclaredGate, cluster: Cluster, roll: Roll, node: Node | None
     ) -> bool:
         """Record the requests of a gate's checks, and return whether all of them could start."""
-        client, is_complete = self.client, True
-        context = RollContext(
+        client = self.client
+        context = _PlanningContext(
             cluster,
             client,
-            roll,
             declared.gate.id,
-            cast("Any", None),
-            node,
+            wait=sample_once,
+            state=roll,
+            current_node=node,
             options=self.request.options,
         )
-        for check in declared.checks:
-            try:
-                run_query(client, check(context))
-            except Exception:  # It needs what only the real roll has, such as its baseline.
-                is_complete = False
+        # Besides running its checks, a test may use results, which a plan does not have.
+        with suppress(Exception):
+            declared.test(context)
+        is_complete = not context.errors
         if not client.entries and is_complete:
             client.add_note("it needs no request besides those above")
         if len(self.rolls) > 1 and declared.kinds:

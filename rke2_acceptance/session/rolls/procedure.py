@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import runpy
 from functools import cache
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final
 
 from rke2_acceptance.inventory.installation import ROLL_TESTS
 from rke2_acceptance.procedure.repeatable import RepeatableProcedure, RepeatableStep
 from rke2_acceptance.procedure.step import Step
 
-if TYPE_CHECKING:
-    from rke2_acceptance.roll_checks.context import RollCheck
-
 STATE_TITLE: Final = "The state of the roll allows this step"
 """The title of the gate `STEP.state`, which the session runs ahead of the declared gates."""
 RECORD_TITLE: Final = "The decision is recorded on the cluster"
 """The title of the gate `STEP.record`, which is reported only if it fails."""
-RollStep: TypeAlias = RepeatableStep["RollCheck"]
 
 
 class RollPhase(Step):
@@ -29,15 +25,15 @@ class RollPhase(Step):
     AFTER = "after"
 
 
-before: Final[RollStep] = RepeatableStep(RollPhase.BEFORE, "may the roll start?")
-next_node: Final[RollStep] = RepeatableStep(RollPhase.NEXT, "may this node go now?", rolling=True)
-node: Final[RollStep] = RepeatableStep(RollPhase.NODE, "has this node recovered?", rolling=True)
-after: Final[RollStep] = RepeatableStep(RollPhase.AFTER, "is everything back?")
-ROLL: Final[RepeatableProcedure[RollCheck]] = RepeatableProcedure([before, next_node, node, after])
+before: Final = RepeatableStep(RollPhase.BEFORE, "may the roll start?")
+next_node: Final = RepeatableStep(RollPhase.NEXT, "may this node go now?", rolling=True)
+node: Final = RepeatableStep(RollPhase.NODE, "has this node recovered?", rolling=True)
+after: Final = RepeatableStep(RollPhase.AFTER, "is everything back?")
+ROLL: Final = RepeatableProcedure([before, next_node, node, after])
 
 
 @cache
-def load_procedure() -> RepeatableProcedure[RollCheck]:
+def load_procedure() -> RepeatableProcedure:
     """Return the procedure with all of its gates, for use where pytest has not collected them."""
     for path in sorted(ROLL_TESTS.glob("test_*.py")):
         runpy.run_path(str(path), run_name=path.stem)

@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
 
+from rke2_acceptance.applylog.active_drills import find_running_drills
 from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.health.history import HealthHistory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.polling import poll_until
-from rke2_acceptance.queries.query import Query, run_query
+from rke2_acceptance.queries.prefetch import prefetch, sample_once
 from rke2_acceptance.roll_checks.context import RollContext
 from rke2_acceptance.rolls.events import EventType, RollEvent
+from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.session import marks
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.rolls.procedure import RollPhase
@@ -29,19 +32,20 @@ from rke2_acceptance.session.state import (
     ROLL_REQUEST,
     SIGNAL_HANDLER,
 )
+from rke2_acceptance.transport.adaptation import PathLookupClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.procedure.repeatable import DeclaredGate
-    from rke2_acceptance.queries.requests import Client, Request, Result
-    from rke2_acceptance.roll_checks.context import RollCheck
+    from rke2_acceptance.queries.prefetch import SpeculativeCheck
+    from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.rolls.state import Roll
     from rke2_acceptance.session.rolls.screen import RollScreen
     from rke2_acceptance.session.rolls.shared_state import SharedState
     from rke2_acceptance.session.run import Run
-    from rke2_acceptance.transport.remote_client import RemoteClient
 
 T = TypeVar("T")
 
@@ -125,13 +129,15 @@ class RollRunner:
         run = self.run
         return RollContext(
             run.cluster,
-            run.client,
-            replace(roll, accepted={**roll.accepted, **self.accepted}),
+            PathLookupClient(run.cluster, run.client),
             "",
-            self._wait,
-            run.cluster.node(node) if node else None,
+            wait=self._wait,
+            state=replace(roll, accepted={**roll.accepted, **self.accepted}),
+            current_node=run.cluster.node(node) if node else None,
             options={**self.request.options, "resume": resume},
             note=run.add_note,
+            add_history=partial(add_health_history, run, roll),
+            list_open_undos=lambda: run.ledger.read().open_undos,
         )
 
     def run_check(
@@ -169,7 +175,7 @@ class RollRunner:
         self._deselect({f"{gate_id}[{node}]" if node else gate_id})
 
     def run_gates(
-        self, tasks: Sequence[tuple[Task, DeclaredGate[RollCheck]]], context: RollContext
+        self, tasks: Sequence[tuple[Task, DeclaredGate]], context: RollContext
     ) -> list[GateRecord]:
         """Run the tasks of a step in order, and return the records of those that did not pass."""
         self._begin([task for task, _ in tasks])
@@ -181,7 +187,7 @@ class RollRunner:
                 task, declared.test, declared.test.__name__, declared.location[0]
             )
             item.stash[ROLL_CONTEXT] = replace(
-                context, gate_id=task.gate.id, acceptable=declared.acceptable
+                context, check=task.gate.id, acceptable=declared.acceptable
             )
             if (record := self._run_item(item)).verdict is not Verdict.PASS:
                 failures.append(record)
@@ -194,27 +200,15 @@ class RollRunner:
 
     def send_batch(
         self,
-        gates: Iterable[DeclaredGate[RollCheck]],
+        gates: Iterable[DeclaredGate],
         context: RollContext,
-        queries: Iterable[Query[object]] = (),
+        *other_checks: SpeculativeCheck,
     ) -> None:
-        """Replace the cached results by running the gates' checks and the queries in lockstep."""
-        client = self.run.client
-        client.clear_cache()
-        scratch = replace(
-            context, facts={}, saved={}, baseline=dict(context.baseline), note=lambda _: None
-        )
-        subqueries = [
-            _fill_cache(check, replace(scratch, gate_id=declared.gate.id))
-            for declared in gates
-            for check in declared.checks
-        ]
-
-        def batch() -> Query[None]:
-            yield [*subqueries, *queries]
-
-        run_query(cast("Client", _BundlingClient(client)), batch())
-        client.pop_evidence()
+        """Replace the cached results by those that the gates and the other checks will need."""
+        self.run.client.clear_cache()
+        checks = [partial(run_speculatively, declared, context) for declared in gates]
+        prefetch(self.run.client, [*checks, *other_checks], include_secrets=True)
+        self.run.client.pop_evidence()
         self._is_batch_current = True
 
     def _begin(self, tasks: Sequence[Task]) -> None:
@@ -304,21 +298,34 @@ class RollRunner:
             self.run.live.clear()
 
 
-def _fill_cache(check: RollCheck, context: RollContext) -> Query[None]:
-    """Run a check only for its requests. Its gate reports any error when it runs the check."""
-    with suppress(Exception):
-        yield from check(context)
+def run_speculatively(declared: DeclaredGate, context: RollContext, client: Client) -> None:
+    """Run a gate's test only for its requests, in a context whose records go nowhere."""
+    scratch = RollContext(
+        context.cluster,
+        PathLookupClient(context.cluster, client),
+        declared.gate.id,
+        wait=sample_once,
+        state=context.state,
+        current_node=context.current_node,
+        baseline=dict(context.baseline),
+        options=context.options,
+        acceptable=declared.acceptable,
+    )
+    declared.test(scratch)
 
 
-@dataclass(frozen=True, slots=True)
-class _BundlingClient:
-    """Sends the short commands of each round as one command for each host."""
-
-    client: RemoteClient
-
-    def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Return the results of the requests, which are cached afterwards."""
-        self.client.prefetch(requests)
-        return self.client.send(requests)
-
-    refresh = send
+def add_health_history(run: Run, roll: Roll, ctx: HealthContext) -> HealthContext:
+    """Return the context of a health check with what the run's log knows about that check."""
+    log = run.ledger.read()
+    # Like a drill, the restart of each server may cause an election and a restart of containers.
+    changed = roll.list_nodes(NodeStatus.RESERVED, NodeStatus.PASSED, NodeStatus.FAILED)
+    restarts = sum(node.name in changed for node in ctx.cluster.control_planes)
+    history = HealthHistory(log.health.drills + restarts, log.health.clusters)
+    previous = log.checks.get(ctx.check)
+    return replace(
+        ctx,
+        previous_facts=previous.facts if previous else {},
+        history=history.get(run.identity, ctx.check),
+        drill_count=history.count_drills(ctx.check),
+        running_drills=find_running_drills(run.ledger.folder, run.ledger.run),
+    )

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import pytest
 
     from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.session.rolls.procedure import RollStep
+    from rke2_acceptance.procedure.repeatable import RepeatableStep
     from rke2_acceptance.session.run import Run
 
 _LEFT_OUT_LABEL: Final = "  left out  "
@@ -47,7 +47,7 @@ class RollScreen(Screen):
         run, name = self._run, self._run.drills.authorized_by
         return self._subject, f"authorized by {name}" if name else f"operator {run.operator}"
 
-    def begin_step(self, step: RollStep, node: str | None) -> None:
+    def begin_step(self, step: RepeatableStep, node: str | None) -> None:
         """Print the heading of a step, if the run has several."""
         if self._request.action == "watch" and self._verbose >= 0:
             self.flush_rows()

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from rke2_acceptance.drills.locks import describe_lock_owner
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.queries.findings import require_no_findings
-from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.events import EventType
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.procedure.repeatable import RepeatableStep
     from rke2_acceptance.roll_checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
-    from rke2_acceptance.session.rolls.procedure import RollStep
     from rke2_acceptance.session.rolls.runner import RollRunner
 
 
@@ -131,7 +131,7 @@ class _Step:
     """One run of a step, for one node if the step is a rolling one."""
 
     runner: RollRunner
-    step: RollStep
+    step: RepeatableStep
     roll: Roll
     node: str | None = None
     resume: bool = False
@@ -198,7 +198,9 @@ class _Step:
         runner.send_batch(
             [declared for _, declared in self.expanded.tasks],
             self.context,
-            [or_unknown(identity.build_first_query(run.cluster, run.client, roll, self.node))],
+            lambda client: run_query(
+                client, identity.build_first_query(run.cluster, client, roll, self.node)
+            ),
         )
         identity.require_same_cluster(runner, roll, self.node, must_be_known=False)
 

@@ -2,17 +2,19 @@
 
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Urgency, node_cause
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.report import layout, run_summary
 from rke2_acceptance.report.health.causes import group_by_cause
 from selftests.health.core.runs import Runs
 
 NODE = node_cause("rke-platform01")
-DOWN = Finding("H16.not-ready", "rke-platform01", "is NotReady", cause=NODE)
-EXPIRING = Finding("H1.expiry", "rke-cp01", "a certificate expires", urgency=Urgency.AT_RISK)
-FULL = Finding("H11.disk", "rke-cp02", "/ is 100 % full", urgency=Urgency.NODE_DOWN)
+DOWN = Finding("is NotReady", code="H16.not-ready", where="rke-platform01", cause=NODE)
+EXPIRING = Finding(
+    "a certificate expires", code="H1.expiry", where="rke-cp01", urgency=Urgency.AT_RISK
+)
+FULL = Finding("/ is 100 % full", code="H11.disk", where="rke-cp02", urgency=Urgency.NODE_DOWN)
 
 
 def cards_of(*groups):
@@ -22,7 +24,7 @@ def cards_of(*groups):
 
 
 def symptom(code, subject, level=Level.FAIL):
-    return Finding(code, subject, "is unavailable", level, symptom_of=(NODE,))
+    return Finding("is unavailable", code=code, where=subject, level=level, symptom_of=(NODE,))
 
 
 def test_a_dead_node_is_one_card():
@@ -39,13 +41,16 @@ def test_a_full_disk_ranks_above_an_expiring_certificate():
 
 
 def test_the_same_problem_on_several_nodes_is_one_card():
-    (card,) = cards_of([replace(EXPIRING, subject=f"rke-cp0{n}") for n in (1, 2, 3)])
+    (card,) = cards_of([EXPIRING.copy_with(where=f"rke-cp0{n}") for n in (1, 2, 3)])
     assert card.rows["observed"] == ["the same on rke-cp02, rke-cp03"]
 
 
 def test_the_same_obstacle_on_several_nodes_is_one_card():
     groups = [
-        [Finding(f"{check}.unknown", node, f"{node}: timed out", Level.UNKNOWN) for node in "xy"]
+        [
+            Finding(f"{node}: timed out", code=f"{check}.unknown", where=node, level=Level.UNKNOWN)
+            for node in "xy"
+        ]
         for check in ("H1", "H11")
     ]
     (card,) = cards_of(*groups)
@@ -54,13 +59,13 @@ def test_the_same_obstacle_on_several_nodes_is_one_card():
 
 
 def test_a_failure_does_not_disappear_into_a_warning():
-    cards = cards_of([replace(DOWN, level=Level.WARN)], [symptom("H30.replicas", "a/b")])
+    cards = cards_of([DOWN.copy_with(level=Level.WARN)], [symptom("H30.replicas", "a/b")])
     assert [(card.status, card.gate_names) for card in cards] == [("FAIL", "H30.replicas")]
 
 
 def test_a_fix_is_never_cut_short_and_its_commands_stay_on_one_line():
     steps = tuple(f"on rke-cp01: sudo step {n}; then " + "--long " * 30 + "x" for n in range(20))
-    lines = layout.format_cards(cards_of([replace(FULL, fix=steps)]), max_lines=10)
+    lines = layout.format_cards(cards_of([FULL.copy_with(fix=steps)]), max_lines=10)
     assert [step for step in steps if not any(line.endswith(step) for line in lines)] == []
 
 
@@ -68,8 +73,8 @@ CAUSES = st.sampled_from(["", "a", "b", "c", "d"])
 FINDINGS = st.builds(
     Finding,
     code=st.sampled_from(["H1.x", "H2.y"]),
-    subject=st.sampled_from(["m", "n"]),
-    message=st.just("is broken"),
+    where=st.sampled_from(["m", "n"]),
+    observed=st.just("is broken"),
     level=st.sampled_from(Level),
     urgency=st.sampled_from(Urgency),
     cause=CAUSES,

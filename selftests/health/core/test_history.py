@@ -1,16 +1,19 @@
 """Counters, samples, trends and open findings across runs."""
 
+import io
+import pickle
 from datetime import timedelta
 
-import msgspec
 import pytest
 
-from rke2_acceptance.applylog.health.history import HealthHistory
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement, get_findings
+from rke2_acceptance.applylog.health.results import get_findings
+from rke2_acceptance.applylog.state import checkpoint
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level
 from selftests.applylog.log_builder import AT, IDENTITY, OTHER_IDENTITY
 from selftests.health.core.runs import Runs
 
-FULL = Finding("H11.disk", "rke-cp01", "/ is 100 % full")
+FULL = Finding("/ is 100 % full", code="H11.disk", where="rke-cp01")
 
 
 def growth(runs, hours, value, name="restarts", *, check="H13", started=None, **options):
@@ -90,15 +93,17 @@ def test_the_baseline_is_about_a_day_old_and_the_history_is_bounded():
     history = runs.log.health.get(IDENTITY, "H9")
     assert len(history.samples["fsync"]) <= 26
     assert len(history.trends["size "].points) == 24 + 3
-    stored = msgspec.json.encode(runs.log.health)
-    assert msgspec.json.decode(stored, type=HealthHistory) == runs.log.health
+    stored = pickle.dumps(runs.log.health)
+    assert checkpoint._DataUnpickler(io.BytesIO(stored)).load() == runs.log.health
 
 
 def test_a_finding_keeps_its_start_until_its_check_runs_completely_without_it():
     runs = Runs()
     (first,) = get_findings(runs.find(FULL))
-    runs.find(Finding("H11.unknown", "rke-cp01", "unreachable", Level.UNKNOWN), hours=1)
-    worse = msgspec.structs.replace(FULL, message="/ is 101 % full")
+    runs.find(
+        Finding("unreachable", code="H11.unknown", where="rke-cp01", level=Level.UNKNOWN), hours=1
+    )
+    worse = FULL.copy_with(observed="/ is 101 % full")
     assert get_findings(runs.find(worse, hours=2))[0].since == first.since
     runs.check("H11", lambda _: (), hours=3)
     assert get_findings(runs.find(FULL, hours=4))[0].since > first.since

@@ -2,7 +2,8 @@
 
 import pytest
 
-from rke2_acceptance.applylog.health.results import Finding, Level, Measurement
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.report import run_summary
 from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.health.values import format_number
@@ -19,10 +20,14 @@ def render(subject):
         def disk(ctx, free=37.0 - day):
             ctx.record(Measurement("disk_free", free, "percent", subject, minimum=10, trend=True))
             if free < 10:
-                yield Finding("H11.disk", subject, "/ is nearly full", fix=(f"on a: {subject}",))
+                yield Finding(
+                    "/ is nearly full", code="H11.disk", where=subject, fix=(f"on a: {subject}",)
+                )
 
         records = [runs.check("H11", disk, hours=24 * day)]
-    records.append(runs.find(Finding("H1.expiry", subject, "expires soon", Level.WARN)))
+    records.append(
+        runs.find(Finding("expires soon", code="H1.expiry", where=subject, level=Level.WARN))
+    )
     cards = run_summary.build_run_cards(records, runs.log, selected_count=2)
     head = runs.story.lines[-1].head
     return render_health_page("one", runs.log, records, cards, at=AT, head=head)

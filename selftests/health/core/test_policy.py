@@ -3,19 +3,19 @@
 from datetime import date
 
 import pytest
-from msgspec.structs import replace
 
 from rke2_acceptance.applylog.active_drills import RunningDrill
-from rke2_acceptance.applylog.health.results import Finding, Level, get_findings
+from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.inventory.cluster import Waiver
+from rke2_acceptance.queries.findings import Finding, Level
 from selftests.health.core.runs import Runs
 
-MEMORY = Finding("H11.memory", "rke-cp01", "4 % of the memory is available")
-UNREACHABLE = Finding("H11.unknown", "rke-cp01", "is unreachable", Level.UNKNOWN)
+MEMORY = Finding("4 % of the memory is available", code="H11.memory", where="rke-cp01")
+UNREACHABLE = Finding("is unreachable", code="H11.unknown", where="rke-cp01", level=Level.UNKNOWN)
 CRASH = Finding(
-    "H17.crash-loop",
-    "shop/web",
     "is crash-looping",
+    code="H17.crash-loop",
+    where="shop/web",
     namespace="shop",
     waivable_as=(("H17", "shop/web-1"),),
 )
@@ -29,7 +29,7 @@ def waiver(check, subject, until=date(2099, 1, 1)):
     ("finding", "inventory", "verdict"),
     [
         (MEMORY, {}, "FAIL"),
-        (replace(MEMORY, level=Level.WARN), {}, "PASS"),
+        (MEMORY.copy_with(level=Level.WARN), {}, "PASS"),
         (MEMORY, waiver("H11", "rke-cp*"), "PASS"),
         (MEMORY, waiver("H11.memory", "rke-cp01"), "PASS"),
         (MEMORY, waiver("H11.disk", "*"), "FAIL"),
@@ -39,11 +39,11 @@ def waiver(check, subject, until=date(2099, 1, 1)):
         (UNREACHABLE, waiver("H11", "*"), "UNKNOWN"),
         (CRASH, waiver("H17", "shop/web-*"), "PASS"),
         (CRASH, waiver("H17.crash-loop", "shop/web-1"), "PASS"),
-        (replace(CRASH, code="H30.replicas"), waiver("H17", "shop/web-*"), "PASS"),
+        (CRASH.copy_with(code="H30.replicas"), waiver("H17", "shop/web-*"), "PASS"),
         (CRASH, {"platform_namespaces": ("argocd",)}, "PASS"),
         (CRASH, {"platform_namespaces": ("sh*",)}, "FAIL"),
-        (replace(CRASH, namespace="kube-system"), {"platform_namespaces": ("argocd",)}, "FAIL"),
-        (replace(CRASH, namespace=""), {"platform_namespaces": ("argocd",)}, "FAIL"),
+        (CRASH.copy_with(namespace="kube-system"), {"platform_namespaces": ("argocd",)}, "FAIL"),
+        (CRASH.copy_with(namespace=""), {"platform_namespaces": ("argocd",)}, "FAIL"),
     ],
 )
 def test_verdict(finding, inventory, verdict):
@@ -51,12 +51,12 @@ def test_verdict(finding, inventory, verdict):
 
 
 def test_a_waiver_for_one_pod_does_not_cover_another_pod_of_its_controller():
-    other = replace(CRASH, waivable_as=(("H17", "shop/web-2"),))
+    other = CRASH.copy_with(waivable_as=(("H17", "shop/web-2"),))
     assert Runs(**waiver("H17", "shop/web-1")).find(CRASH, other).verdict == "FAIL"
 
 
 def test_tenants_give_one_warning_that_does_not_notify():
-    findings = [replace(CRASH, subject=f"t{n}/web", namespace=f"t{n}") for n in range(500)]
+    findings = [CRASH.copy_with(where=f"t{n}/web", namespace=f"t{n}") for n in range(500)]
     record = Runs(platform_namespaces=("argocd",)).find(*findings)
     (summary,) = get_findings(record)
     assert (summary.level, summary.notify) == (Level.WARN, False)
@@ -65,25 +65,27 @@ def test_tenants_give_one_warning_that_does_not_notify():
 
 def test_a_part_that_cannot_be_parsed_hides_nothing_of_the_others():
     def parse(ctx, node):
-        yield replace(MEMORY, subject=node.name, details=(str(1 / (node.name != "rke-cp01")),))
+        yield MEMORY.copy_with(where=node.name, details=(str(1 / (node.name != "rke-cp01")),))
 
     record = Runs().check("H11", lambda ctx: ctx.for_each_node(ctx.cluster.control_planes, parse))
-    levels = {finding.subject: finding.level for finding in get_findings(record)}
+    levels = {finding.where: finding.level for finding in get_findings(record)}
     assert levels == {"rke-cp01": "UNKNOWN", "rke-cp02": "FAIL", "rke-cp03": "FAIL"}
 
 
 def test_a_failure_on_the_node_of_a_running_drill_names_the_drill_and_advises_no_repair():
     runs = Runs()
     runs.running = [RunningDrill("C.6", ("rke-cp01",), "the test", "one")]
-    stopped = Finding("H13.stopped", "rke-cp01", "rke2-server is stopped", fix=("start it",))
-    drilled, other = get_findings(runs.find(stopped, replace(stopped, subject="rke-cp02")))
+    stopped = Finding(
+        "rke2-server is stopped", code="H13.stopped", where="rke-cp01", fix=("start it",)
+    )
+    drilled, other = get_findings(runs.find(stopped, stopped.copy_with(where="rke-cp02")))
     assert drilled.details[0].startswith("drill C.6 is running on rke-cp01")
     assert drilled.fix[0].startswith("Wait for drill C.6")
     assert (other.details, other.fix) == ((), ("start it",))
 
 
 def test_a_row_is_bounded_and_says_what_it_omits():
-    findings = [replace(CRASH, subject=f"shop/{n}", message="x" * 10_000) for n in range(5000)]
+    findings = [CRASH.copy_with(where=f"shop/{n}", observed="x" * 10_000) for n in range(5000)]
     recorded = get_findings(Runs().find(*findings))
-    assert (len(recorded), recorded[-1].message) == (51, "and 4950 more")
-    assert max(len(finding.message) for finding in recorded) < 700
+    assert (len(recorded), recorded[-1].observed) == (51, "and 4950 more")
+    assert max(len(finding.observed) for finding in recorded) < 700

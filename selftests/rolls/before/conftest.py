@@ -1,7 +1,6 @@
 """Fixtures for the tests of the gates in tests/roll/test_before.py."""
 
 from contextlib import ExitStack
-from types import SimpleNamespace
 
 import pytest
 
@@ -19,8 +18,7 @@ def start_lab(tmp_path, monkeypatch):
         def start(example=None):
             (tmp_path / "lab").mkdir()
             lab = stack.enter_context(serve_roll(tmp_path / "lab", example))
-            ledger = Ledger.open(tmp_path / "reports", "test")
-            lab.run = SimpleNamespace(client=lab.client, ledger=ledger, identity=None)
+            lab.ledger = Ledger.open(tmp_path / "reports", "test")
             lab.create_roll()
             return lab
 

@@ -7,12 +7,12 @@ from datetime import UTC, date, datetime
 
 import pytest
 
-from rke2_acceptance.applylog.health.results import Finding
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.lab.cluster.nodes import mark_node_unreachable
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.session.rolls.health import _find_acceptance, require_no_new_failures
 from selftests.health.harness import fault
@@ -43,7 +43,7 @@ def accept_as_printed(message):
     ],
 )
 def test_a_failure_is_accepted_by_id_name_or_code(name, is_accepted):
-    reason = _find_acceptance(Finding("H17.crash-loop", "shop/web", ""), {name: "known"})
+    reason = _find_acceptance(Finding("", code="H17.crash-loop", where="shop/web"), {name: "known"})
     assert reason == ("known" if is_accepted else None)
 
 
@@ -130,7 +130,7 @@ def test_an_open_undo_cannot_be_accepted(lab):
     lab.apply(fault("latch-set"))
     assert "set the latch" in find_problem(lab)
     undo = GateRecord("W-1.undo", None, Verdict.FAIL, "still cordoned", datetime.now(UTC), 0.0)
-    lab.run.ledger.append(LineKind.GATE, identity=None, **undo.to_fields())
+    lab.ledger.append(LineKind.GATE, identity=None, **undo.to_fields())
     assert "the undo W-1.undo is still open" in find_problem(lab)
 
 
@@ -139,5 +139,5 @@ def test_the_old_version_in_the_inventory_is_only_a_note(lab):
     lab.cluster = replace(lab.cluster, versions=lab.cluster.versions | {"rke2": "v1.36.3+rke2r1"})
     lab.apply(fault("node-upgraded", version=TARGET))
     notes = []
-    require_no_new_failures(replace(lab.build_context(), note=notes.append), lab.run)
+    require_no_new_failures(replace(lab.build_context(), note=notes.append))
     assert f"`versions: rke2` to {TARGET}" in notes[0]

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.applylog.health.results import Finding, Urgency
 from rke2_acceptance.components.nodes.rke2_config import parse_all_settings
+from rke2_acceptance.queries.findings import Finding, Urgency
 from rke2_acceptance.queries.results import ParseError
 from rke2_acceptance.roll_checks.maintenance.certificates import compute_digest
 from rke2_acceptance.roll_checks.maintenance.configuration import parse_node_arguments
@@ -18,7 +18,7 @@ from rke2_acceptance.rolls.state import NodeProgress, Roll
 
 def finding(code, subject, *nodes, urgency=Urgency.DEGRADED):
     causes = tuple(f"node {name}" for name in nodes)
-    return Finding(code, subject, "a problem", urgency=urgency, symptom_of=causes)
+    return Finding("a problem", code=code, where=subject, urgency=urgency, symptom_of=causes)
 
 
 @pytest.mark.parametrize(
@@ -39,6 +39,9 @@ def finding(code, subject, *nodes, urgency=Urgency.DEGRADED):
         ("replace", finding("H10.member", "b", "b", "a", "c"), False),
         ("replace", finding("H8.no-leader", "a", urgency=Urgency.CLUSTER_DOWN), False),
     ],
+    ids=lambda value: (
+        " ".join((value.id, *value.symptom_of)) if isinstance(value, Finding) else None
+    ),
 )
 def test_a_roll_over_one_node_excuses_only_what_it_repairs(kind, problem, expected):
     roll = Roll("test", RollKind(kind), None, {"a": NodeProgress()})

@@ -31,7 +31,7 @@ def evaluate(check, name, recorded, desired=None, **status):
     client = SimpleNamespace(send=lambda requests: {item: respond(item) for item in requests})
     baseline = {"workloads": {f"Deployment kube-system/{name}": recorded} if recorded else {}}
     roll = Roll("test", RollKind.RESTART, None, {})
-    return RollContext(CLUSTER, client, roll, "next.test", None, baseline=baseline).evaluate(check)
+    return RollContext(CLUSTER, client, "next.test", state=roll, baseline=baseline).evaluate(check)
 
 
 @pytest.mark.parametrize(

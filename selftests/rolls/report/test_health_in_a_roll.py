@@ -6,11 +6,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from rke2_acceptance.applylog.health.history import CheckHistory
-from rke2_acceptance.applylog.health.results import VALUES, Finding, Level, Urgency
 from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.health import rolls
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.queries.context import VALUES
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from selftests.components.etcd.test_etcd_status import build_status_world, endpoint, statuses
 from selftests.components.world import Reply, wetopi
 from selftests.health.harness import HealthLab, fault, merge, reply
@@ -20,8 +21,10 @@ FIRST, SECOND = NODES[:2]
 RESERVED = ("reserved", FIRST)
 SERVERS_DONE = [("node-passed", name) for name in NODES[:3]]
 LIMITS = {"roll_node": 1800, "roll_mixed_versions": 86400}
-STOPPED = Finding("H13.stopped", FIRST, "rke2-server is inactive")
-CHART = Finding("H19.incomplete", "kube-system/helm-install-rke2-coredns", "not completed")
+STOPPED = Finding("rke2-server is inactive", code="H13.stopped", where=FIRST)
+CHART = Finding(
+    "not completed", code="H19.incomplete", where="kube-system/helm-install-rke2-coredns"
+)
 
 
 @pytest.fixture
@@ -37,7 +40,7 @@ def apply_roll(finding, roll, facts=None):
 
 def report_peer(observer, other):
     causes = (f"node {observer}", f"node {other}")
-    return Finding("H10.member", observer, f"{other} is unhealthy", symptom_of=causes)
+    return Finding(f"{other} is unhealthy", code="H10.member", where=observer, symptom_of=causes)
 
 
 def set_kubelet(node, version):
@@ -70,10 +73,22 @@ def test_an_excused_finding_is_a_silent_warning_that_names_the_roll(finding, cha
         (STOPPED, [RESERVED, ("reserved", SECOND)], 1),
         (STOPPED, [("reserved", SECOND)], 1),
         (report_peer(FIRST, SECOND), [RESERVED], 1),
-        (Finding("H10.member", FIRST, "no quorum", urgency=Urgency.CLUSTER_DOWN), [RESERVED], 1),
-        (Finding("H11.disk", FIRST, "/ is full"), [RESERVED], 1),
-        (Finding("H16.condition", FIRST, "DiskPressure", cause="full disk"), [RESERVED], 1),
-        (Finding("H19.incomplete", "kube-system/helm-install-mine", "stuck"), [RESERVED], 1),
+        (
+            Finding("no quorum", code="H10.member", where=FIRST, urgency=Urgency.CLUSTER_DOWN),
+            [RESERVED],
+            1,
+        ),
+        (Finding("/ is full", code="H11.disk", where=FIRST), [RESERVED], 1),
+        (
+            Finding("DiskPressure", code="H16.condition", where=FIRST, cause="full disk"),
+            [RESERVED],
+            1,
+        ),
+        (
+            Finding("stuck", code="H19.incomplete", where="kube-system/helm-install-mine"),
+            [RESERVED],
+            1,
+        ),
         (CHART, [], 1),
         (CHART, SERVERS_DONE, 11),
         (CHART, [RESERVED], 25 * 60),
@@ -84,7 +99,10 @@ def test_everything_else_is_reported_as_usual(finding, changes, minutes):
 
 
 def test_a_check_that_measured_nothing_else_stays_unknown():
-    unreachable, roll = Finding("H11.unknown", FIRST, "gone", Level.UNKNOWN), build_roll(RESERVED)
+    unreachable, roll = (
+        Finding("gone", code="H11.unknown", where=FIRST, level=Level.UNKNOWN),
+        build_roll(RESERVED),
+    )
     assert apply_roll(unreachable, roll).level is Level.UNKNOWN
     assert apply_roll(unreachable, roll, {VALUES: [{"subject": SECOND}]}).level is Level.WARN
 

@@ -6,9 +6,6 @@ import shlex
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
-from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
 from rke2_acceptance.components.argocd.application import (
     describe_sync,
     to_application,
@@ -19,9 +16,11 @@ from rke2_acceptance.components.argocd.messages import (
     get_argocd_namespace,
     quote_error,
 )
-from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
+from rke2_acceptance.health.causes import API_CAUSE, ETCD_NOSPACE_CAUSE
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.fields import parse_optional_time
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import kubectl, objects
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.queries.results import excerpt
@@ -34,17 +33,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.fields import JsonObject
-    from rke2_acceptance.queries.requests import Request
 
 _INSTALLED: Final = "argocd installed"
 """The key of the fact that records that an earlier run found Argo CD in this cluster."""
 _WORKLOADS: Final = frozenset({"Deployment", "StatefulSet", "DaemonSet"})
 _MAX_RESOURCES: Final = 5
-
-
-def list_requests(cluster: Cluster) -> list[Request]:
-    """Return the request for the Applications of all namespaces."""
-    return [objects.build_list_request(cluster, "/apis/argoproj.io/v1alpha1/applications")]
 
 
 def check_applications(ctx: HealthContext) -> Iterator[Finding]:
@@ -56,7 +49,8 @@ def check_applications(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
     """Fetch the Applications, yield their findings, and record their number and age."""
-    (result,) = ctx.client.send(list_requests(ctx.cluster)).values()
+    request = objects.build_list_request(ctx.cluster, "/apis/argoproj.io/v1alpha1/applications")
+    result = ctx.client.send([request])[request]
     if isinstance(result, HttpResponse) and result.status == 404:
         yield _describe_not_installed(ctx)
         return
@@ -87,12 +81,18 @@ def _describe_not_installed(ctx: HealthContext) -> Finding:
     if not ctx.cluster.has(Part.RUNBOOK_SITE):
         message = "Argo CD is one of the cluster's parts, but its Application CRD does not exist"
         diagnose = ("kubectl get pods -A -l app.kubernetes.io/part-of=argocd",)
-        return Finding("H27.not-installed", "argocd", message, diagnose=diagnose)
+        return Finding(message, code="H27.not-installed", where="argocd", diagnose=diagnose)
     if ctx.facts.get(_INSTALLED) and _get_root(ctx.cluster):
         message = "Argo CD was installed, but its Application CRD is gone"
         diagnose = (f"kubectl -n {get_argocd_namespace(ctx.cluster)} get pods",)
-        return Finding("H27.not-installed", "argocd", message, diagnose=diagnose)
-    return Finding("H27.not-installed", "argocd", "not installed", Level.WARN, Urgency.AT_RISK)
+        return Finding(message, code="H27.not-installed", where="argocd", diagnose=diagnose)
+    return Finding(
+        "not installed",
+        code="H27.not-installed",
+        where="argocd",
+        level=Level.WARN,
+        urgency=Urgency.AT_RISK,
+    )
 
 
 def _get_root(cluster: Cluster) -> str | None:
@@ -124,10 +124,12 @@ def _check_root(ctx: HealthContext, applications: list[Application]) -> Iterator
             else "Apply its manifest again, or correct `names.argocd_application`.",
         )
         message = "the root Application does not exist"
-        yield Finding("H27.missing", root, message, diagnose=diagnose, fix=fix)
+        yield Finding(message, code="H27.missing", where=root, diagnose=diagnose, fix=fix)
     elif not applications:
         message = "Argo CD is installed, but has no Application"
-        yield Finding("H27.missing", "argocd", message, Level.WARN, diagnose=diagnose)
+        yield Finding(
+            message, code="H27.missing", where="argocd", level=Level.WARN, diagnose=diagnose
+        )
 
 
 def _check_application(ctx: HealthContext, application: Application) -> Iterator[Finding]:
@@ -148,8 +150,7 @@ def _check_application(ctx: HealthContext, application: Application) -> Iterator
     )
     for check in (_check_deletion, _check_conditions, _check_health, _check_sync):
         for finding in check(ctx, application):
-            yield replace(
-                finding,
+            yield finding.copy_with(
                 diagnose=(shlex.join(describe), *finding.diagnose),
                 cause=finding.cause or f"application {subject}",
                 symptom_of=workloads if check is _check_health else finding.symptom_of,
@@ -171,9 +172,9 @@ def _describe_stale_status(ctx: HealthContext, application: Application) -> Find
         return None
     namespace = _get_namespace(ctx.cluster, application)
     return Finding(
-        "H27.stale",
-        _get_subject(application),
         message,
+        code="H27.stale",
+        where=_get_subject(application),
         expected=f"expected within {limit / 60:g} minutes",
         diagnose=(f"kubectl -n {namespace} logs {APPLICATION_CONTROLLER}-0 --tail=50",),
         cause=f"workload {namespace}/{APPLICATION_CONTROLLER}",
@@ -187,7 +188,9 @@ def _check_deletion(ctx: HealthContext, application: Application) -> Iterator[Fi
     is_root = subject == _get_root(ctx.cluster)
     if since and (is_root or not _is_recent(ctx, since)):
         message = f"the Application has been terminating since {since:%Y-%m-%d %H:%M}Z"
-        yield Finding("H27.deleting", subject, message, Level.FAIL if is_root else Level.WARN)
+        yield Finding(
+            message, code="H27.deleting", where=subject, level=Level.FAIL if is_root else Level.WARN
+        )
 
 
 def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[Finding]:
@@ -196,14 +199,16 @@ def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[
         subject, details = _get_subject(application), (quote_error(condition.message),)
         message = f"the Application has the condition {excerpt(condition.type)}"
         if not condition.type.endswith("Error"):
-            yield Finding("H27.warning", subject, message, Level.WARN, details=details)
+            yield Finding(
+                message, code="H27.warning", where=subject, level=Level.WARN, details=details
+            )
             continue
-        finding = Finding("H27.error", subject, message, details=details)
+        finding = Finding(message, code="H27.error", where=subject, details=details)
         if condition.type == "ComparisonError":
             # When Git or the repo-server is down, every Application has this condition.
             repo_server = f"workload {_get_namespace(ctx.cluster, application)}/argocd-repo-server"
             cause = f"comparison with {application.spec.source.repo or subject}"
-            finding = replace(finding, cause=cause, symptom_of=(repo_server,))
+            finding = finding.copy_with(cause=cause, symptom_of=(repo_server,))
         yield finding
 
 
@@ -212,17 +217,17 @@ def _check_health(ctx: HealthContext, application: Application) -> Iterator[Find
     subject, health = _get_subject(application), application.status.health.status or "Unknown"
     message = f"the Application's health is {excerpt(health)}"
     if health == "Suspended":
-        yield Finding("H27.suspended", subject, message, Level.WARN)
+        yield Finding(message, code="H27.suspended", where=subject, level=Level.WARN)
     elif health == "Progressing":
         if not _is_rolling_out(ctx, application):
             message += f" for more than {ctx.limits.transition / 60:g} minutes"
-            yield Finding("H27.unhealthy", subject, message, expected="expected Healthy")
+            yield Finding(message, code="H27.unhealthy", where=subject, expected="expected Healthy")
     elif health == "Missing" and (
         _is_syncing(ctx, application) or _awaits_first_manual_sync(application)
     ):
         return
     elif health != "Healthy":
-        yield Finding("H27.unhealthy", subject, message, expected="expected Healthy")
+        yield Finding(message, code="H27.unhealthy", where=subject, expected="expected Healthy")
 
 
 def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Finding]:
@@ -232,16 +237,20 @@ def _check_sync(ctx: HealthContext, application: Application) -> Iterator[Findin
     details = tuple(describe_sync(sync)) if sync and (sync.running or sync.failed) else ()
     if sync and sync.running and not _is_syncing(ctx, application):
         message = f"a sync has been running for more than {ctx.limits.transition / 60:g} minutes"
-        yield Finding("H27.sync-stuck", subject, message, details=details)
+        yield Finding(message, code="H27.sync-stuck", where=subject, details=details)
     elif status == "OutOfSync":
         yield from _check_out_of_sync(ctx, application, details)
     elif status != "Synced":
         if not any(condition.type.endswith("Error") for condition in application.status.conditions):
             message = f"the Application's sync status is {excerpt(status)}"
-            yield Finding("H27.out-of-sync", subject, message, expected="expected Synced")
+            yield Finding(
+                message, code="H27.out-of-sync", where=subject, expected="expected Synced"
+            )
     elif sync and sync.failed and not application.sync_requested:
         message = "the Application is Synced, but its last sync failed"
-        yield Finding("H27.sync-failed", subject, message, Level.WARN, details=details)
+        yield Finding(
+            message, code="H27.sync-failed", where=subject, level=Level.WARN, details=details
+        )
 
 
 def _check_out_of_sync(
@@ -262,7 +271,9 @@ def _check_out_of_sync(
     # Only the runbook installs the `argocd` command on the admin host.
     has_cli = ctx.cluster.has(Part.RUNBOOK_SITE)
     diff = (format_argocd_hint(ctx.cluster, "app", "diff", subject),) if has_cli else ()
-    finding = partial(Finding, "H27.out-of-sync", subject, details=details, diagnose=diff)
+    finding = partial(
+        Finding, code="H27.out-of-sync", where=subject, details=details, diagnose=diff
+    )
     policy = application.spec.sync_policy.automated
     only_leftovers = bool(differing) and all(resource.requires_pruning for resource in differing)
     if policy.enabled and sync and sync.failed:
@@ -270,7 +281,7 @@ def _check_out_of_sync(
     elif policy.enabled and policy.self_heal and (policy.prune or not only_leftovers):
         yield finding("the Application is OutOfSync, and automated sync does not correct it")
     else:
-        yield finding("the Application is OutOfSync and waits for a manual sync", Level.WARN)
+        yield finding("the Application is OutOfSync and waits for a manual sync", level=Level.WARN)
 
 
 def _awaits_first_manual_sync(application: Application) -> bool:

@@ -4,30 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.health.results import Finding, Level, node_cause
 from rke2_acceptance.health.api_findings import workload_cause
 from rke2_acceptance.health.checks.pods import is_starting
 from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.health.queries.ports import Ports
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding, Level
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
 
 MONITORS_CAUSE: Final = "ceph monitors"
-
-
-def list_requests(cluster: Cluster) -> Iterator[Request]:
-    """Yield a probe for every node, because it is not yet known which nodes run the driver."""
-    if targets := _list_targets(cluster):
-        for node in cluster.nodes:
-            yield from Ports.find_closed.first_requests(
-                cluster, node.name, targets, cluster.limits.ceph_port
-            )
 
 
 def _list_targets(cluster: Cluster) -> tuple[str, ...]:
@@ -46,13 +37,13 @@ def check_any_driver(ctx: HealthContext) -> Iterator[Finding]:
     if not plugins:
         message = "no node runs the Ceph CSI node plugin, so Ceph volumes cannot be mounted"
         diagnose = ("kubectl get csidrivers,daemonsets -A",)
-        yield Finding("H20.driver", "ceph-csi", message, diagnose=diagnose)
+        yield Finding(message, code="H20.driver", where="ceph-csi", diagnose=diagnose)
     for pod in plugins:
         if not (pod.ready or is_starting(ctx, pod)):
             yield Finding(
-                "H20.driver",
-                pod.workload,
                 f"the Ceph CSI node plugin on {pod.node} is not Ready",
+                code="H20.driver",
+                where=pod.workload,
                 diagnose=(pod.kubectl("describe", "pod"),),
                 cause=workload_cause(pod.workload),
                 symptom_of=(node_cause(pod.node),),
@@ -85,12 +76,14 @@ def check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     owner = "the gateway's" if ctx.cluster.gateway else "the node's"
     first_target = next(iter(closed)).replace("/", " ")
     yield Finding(
-        "H20.monitors",
-        node.name,
-        f"no Ceph monitor is reachable on port {' or '.join(blocked)}"
-        if blocked
-        else "some of the Ceph monitors are unreachable",
-        Level.FAIL if blocked else Level.WARN,
+        (
+            f"no Ceph monitor is reachable on port {' or '.join(blocked)}"
+            if blocked
+            else "some of the Ceph monitors are unreachable"
+        ),
+        code="H20.monitors",
+        where=node.name,
+        level=Level.FAIL if blocked else Level.WARN,
         details=tuple(f"{target.replace('/', ':')}: {reason}" for target, reason in closed.items()),
         diagnose=(f"on {node.name}: nc -vz -w {ctx.limits.ceph_port:g} {first_target}",),
         fix=(f"Check the monitors, and {owner} link, routes and rules for the Ceph network.",),

@@ -5,21 +5,13 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.applylog.health.results import (
-    API_CAUSE,
-    Finding,
-    Level,
-    Measurement,
-    Urgency,
-    node_cause,
-)
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
 from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, CiliumStatus
 from rke2_acceptance.components.cilium.status_report import iter_error_messages
+from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks import workloads
 from rke2_acceptance.health.checks.addons import cilium_network
-from rke2_acceptance.health.gate_findings import split_hint
 from rke2_acceptance.health.queries.cilium import (
     AgentStatus,
     CiliumCluster,
@@ -29,6 +21,8 @@ from rke2_acceptance.health.queries.cilium import (
 from rke2_acceptance.health.queries.nodes import get_nodes
 from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.queries.context import Measurement, node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.json_models import convert_json
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
@@ -41,10 +35,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.cilium.status_report import CiliumStatusReport, ReportedProblems
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.health.queries.objects import Reference
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Finding as GateFinding
     from rke2_acceptance.queries.kube.pod import Pod
-    from rke2_acceptance.queries.requests import Request
 
 _MAX_IDENTITIES: Final = 65_535
 _AGENTS_CAUSE: Final = f"workload kube-system/{AGENT_DAEMONSET}"
@@ -53,20 +44,6 @@ _WAIVABLE_AS_CILIUM: Final = (("H25", "cilium"),)
 _NOT_A_TRANSITION: Final = re.compile(r"BackOff|Err|Invalid|OOMKilled")
 _ENDPOINTS_NOT_READY: Final = re.compile(r"\d+ endpoints are not ready")
 _BROKEN_ENDPOINT_STATES: Final = frozenset({"not-ready", "invalid"})
-
-
-def list_requests(cluster: Cluster) -> Iterator[Request]:
-    """Yield the first requests of both checks."""
-    if cluster.has(Part.CILIUM_CLI):
-        yield from CiliumStatus.report.first_requests(cluster)
-        yield from Nodes.via_api.first_requests(cluster)
-    else:
-        yield from workloads.list_requests(cluster)
-    yield from CiliumCluster.system_pods.first_requests(cluster)
-    yield from CiliumCluster.count_identities.first_requests(cluster)
-    if cluster.has(Part.RUNBOOK_SITE):
-        yield from CiliumCluster.probes.first_requests(cluster)
-    yield from cilium_network.list_requests(cluster)
 
 
 def check_cilium(ctx: HealthContext) -> Iterator[Finding]:
@@ -104,12 +81,12 @@ def _check_status(ctx: HealthContext) -> Iterator[Finding]:
     status, pods = ctx.query(CiliumStatus).report(), _get_pods(ctx)
     if cli.is_uninstalled(status):
         finding = cli.describe_uninstalled(ctx.cluster)
-        yield _convert_gate_finding(
+        yield _classify_gate_finding(
             ctx, "H25.missing", AGENT_DAEMONSET, finding, urgency=Urgency.CLUSTER_DOWN
         )
         return
     for component, finding in cli.check_cilium_deployments(status, ctx.cluster):
-        yield _convert_gate_finding(ctx, "H25.missing", component, finding)
+        yield _classify_gate_finding(ctx, "H25.missing", component, finding)
     for component, name, problems in status.problems:
         yield from _check_error_entry(ctx, status, pods, (component, name, problems))
     for component, counts in status.pod_counts:
@@ -126,9 +103,9 @@ def _check_status(ctx: HealthContext) -> Iterator[Finding]:
     desired = dict(status.pod_counts)[AGENT_DAEMONSET].desired
     if desired < (registered := len(list_joined_nodes(ctx.query(Nodes).via_api(), ctx.cluster))):
         yield Finding(
-            "H25.missing",
-            f"kube-system/{AGENT_DAEMONSET}",
             f"the DaemonSet schedules agents on only {desired} of {registered} nodes",
+            code="H25.missing",
+            where=f"kube-system/{AGENT_DAEMONSET}",
             diagnose=(f"kubectl -n kube-system describe daemonset {AGENT_DAEMONSET}",),
             cause=_AGENTS_CAUSE,
             waivable_as=_WAIVABLE_AS_CILIUM,
@@ -160,9 +137,9 @@ def _check_error_entry(
     if component == AGENT_DAEMONSET and name in pods and pods[name].node:
         fields |= {"subject": pods[name].node, "urgency": Urgency.NODE_DOWN}
     if problems.errors:
-        yield _convert_gate_finding(ctx, "H25.error", component, finding, **fields)
+        yield _classify_gate_finding(ctx, "H25.error", component, finding, **fields)
     else:
-        yield _convert_gate_finding(
+        yield _classify_gate_finding(
             ctx, "H25.warning", component, finding, level=Level.WARN, **fields
         )
 
@@ -205,9 +182,9 @@ def _check_addresses(
                 )
             if percent >= limit:
                 yield Finding(
-                    "H25.addresses",
-                    subject,
                     f"{used} of {total} pod addresses of {excerpt(name)} are in use",
+                    code="H25.addresses",
+                    where=subject,
                     expected=f"expected under {limit:g} %",
                     diagnose=("kubectl get pods -A -o wide --sort-by=.spec.nodeName",),
                     fix=("move pods to other nodes",),
@@ -222,9 +199,9 @@ def _check_identities(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("cilium_identities", count, maximum=limit, trend=True))
     if count >= limit:
         yield Finding(
-            "H25.identities",
-            "cilium",
             f"{count} of {_MAX_IDENTITIES} identities are in use, usually because of one label",
+            code="H25.identities",
+            where="cilium",
             urgency=Urgency.AT_RISK,
             expected=f"expected under {limit}",
             diagnose=("kubectl get ciliumidentities --show-labels",),
@@ -240,12 +217,20 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
         health = ctx.query(CiliumCluster).probes_of(agent)
     else:
         message = "no Cilium agent is Ready, so the pod network cannot be tested"
-        yield Finding("H25.unknown", "cilium", message, Level.UNKNOWN, symptom_of=_EXPLAINED_BY)
+        yield Finding(
+            message,
+            code="H25.unknown",
+            where="cilium",
+            level=Level.UNKNOWN,
+            symptom_of=_EXPLAINED_BY,
+        )
         return
     if health is None or not any(probe.address for probe in health.nodes.values()):
         message = "Cilium's health checking is disabled, so the pod network is not tested"
         diagnose = (f"{SHOW_CILIUM_CONFIG} | grep health-checking",)
-        yield Finding("H25.probes-disabled", "cilium", message, Level.WARN, diagnose=diagnose)
+        yield Finding(
+            message, code="H25.probes-disabled", where="cilium", level=Level.WARN, diagnose=diagnose
+        )
         return
     agents = {
         pod.node: pod for pod in _get_pods(ctx).values() if is_component_pod(AGENT_DAEMONSET, pod)
@@ -262,10 +247,12 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     for node, probe in failed.items():
         subject = health.local_node if isolated else node
         yield Finding(
-            "H25.pod-network",
-            subject,
-            f"the pod network is down between {health.local_node} and "
-            + ("every other node" if isolated else node),
+            (
+                f"the pod network is down between {health.local_node} and "
+                + ("every other node" if isolated else node)
+            ),
+            code="H25.pod-network",
+            where=subject,
             urgency=Urgency.NODE_DOWN,
             details=tuple(
                 f"{protocol} to {node}: {excerpt(error)}" for protocol, error in probe.failed
@@ -305,7 +292,13 @@ def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
         elif lost := ctx.measure_growth(name, agent.node_monitor.lost):
             total += lost
             message = f"{excerpt(name)} lost {lost} events in 24 hours, so Hubble's flows have gaps"
-            yield Finding("H26.lost-events", subject, message, Level.WARN, Urgency.AT_RISK)
+            yield Finding(
+                message,
+                code="H26.lost-events",
+                where=subject,
+                level=Level.WARN,
+                urgency=Urgency.AT_RISK,
+            )
     ctx.record(Measurement("hubble_lost_events", total, maximum=0))
 
 
@@ -352,26 +345,28 @@ def _describe_unknown(
         (cli.format_cilium_status_hint(ctx.cluster),),
     )
     code = f"{ctx.check}.unknown"
-    return Finding(code, subject, message, Level.UNKNOWN, diagnose=diagnose, symptom_of=causes)
+    return Finding(
+        message, code=code, where=subject, level=Level.UNKNOWN, diagnose=diagnose, symptom_of=causes
+    )
 
 
-def _convert_gate_finding(
-    ctx: HealthContext, code: str, component: str, finding: GateFinding, **fields: Any
+def _classify_gate_finding(
+    ctx: HealthContext, code: str, component: str, finding: Finding, **fields: Any
 ) -> Finding:
-    """Convert a gate's finding about a Cilium component into a health finding.
+    """Return a gate's finding about a Cilium component with a code, a cause and these fields.
 
     A waiver may name `cilium`, or any node that the finding mentions.
     """
     text = " ".join((finding.where, finding.observed, finding.expected, *finding.details))
     node_waivers = (("H25", node.name) for node in ctx.cluster.nodes if node.name in text)
     return Finding(
-        code,
-        fields.pop("subject", f"kube-system/{component}"),
         finding.observed,
+        code=code,
+        where=fields.pop("subject", f"kube-system/{component}"),
         expected=finding.expected,
         details=finding.details,
         cause=f"workload kube-system/{component}",
         waivable_as=(*_WAIVABLE_AS_CILIUM, *node_waivers),
-        **split_hint(finding.hint),
+        hint=finding.hint,
         **fields,
     )

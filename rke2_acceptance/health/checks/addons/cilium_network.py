@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 import msgspec
 
-from rke2_acceptance.applylog.health.results import Finding, node_cause
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.ciliumnodes import POD_POOL_HINT
 from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
@@ -20,10 +19,11 @@ from rke2_acceptance.health.queries.objects import (
     Struct,
     decode,
     get_objects,
-    request_lists,
 )
 from rke2_acceptance.health.queries.ports import Ports
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.kube import objects
 
 if TYPE_CHECKING:
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Request
 
 _CONFIG_PATH: Final = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
 # Multus and kube-router are left out, because they are commonly run together with Cilium.
@@ -57,17 +56,6 @@ class _CiliumNode(Object, frozen=True):
 
 class _ConfigMap(Struct, frozen=True):
     data: dict[str, str]
-
-
-def list_requests(cluster: Cluster) -> Iterator[Request]:
-    """Yield the first requests of this part."""
-    yield from request_lists(cluster, _DaemonSet, _CiliumNode)
-    yield objects.build_list_request(cluster, _CONFIG_PATH)
-    for source in _list_probing_nodes(cluster) if cluster.has(Part.HUBBLE) else ():
-        targets = tuple(_list_hubble_targets(cluster, source))
-        yield from Ports.find_closed.first_requests(
-            cluster, source.name, targets, cluster.limits.connect
-        )
 
 
 def check_network(ctx: HealthContext) -> Iterator[Finding]:
@@ -173,4 +161,4 @@ def _check_hubble_port(
 def _build_finding(kind: str, subject: str, message: str, diagnose: str, **fields: Any) -> Finding:
     """Return a finding with the code `H25.<kind>` that a waiver for `cilium` covers."""
     fields |= {"diagnose": (diagnose,), "waivable_as": (("H25", "cilium"),)}
-    return Finding(f"H25.{kind}", subject, message, **fields)
+    return Finding(message, code=f"H25.{kind}", where=subject, **fields)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.applylog.health.results import API_CAUSE, Finding, Level, Measurement, Urgency
 from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.gate_findings import convert_message
-from rke2_acceptance.health.queries.installation import query_localized
+from rke2_acceptance.health.causes import API_CAUSE
+from rke2_acceptance.health.policy import classify_message
+from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.results import Unknown
 
 if TYPE_CHECKING:
@@ -25,10 +26,10 @@ def check_one_holder(
     if vip is None:
         ctx.leave_out("the VIP's holder", "the inventory has no `network.vip`", code)
         return
-    for status in query_localized(ctx, Vip).status().nodes:
+    for status in ctx.query(Vip).status().nodes:
         if isinstance(status.vip, Unknown):
             is_complete = False
-            yield from convert_message(
+            yield from classify_message(
                 f"{ctx.check}.unknown",
                 status.node,
                 status.vip.reason,
@@ -51,9 +52,9 @@ def check_one_holder(
     else:
         return
     yield Finding(
-        code,
-        "VIP",
         message,
+        code=code,
+        where="VIP",
         urgency=Urgency.CLUSTER_DOWN,
         expected="expected 1",
         diagnose=diagnose,

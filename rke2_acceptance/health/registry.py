@@ -1,0 +1,169 @@
+"""The functions of each built-in health check, and how a run or a roll calls them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.nodes.identity import build_identity_requests
+from rke2_acceptance.health.checks import (
+    capacity,
+    certificates,
+    components,
+    control_plane,
+    encryption,
+    etcd,
+    etcd_performance,
+    inventory,
+    jobs,
+    keepalived,
+    kernel,
+    nodes,
+    pods,
+    resources,
+    snapshots,
+    system,
+    versions,
+    volumes,
+    workloads,
+)
+from rke2_acceptance.health.checks.addons import argocd, cilium
+from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.health.rolls import OpenRoll
+from rke2_acceptance.inventory.health.catalog import explain_left_out
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.transport.adaptation import PathLookupClient
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.context import Check
+    from rke2_acceptance.queries.findings import Finding
+    from rke2_acceptance.queries.prefetch import SpeculativeCheck
+    from rke2_acceptance.queries.requests import Client
+
+
+@dataclass(frozen=True, slots=True)
+class _PerNode:
+    """A part of a health check that runs on each node or server by itself."""
+
+    check: Callable[[HealthContext, Node], Iterable[Finding]]
+    servers_only: bool = False
+    only_node: Node | None = None
+
+    def __call__(self, ctx: HealthContext) -> Iterator[Finding]:
+        candidates = ctx.cluster.control_planes if self.servers_only else ctx.cluster.nodes
+        if self.only_node:
+            candidates = tuple(node for node in candidates if node.name == self.only_node.name)
+        return ctx.for_each_node(candidates, self.check)
+
+
+_PARTS: Final[dict[str, list[Check]]] = {
+    "H1": [_PerNode(certificates.check_node_certificates)],
+    "H2": [_PerNode(certificates.check_supervisor_certificate, servers_only=True)],
+    "H3": [_PerNode(certificates.check_ca_certificates, servers_only=True)],
+    "H4": [certificates.check_kubeconfig_certificate],
+    "H5": [snapshots.check_snapshots],
+    "H6": [snapshots.check_snapshot_copies],
+    "H7": [etcd.check_quota],
+    "H8": [etcd.check_consistency],
+    "H9": [etcd_performance.check_performance],
+    "H10": [etcd.check_members],
+    "H11": [_PerNode(resources.check_disks), _PerNode(resources.check_memory)],
+    "H12": [_PerNode(system.check_clock)],
+    "H13": [_PerNode(system.check_services)],
+    "H14": [pods.check_container_oom_kills, pods.check_kernel_oom_kills],
+    "H15": [versions.check_versions],
+    "H16": [nodes.check_nodes, nodes.check_heartbeats],
+    "H17": [pods.check_pods, pods.check_restarts, pods.check_static_pods],
+    "H18": [control_plane.check_leader_leases],
+    "H19": [jobs.check_charts],
+    "H20": [volumes.check_volumes, volumes.check_ceph_driver, volumes.check_free_space],
+    "H21": [control_plane.check_webhooks],
+    "H22": [control_plane.check_api_services],
+    "H24": [keepalived.check_keepalived],
+    "H25": [cilium.check_cilium],
+    "H26": [cilium.check_lost_events],
+    "H27": [argocd.check_applications],
+    "H29": [encryption.check_encryption],
+    "H30": [workloads.check_controllers, workloads.check_add_ons, workloads.check_networking],
+    "H31": [workloads.check_dns],
+    "H32": [jobs.check_jobs],
+    "H33": [
+        capacity.check_node_capacity,
+        capacity.check_quotas,
+        capacity.check_autoscalers,
+        capacity.check_disruption_budgets,
+    ],
+    "H34": [components.check_kubelets],
+    "H35": [components.check_api_servers],
+    "H36": [capacity.check_namespaces],
+    "H37": [inventory.check_inventory],
+    "H40": [_PerNode(kernel.check_kernel_tables)],
+    "H41": [_PerNode(kernel.check_devices)],
+    "H42": [_PerNode(kernel.check_load)],
+}
+
+
+def _list_parts(check_id: str, node: Node | None) -> list[Check]:
+    """Return the functions of a check. With a node, those that can will run only on that node."""
+    return [
+        replace(part, only_node=node) if isinstance(part, _PerNode) else part
+        for part in _PARTS[check_id]
+    ]
+
+
+def with_path_lookups(ctx: HealthContext) -> HealthContext:
+    """Return the context in which built-in checks run: their commands find RKE2 on each node."""
+    return replace(ctx, client=PathLookupClient(ctx.cluster, ctx.client))
+
+
+def require_health_check(ctx: HealthContext) -> None:
+    """Run the built-in check that the context names, record its findings, and raise on failure."""
+    with_path_lookups(ctx).require(*_PARTS[ctx.check])
+
+
+def run_health_check(ctx: HealthContext, node: Node | None = None) -> list[Finding]:
+    """Run the built-in check that the context names, and return its findings of every level.
+
+    With a node, the findings that are only about other nodes are left out. Those about the whole
+    cluster stay, because they affect that node too.
+    """
+    findings = with_path_lookups(ctx).list_findings(*_list_parts(ctx.check, node))
+    if node is None:
+        return findings
+    others = {other.name for other in ctx.cluster.nodes} - {node.name}
+    return [
+        finding
+        for finding in findings
+        if finding.where not in others
+        or node_cause(node.name) in {finding.cause, *finding.symptom_of}
+    ]
+
+
+def list_speculative_checks(
+    cluster: Cluster, check_ids: Iterable[str], node: Node | None = None
+) -> list[SpeculativeCheck]:
+    """Return what `prefetch` must run for those of these checks that are built in."""
+
+    def run(check_id: str, part: Check, client: Client) -> None:
+        ctx = with_path_lookups(HealthContext.without_history(cluster, client, check_id))
+        ctx.evaluate(part)
+
+    return [
+        partial(run, check_id, part)
+        for check_id in check_ids
+        if check_id in _PARTS and not explain_left_out(cluster, check_id)
+        for part in _list_parts(check_id, node)
+    ]
+
+
+def list_run_checks(cluster: Cluster, check_ids: Iterable[str]) -> list[SpeculativeCheck]:
+    """Return what `prefetch` must run for a health run, which also needs the identity and roll."""
+    return [
+        lambda client: client.send(build_identity_requests(cluster)),
+        lambda client: OpenRoll(cluster, client).find(),
+        *list_speculative_checks(cluster, check_ids),
+    ]

@@ -1,24 +1,45 @@
-"""Helpers that validate and parse results, and raise `InconclusiveError` for unusable ones."""
+"""Helpers that validate and parse results, and raise `InconclusiveError` for unusable ones.
+
+Free-form fields of Kubernetes objects are withheld from evidence. Users can put anything into them,
+so redaction cannot recognize the secrets in them.
+"""
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.queries.withholding import withhold_user_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from datetime import datetime
 
     from rke2_acceptance.queries.requests import Request, Result
+
+WITHHELD_MARKER: Final = "[not kept]"
+_WITHHELD_KEYS: Final = frozenset(
+    {
+        *("env", "command", "args", "httpHeaders", "annotations", "managedFields"),
+        *("data", "binaryData", "stringData", "volumeAttributes", "flexVolume"),
+        *("helm", "helm_values", "valuesContent", "kustomize", "plugin", "jsonnet", "info"),
+    }
+)
+_WITHHELD_KEY_PATTERN: Final = re.compile(rf'"(?:{"|".join(_WITHHELD_KEYS)})"\s*:'.encode())
+_CHECKED_ANNOTATIONS: Final = frozenset(
+    {
+        "kubernetes.io/config.mirror",
+        "etcd.rke2.cattle.io/node-name",
+        "rke2.io/encryption-config-hash",
+    }
+)
 
 T = TypeVar("T")
 
@@ -34,6 +55,33 @@ _PROGRAM_PATTERN = re.compile(
 _NOISE_PATTERN = re.compile(
     r'^(?:\{"level":|[EWI]\d{4} |command terminated with exit code|Defaulted container )'
 )
+
+
+def withhold_user_fields(body: bytes) -> bytes:
+    """Return a response body with the values of free-form fields replaced by a marker.
+
+    A body that is not complete JSON is truncated at the first such field.
+    """
+    if not (first_match := _WITHHELD_KEY_PATTERN.search(body)):
+        return body
+    try:
+        redacted = json.loads(body, object_hook=_withhold_in_object)
+        return json.dumps(redacted, indent=1 if b"\n" in body[:9] else None).encode()
+    except (ValueError, RecursionError):
+        return body[: first_match.end()] + f" {WITHHELD_MARKER}, nor is the rest".encode()
+
+
+def _withhold_in_object(item: dict[str, Any]) -> dict[str, Any]:
+    """Replace the free-form fields of one JSON object with the marker, in place."""
+    for key in _WITHHELD_KEYS.intersection(item):
+        if key == "annotations" and isinstance(item[key], dict):
+            item[key] = {
+                name: value if name in _CHECKED_ANNOTATIONS else WITHHELD_MARKER
+                for name, value in item[key].items()
+            }
+        elif key != "data" or "metadata" in item:
+            item[key] = WITHHELD_MARKER
+    return item
 
 
 class ParseError(ValueError):

@@ -16,7 +16,7 @@ from rke2_acceptance.session.health import selection as health_selection
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_gate_or_check, get_node
-from rke2_acceptance.session.order import adopting, attesting, leaving_out, selection
+from rke2_acceptance.session.order import adopting, attesting, selection
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, compute_exit_status
 from rke2_acceptance.session.output import html_report, terminal
 from rke2_acceptance.session.rolls import plugin as roll_plugin
@@ -107,7 +107,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         adopting.exclude_measured_gates(session, target.read_log(config))
     graph = build_graph(target.load_cluster(config) if any(map(get_gate, session.items)) else None)
     if CLUSTER in config.stash and any(map(get_gate, session.items)):
-        leaving_out.fit_selection_to_cluster(session, graph)
+        selection.fit_selection_to_cluster(session, graph)
     gates = {
         item: gate
         for item in selection.sort_gate_items(session.items, graph)

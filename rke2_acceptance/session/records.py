@@ -1,13 +1,15 @@
-"""Builds the log record of a gate that has its verdict."""
+"""Builds the log records of gates, and writes them, compactly if a scheduled run has no news."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, cast
 
 from rke2_acceptance.applylog import evidence
-from rke2_acceptance.applylog.record import GateRecord
-from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.health import compact
+from rke2_acceptance.applylog.record import GateRecord, LineKind
+from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX, UNDO_TITLE
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -18,7 +20,7 @@ from rke2_acceptance.queries.findings import (
     get_hint_label,
 )
 from rke2_acceptance.queries.requests import CommandResult, ExecResult, HttpResponse
-from rke2_acceptance.queries.withholding import withhold_user_fields
+from rke2_acceptance.queries.results import withhold_user_fields
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_failure_reason
 
 if TYPE_CHECKING:
@@ -28,11 +30,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.session.run_state import RunState
 
 _MAX_LOGGED_ITEMS = 50
 
 
-def build_gate_record(
+def _build_gate_record(
     attempt: GateAttempt, cluster: Cluster, identity: str | None, folder: Path
 ) -> GateRecord:
     """Return the gate's record with its evidence. Long output is written to files in `folder`."""
@@ -130,3 +133,79 @@ def _withhold_from_result(result: Result) -> Result:
             stderr=withhold_user_fields(result.stderr),
         )
     return result
+
+
+@dataclass
+class Recorder:
+    """Buffers the records of a scheduled run for as long as each one is unchanged.
+
+    Attributes:
+        is_unchanged: Whether the run is scheduled and no check has changed so far.
+    """
+
+    run: RunState
+    is_unchanged: bool = False
+    _buffered: list[tuple[GateAttempt, GateRecord]] = field(default_factory=list)
+
+    def record(self, attempt: GateAttempt) -> GateRecord:
+        """Return the attempt's record, which is added to the run and is written or buffered."""
+        run = self.run
+        if self.is_unchanged and attempt.gate.is_custom:
+            # Evidence is left out, so that no file is written for it.
+            brief = replace(attempt, results=[])
+            record = _build_gate_record(brief, run.cluster, run.identity, run.ledger.folder)
+            record = replace(
+                record, summary=redact(record.summary), facts=REDACTOR.redact_fields(record.facts)
+            )
+            if compact.is_unchanged(self._find_previous(record.key), record):
+                self._buffered.append((attempt, record))
+                run.records.append(record)
+                return record
+        self.flush()
+        return self._write(attempt, run.identity)
+
+    def flush(self) -> None:
+        """Write the buffered records in full, and stop buffering."""
+        buffered, self._buffered, self.is_unchanged = self._buffered, [], False
+        del self.run.records[len(self.run.records) - len(buffered) :]
+        for attempt, record in buffered:
+            self._write(attempt, record.identity)
+
+    def flush_if_incomplete(self) -> None:
+        """Record a run in full if it did not reach all of its checks."""
+        if len(self._buffered) < len(self.run.selected):
+            self.flush()
+
+    def write_end(self, **fields: Any) -> None:
+        """Write the `run-end` line, which includes the buffered records."""
+        if not self.is_unchanged:
+            self.run.write_log(LineKind.RUN_END, **fields)
+            return
+        records = [record for _, record in self._buffered]
+        try:
+            self.run.ledger.append_computed(
+                LineKind.RUN_END,
+                lambda log: (
+                    fields
+                    | {compact.UNCHANGED_FIELD: compact.encode_unchanged(records, log.checks)}
+                ),
+            )
+        except LedgerError as error:
+            self.run.log_error = str(error)
+
+    def _find_previous(self, key: str) -> GateRecord | None:
+        """Return the latest record of a check in the log, or None."""
+        try:
+            return self.run.ledger.read().checks.get(key)
+        except LedgerError as error:
+            self.run.log_error = str(error)
+            return None
+
+    def _write(self, attempt: GateAttempt, identity: str | None) -> GateRecord:
+        """Build the attempt's full record, add it to the run, and write it to the log."""
+        run = self.run
+        record = _build_gate_record(attempt, run.cluster, identity, run.ledger.folder)
+        run.records.append(record)
+        kind = LineKind.CHECK if attempt.gate.is_custom else LineKind.GATE
+        run.write_log(kind, identity=identity, **record.to_fields())
+        return record

@@ -14,11 +14,10 @@ from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.session.batch import prefetch_phase
-from rke2_acceptance.session.health.recorder import Recorder
 from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
 from rke2_acceptance.session.order import attesting
 from rke2_acceptance.session.order.prerequisites import describe_skipped_phases
-from rke2_acceptance.session.records import build_undo_record
+from rke2_acceptance.session.records import Recorder, build_undo_record
 from rke2_acceptance.session.run_state import RunState
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.changes.drills import DrillManager, parse_window_seconds
 from rke2_acceptance.session.leftovers import other_runs
 from rke2_acceptance.session.marks import get_gate_key, get_gate_or_check, get_node
-from rke2_acceptance.session.order import adopting, attesting, leaving_out
+from rke2_acceptance.session.order import adopting, attesting, selection
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.state import CLUSTER, LEFT_OUT_GATES
 
@@ -110,7 +110,7 @@ def _record_start(run: Run, report: str | None, fields: dict[str, Any]) -> None:
         **{name: value for name, value in unusual.items() if value},
     )
     if not all(gate.is_custom for gate, _, _ in run.selected):
-        leaving_out.report_left_out_failures(run)
+        selection.report_left_out_failures(run)
 
 
 def get_operator_name(explicit_name: str | None) -> str:

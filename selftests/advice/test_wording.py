@@ -14,7 +14,7 @@ from rke2_acceptance.report.console import format_status_lines
 from rke2_acceptance.report.layout import wrap_text
 from rke2_acceptance.report.target_options import add_target_options
 from rke2_acceptance.session.output.reporting import format_explanation
-from rke2_acceptance.session.output.rows import RowBuffer
+from rke2_acceptance.session.output.screen import RowBuffer
 from rke2_acceptance.session.records import serialize_findings
 from selftests.advice.checking import check_headline
 from selftests.advice.following import REPRESENTATIVES

@@ -9,7 +9,7 @@ from rke2_acceptance.inventory.installation import EXAMPLES_DIR
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.lab.model import layout
 from rke2_acceptance.report import command
-from rke2_acceptance.session.checks import hosts
+from rke2_acceptance.session.checks import collection
 
 EXAMPLE = EXAMPLES_DIR / "load-balancer.yaml"
 CLUSTER = load_inventory(EXAMPLE)
@@ -33,7 +33,7 @@ def test_explain_says_why_a_gate_or_a_check_is_left_out(capsys):
     ("role", "nodes"), [("server", CLUSTER.control_planes), ("agent", CLUSTER.workers)]
 )
 def test_the_nodes_marker_takes_the_roles_of_the_inventory(role, nodes):
-    selected = hosts._expand_nodes_marker(pytest.mark.nodes(role).mark, CLUSTER)
+    selected = collection._expand_nodes_marker(pytest.mark.nodes(role).mark, CLUSTER)
     assert selected == [node.name for node in nodes]
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.drills.availability import recorder, sampler
+from rke2_acceptance.drills.availability import sampler, samples
 from rke2_acceptance.drills.availability.gaps import check_sampling_complete
 from rke2_acceptance.drills.availability.sampler import Sampler, SamplingSchedule
 from rke2_acceptance.drills.availability.samples import ProbeResult, ResultKind, SampleTarget
@@ -219,7 +219,7 @@ def test_a_full_disk_stops_nothing_but_forbids_a_verdict():
 
 
 def test_a_hanging_disk_delays_no_sample(monkeypatch):
-    monkeypatch.setattr(recorder, "_STOP_TIMEOUT_SECONDS", 0.05)
+    monkeypatch.setattr(samples, "_STOP_TIMEOUT_SECONDS", 0.05)
     release = threading.Event()
     with running(fake_probes(), lambda _record: release.wait(20)) as sampling:
         sampling.require_stable_baseline(0.05)

@@ -15,9 +15,9 @@ from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab import build
 from rke2_acceptance.lab.api import server
 from rke2_acceptance.lab.cluster import cni, networking
+from rke2_acceptance.lab.cluster.controllers import reconcile_workload
 from rke2_acceptance.lab.cluster.networking import PodConnectionOutcome
 from rke2_acceptance.lab.cluster.pod_index import is_pod_finished, is_pod_ready
-from rke2_acceptance.lab.cluster.replicas import reconcile_workload
 from rke2_acceptance.lab.cluster.scheduler import get_unschedulable_reason
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.layout import build_layout

@@ -8,7 +8,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
-from rke2_acceptance.monitoring import webhook
+from rke2_acceptance.monitoring import publish
 from rke2_acceptance.monitoring.publish import Publisher
 from rke2_acceptance.monitoring.result import build_result, build_schema
 from rke2_acceptance.queries.findings import Level
@@ -98,7 +98,7 @@ def test_an_inventory_that_never_loaded_is_reported_once_and_clears(publisher, h
 def test_a_failed_delivery_is_retried(publisher, hook, monkeypatch, status, next_findings):
     hook.status = status
     with monkeypatch.context() as patch:
-        patch.setattr(webhook, "TIMEOUT_SECONDS", 10 if status else 0.05)
+        patch.setattr(publish, "TIMEOUT_SECONDS", 10 if status else 0.05)
         (problem,) = publisher.publish(result(DISK))
     assert str(status or "timed out") in problem
     assert SECRET not in problem + (publisher.reports / "_monitoring" / "prod.json").read_text()
@@ -118,7 +118,7 @@ def test_text_from_the_cluster_is_not_markup(publisher, hook):
 
 def test_the_url_file_may_have_a_bom_and_crlf(tmp_path, hook):
     (tmp_path / "url").write_text(f"\ufeff{hook.url}\r\n")
-    assert webhook.read_webhook_url(str(tmp_path / "url")) == hook.url
+    assert publish.read_webhook_url(str(tmp_path / "url")) == hook.url
 
 
 @pytest.mark.parametrize("url", ["", f"file:///{SECRET}", f"http://127.0.0.1:{SECRET}/"])

@@ -5,8 +5,7 @@ import json
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.queries.withholding import withhold_user_fields
+from rke2_acceptance.queries.results import excerpt, withhold_user_fields
 
 ITEM = {
     "metadata": {"name": "shop", "annotations": {"mail": "tulip"}},

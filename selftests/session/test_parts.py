@@ -17,7 +17,7 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.procedure import ALL_PARTS
 from rke2_acceptance.report.console import format_done_lines, format_status_lines
-from rke2_acceptance.session.order.leaving_out import report_left_out_failures
+from rke2_acceptance.session.order.selection import report_left_out_failures
 from rke2_acceptance.session.run_state import RunState
 from selftests.applylog.log_builder import AT, IDENTITY, NODES, LogBuilder, build_record
 from selftests.project.tree import ROOT

@@ -11,7 +11,7 @@ from rke2_acceptance.report.command import main
 from rke2_acceptance.report.findings import summarize_findings
 from rke2_acceptance.report.layout import wrap_text
 from rke2_acceptance.report.run_summary import HEALTH_CHECK_COUNT, format_api_outage
-from rke2_acceptance.session.output.rows import RowBuffer
+from rke2_acceptance.session.output.screen import RowBuffer
 from selftests.passed import pass_all_before
 from selftests.session.suite import suite
 from selftests.session.terminal import TerminalRun

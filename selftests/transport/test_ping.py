@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.queries.clock import Skew, parse_skew
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
-from rke2_acceptance.transport.ping import ping_hosts
+from rke2_acceptance.session.commands.ping import ping_hosts
 from selftests.transport.conftest import BASTION
 from selftests.transport.hosts import refusing
 

@@ -6,10 +6,10 @@ import pytest
 
 from rke2_acceptance.inventory.access import Endpoint
 from rke2_acceptance.queries.requests import ApiGet, KubeChange, TcpProbe
+from rke2_acceptance.session.commands.ping import ping_hosts
 from rke2_acceptance.transport import routes
 from rke2_acceptance.transport.errors import TransportError
 from rke2_acceptance.transport.kube.kubeconfig import READ_RKE2_YAML_COMMAND
-from rke2_acceptance.transport.ping import ping_hosts
 from selftests.transport.conftest import BASTION
 from selftests.transport.hosts import FORBIDDEN
 from selftests.transport.kube_api import (

@@ -14,10 +14,7 @@ from rke2_acceptance.components.pods.dns import (
 )
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.results import value_or_unknown
-from rke2_acceptance.sandbox.scheduling import (
-    check_pods_on_platform_workers,
-    describe_pod_placements,
-)
+from rke2_acceptance.sandbox.sandbox import check_pods_on_platform_workers, describe_pod_placements
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -257,7 +257,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "drills.availability.gaps:StateInterval": {"looks": "slots"},
     "drills.availability.gaps:TargetSeries": {"runs": "intervals"},
     "drills.availability.monitor:AvailabilityMonitor": {"make": "create_sampler"},
-    "drills.availability.recorder:SampleRecorder": {"trouble": "error_message"},
+    "drills.availability.samples:SampleRecorder": {"trouble": "error_message"},
     "drills.availability.sampler:SamplingSchedule": {"limit": "timeout"},
     "drills.availability.samples:Sample": {"seen": "result"},
     "drills.context:DrillContext": {"untold": "pending_message"},

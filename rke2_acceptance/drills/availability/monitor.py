@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from rke2_acceptance.drills.availability.gaps import Availability
-    from rke2_acceptance.drills.availability.recorder import RecordSink
     from rke2_acceptance.drills.availability.sampler import Sampler
+    from rke2_acceptance.drills.availability.samples import RecordSink
 
 
 class SampleStore(Protocol):

@@ -33,7 +33,7 @@ from rke2_acceptance.lab.api.protocol import (
 from rke2_acceptance.lab.api.rules import build_forbidden_response
 from rke2_acceptance.lab.api.selectors import list_matching_objects
 from rke2_acceptance.lab.cluster import disruption, logs
-from rke2_acceptance.lab.components.health import metrics
+from rke2_acceptance.lab.components.health import tools
 from rke2_acceptance.lab.components.secrets.encryption import can_read_secrets
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.pki import ClientIdentity
@@ -299,7 +299,7 @@ def handle_api_request(
         version = host.rke2.api_server
         numbers = dict(zip(("major", "minor"), version.removeprefix("v").split("."), strict=False))
         return build_json_response(200, numbers | {"gitVersion": version} | _BUILD_INFO)
-    metrics_response = metrics.serve_metrics(world, host, name)
+    metrics_response = tools.serve_metrics(world, host, name)
     try:
         if not (metrics_response or world.is_etcd_available(host)):
             return build_failure_response(504, "Timeout", TIMEOUT_MESSAGE)

@@ -46,7 +46,7 @@ IMAGES = {
         },
         default_command=("sh",),
     ),
-    "cilium": Image(container_programs={"cilium-health": "cilium.health.run_cilium_health"}),
+    "cilium": Image(container_programs={"cilium-health": "cilium.tools.run_cilium_health"}),
     "json-mock": Image(_SHELL_PROGRAMS),
     "jessie-dnsutils": Image(
         _SHELL_PROGRAMS,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, get_object_key, has_labels, is_terminating
 from rke2_acceptance.lab.api.selectors import get_nested_field
-from rke2_acceptance.lab.cluster import disruption, kubelet, namespaces, nodes, replicas, scheduler
+from rke2_acceptance.lab.cluster import controllers, disruption, kubelet, nodes, scheduler
 from rke2_acceptance.lab.cluster.admission import WORKLOAD_KINDS
 from rke2_acceptance.lab.cluster.cni import CNI_AGENTS
 from rke2_acceptance.lab.cluster.pod_index import (
@@ -58,13 +58,13 @@ class ClusterManager:
             self.pullable_images |= {
                 container["image"] for container in pod["spec"].get("containers", [])
             }
-        world.faults.stalled_controllers |= set(replicas.find_workloads_missing_pods(world))
+        world.faults.stalled_controllers |= set(controllers.find_workloads_missing_pods(world))
         volumes.start_csi_driver(world, store, self.work_queue)
         store.watch(partial(_handle_object_change, world))
         world.timeline.watch(partial(self.work_queue.resume, world))
         nodes.schedule_node_readiness(world)
         for item in store.iterate("Namespace"):
-            namespaces.create_default_service_account(world, store, item["metadata"]["name"])
+            controllers.create_default_service_account(world, store, item["metadata"]["name"])
         gitops.start_drift_detection(world)
         upgrade_controller.watch_plans(world)
 
@@ -96,7 +96,7 @@ def _handle_object_change(
             for owner in world.objects.iterate(workload_kind, namespace):
                 _schedule_reconcile(world, owner)
     elif kind == "Namespace" and after and is_terminating(after):
-        schedule_action(world, 0.0, namespaces.purge_namespace, name)
+        schedule_action(world, 0.0, controllers.purge_namespace, name)
     elif kind == "Service" and after:
         schedule_action(world, 0.0, _update_endpoint_slices, namespace, name)
     elif kind == "PodDisruptionBudget" and after:
@@ -152,13 +152,13 @@ def _handle_node_change(
 def _schedule_reconcile(world: World, item: KubeObject) -> None:
     """Schedule reconciliation of the workload and of the Deployment that owns it, if any."""
     schedule_action(
-        world, world.delays.pod_replacement, replicas.reconcile_workload, *get_object_key(item)
+        world, world.delays.pod_replacement, controllers.reconcile_workload, *get_object_key(item)
     )
     if (owner := get_owning_controller(world.objects, item)) and owner["kind"] == "Deployment":
         schedule_action(
             world,
             world.delays.pod_replacement * 1.5,
-            replicas.reconcile_workload,
+            controllers.reconcile_workload,
             *get_object_key(owner),
         )
 

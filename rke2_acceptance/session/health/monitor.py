@@ -1,6 +1,6 @@
 """Wraps a health run with its deadline, its lock, quiet mode and machine-readable output.
 
-It wraps pytest's whole session, so that a run that is rejected is reported too.
+The monitor wraps pytest's whole session, so that a run that is rejected is reported too.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ from rke2_acceptance.applylog.private_directory import write_all
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.monitoring import state
-from rke2_acceptance.monitoring.deadline import GRACE_SECONDS, Deadline
 from rke2_acceptance.monitoring.publish import Publisher
 from rke2_acceptance.monitoring.result import Result, build_result
 from rke2_acceptance.session.arguments import invocation
@@ -34,10 +33,34 @@ from rke2_acceptance.session.output.run_summary import redact_record
 from rke2_acceptance.session.state import CLUSTER, REPORT_ERRORS, RUN, SIGNAL_HANDLER
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
+
+_GRACE_SECONDS: Final = 10.0
 
 _EXIT_INTERRUPTED: Final = int(pytest.ExitCode.INTERRUPTED)
 _EXIT_USAGE_ERROR: Final = int(pytest.ExitCode.USAGE_ERROR)
+
+
+class _Deadline:
+    """Sends SIGTERM to the main thread, and calls `abort` if the run still goes on after that."""
+
+    def __init__(self, seconds: float, abort: Callable[[], None]) -> None:
+        self.seconds, self.expired = seconds, False
+        self._abort, self._cancelled = abort, threading.Event()
+        threading.Thread(target=self._watch, name="deadline", daemon=True).start()
+
+    def cancel(self) -> None:
+        """Stop watching, because the run has ended."""
+        self._cancelled.set()
+
+    def _watch(self) -> None:
+        """Send SIGTERM to the main thread at the deadline, and abort after a grace period."""
+        if self._cancelled.wait(min(self.seconds, threading.TIMEOUT_MAX)):
+            return
+        self.expired = True
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+        if not self._cancelled.wait(_GRACE_SECONDS):
+            self._abort()
 
 
 class Monitor:
@@ -48,7 +71,7 @@ class Monitor:
         self._stack, self._report_lock = ExitStack(), threading.Lock()
         self._stdout = self._stderr = -1
         self._console: IO[bytes] | None = None
-        self._deadline: Deadline | None = None
+        self._deadline: _Deadline | None = None
         self._error: str | None = None
         self._overlaps_another_run = False
         reports, metrics = Path(self._option.reports).absolute(), self._option.rke2_prometheus
@@ -97,7 +120,7 @@ class Monitor:
         if settings.has_webhook(self._config):
             self._publisher.use_webhook(option.rke2_webhook_file)
         if seconds := settings.get_deadline(self._config):
-            self._deadline = Deadline(seconds, self._abort)
+            self._deadline = _Deadline(seconds, self._abort)
         if option.rke2_scheduled or option.rke2_format == "json":
             self._capture_console()
 
@@ -174,7 +197,7 @@ class Monitor:
             _write(self._stdout, f"{json.dumps(msgspec.to_builtins(result), indent=2)}\n".encode())
         if self._deadline and self._deadline.expired:
             # A thread that is stuck in a query must not keep the process alive.
-            timer = threading.Timer(GRACE_SECONDS, os._exit, [result.exit_code])
+            timer = threading.Timer(_GRACE_SECONDS, os._exit, [result.exit_code])
             timer.daemon = True
             timer.start()
         return result.exit_code

@@ -1,4 +1,4 @@
-"""The progress line, which shows what the run is waiting for, the elapsed time and the timeout."""
+"""The progress line, which shows what the run is waiting for, and the steps of a running drill."""
 
 from __future__ import annotations
 
@@ -7,13 +7,19 @@ import re
 import shutil
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.applylog.escaping import escape_invisible_and_newlines
+from rke2_acceptance.applylog.describe import format_api_label
+from rke2_acceptance.applylog.escaping import escape_invisible_and_newlines, to_single_line
+from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.drills.recovery import RECOVERY_LABELS
+from rke2_acceptance.report.layout import wrap_text
 from rke2_acceptance.session.arguments.options import Terminal
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
 _MIN_PROGRESS_INTERVAL_SECONDS, _MAX_PROGRESS_INTERVAL_SECONDS = 30.0, 240.0
 _VERDICT_COLORS = {
@@ -144,3 +150,62 @@ def _make_printable(text: str) -> str:
     from rke2_acceptance.applylog.redaction.redact import redact
 
     return "".join(char for char in redact(text) if char.isprintable())
+
+
+@dataclass
+class DrillProgress:
+    """Displays the lines that one drill writes to the log.
+
+    Attributes:
+        on_interrupt: Returns a description of what Ctrl-C would do now.
+        recovery_line: The label and the message to print below the verdict after the recovery.
+    """
+
+    live: LiveLine
+    on_interrupt: Callable[[], str]
+    has_vip: bool = True
+    recovery_line: tuple[str, str] | None = None
+    _connection_states: dict[str, str] = field(default_factory=dict)
+    _last_change_at: float = 0.0
+    _outage_seconds: float = 0.0
+
+    def show_step(self, fields: Mapping[str, Any]) -> None:
+        """Print a logged step if it has display text, and remember a successful recovery."""
+        for name, label in RECOVERY_LABELS.items():
+            if isinstance(fields.get(name), str):
+                self.recovery_line = label, fields[name]
+        if text := fields.get("said"):
+            mark = fields.get("mark", "ok")
+            margin = f"  {datetime.now(UTC):%H:%M:%S}Z  {mark:<6} "
+            max_width = self.live.get_terminal_size().columns - 1
+            self.live.on_step(
+                mark, wrap_text(margin, to_single_line(redact(text)), max_width=max_width)
+            )
+            self.live.footer = self._format_footer
+            self.live.show_progress("")
+
+    def record_api_change(self, change: Mapping[str, Any]) -> None:
+        """Update the footer's data when an API connection goes up or down."""
+        if change.get("target") in {"new", "reused"}:
+            self._outage_seconds, self._last_change_at = self._get_total_outage(), time.monotonic()
+            self._connection_states = {**self._connection_states, change["target"]: change["to"]}
+
+    def _get_total_outage(self) -> float:
+        """Return the seconds for which the API has been down, including a current outage."""
+        return self._outage_seconds + (
+            time.monotonic() - self._last_change_at
+            if "down" in self._connection_states.values()
+            else 0
+        )
+
+    def _format_footer(self) -> str:
+        """Format the status line with the API's availability and the effect of Ctrl-C."""
+        states = set(self._connection_states.values())
+        state = "DOWN" if "down" in states else "up" if states == {"up"} else "unknown"
+        label = format_api_label(has_vip=self.has_vip)
+        api = (
+            f"{label}: {state}, {self._get_total_outage():.1f} s of downtime so far.  "
+            if states
+            else ""
+        )
+        return f"{api}Ctrl-C once = {self.on_interrupt()}."

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.report import layout
-from rke2_acceptance.session.output.rows import RowBuffer
-from rke2_acceptance.session.output.screen import Screen
+from rke2_acceptance.session.output.screen import RowBuffer, Screen
 from rke2_acceptance.session.rolls.procedure import ROLL
 from rke2_acceptance.session.state import ROLL_REQUEST
 

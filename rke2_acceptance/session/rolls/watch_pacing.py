@@ -25,7 +25,7 @@ from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
 from rke2_acceptance.session.arguments.options import Terminal
-from rke2_acceptance.session.changes.countdown import count_down
+from rke2_acceptance.session.changes.drills import count_down
 from rke2_acceptance.session.rolls import steps
 
 if TYPE_CHECKING:

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any, Final
-
-from msgspec import Meta
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.ownership import build_ownership_labels
-from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import Object, decode, require_fields
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange, Result
 
 if TYPE_CHECKING:
@@ -187,17 +185,11 @@ def build_delete_request(path: str, uid: str, timeout: float) -> KubeChange:
     return KubeChange("DELETE", path, timeout, json.dumps(options))
 
 
-class _Metadata(JsonModel, frozen=True):
-    uid: Annotated[str, Meta(min_length=1)]
-
-
-class _Object(JsonModel, frozen=True):
-    metadata: _Metadata
-
-
 def parse_uid(text: str) -> str:
     """Return the UID of a Kubernetes object in JSON."""
-    return as_json(_Object)(text).metadata.uid
+    item = decode(text, Object, strict=True)
+    require_fields(item, "uid")
+    return item.uid
 
 
 def describe_change_failure(result: Result) -> str:

@@ -44,7 +44,7 @@ OBSERVERS: Final = {
     "node_heartbeat": "components.nodes.node_heartbeat:NodeHeartbeat",
     "rke2": "components.nodes.rke2:Rke2",
     "components": "components.pods.system_components:Components",
-    "daemonsets": "components.pods.daemonsets:DaemonSets",
+    "daemonsets": "queries.kube.workloads:DaemonSets",
     "dns": "components.pods.dns:Dns",
     "ansible_hosts": "components.preconditions.ansible_hosts:AnsibleHosts",
     "provisioning": "components.preconditions.bastion.provisioning:Provisioning",

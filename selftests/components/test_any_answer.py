@@ -104,9 +104,10 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
         rke2_config("rke-cp02"),
     ),
 }
+DELETED = "2026-01-01T00:00:00Z"
 NAMESPACE = {
     "kind": "Namespace",
-    "metadata": {"name": "x", "uid": UID, "labels": {"a": "b"}, "deletionTimestamp": "x"},
+    "metadata": {"name": "x", "uid": UID, "labels": {"a": "b"}, "deletionTimestamp": DELETED},
     "status": {"conditions": [{"type": "x", "status": "True", "message": "x"}]},
 }
 POD = {

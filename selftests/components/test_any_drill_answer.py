@@ -11,8 +11,6 @@ from rke2_acceptance.components.control_plane.mounts import parse_mounts
 from rke2_acceptance.components.control_plane.ports import parse_listeners
 from rke2_acceptance.components.etcd.status import parse_member_statuses
 from rke2_acceptance.components.nodes.journal import parse_journal, parse_pod_log
-from rke2_acceptance.components.pods.budgets import parse_budgets
-from rke2_acceptance.components.pods.controllers import parse_controllers
 from rke2_acceptance.components.restore.runtime import parse_pod_sandboxes
 from rke2_acceptance.components.restore.snapshot.markers import parse_marker
 from rke2_acceptance.components.restore.snapshot.snapshots import parse_snapshot_list
@@ -28,6 +26,8 @@ from rke2_acceptance.drills.units import (
     parse_transient_units,
 )
 from rke2_acceptance.queries.host.machine import parse_boot_id
+from rke2_acceptance.queries.kube.model import parse_list
+from rke2_acceptance.queries.kube.workloads import Budget, ReplicaSet
 from selftests.components import k3s
 from selftests.components.control_plane.test_fault_proof import LISTENERS, ROOT
 from selftests.components.etcd.test_etcd_status import endpoint, statuses
@@ -69,8 +69,8 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
     "encryption as text": (parse_encryption_status, TEXT),
     "journal": (parse_journal, STARTED),
     "log of a pod": (parse_pod_log, ETCD),
-    "budgets": (parse_budgets, BUDGETS),
-    "controllers": (lambda text: parse_controllers(text, "ReplicaSet"), CONTROLLERS),
+    "budgets": (lambda text: parse_list(text, Budget), BUDGETS),
+    "controllers": (lambda text: parse_list(text, ReplicaSet), CONTROLLERS),
     "boot id": (parse_boot_id, f"{NEW}\n"),
 }
 

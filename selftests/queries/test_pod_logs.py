@@ -5,7 +5,7 @@ import json
 import pytest
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.pod import convert_pod
+from rke2_acceptance.queries.kube.pod import parse_pod
 from rke2_acceptance.queries.kube.pod_logs import LogSource, PodLogs, list_log_sources
 from rke2_acceptance.queries.requests import HttpResponse
 from selftests.components.ceph.test_storage import LOG
@@ -14,7 +14,8 @@ from selftests.components.world import AT, wetopi
 
 def pod(**status):
     metadata = {"name": "csi-0", "namespace": "kube-system", "uid": "u"}
-    return {"metadata": metadata, "spec": {}, "status": {"phase": "Running", **status}}
+    status = {"phase": "Running", **status}
+    return json.dumps({"kind": "Pod", "metadata": metadata, "spec": {}, "status": status})
 
 
 def container(name, restarts=0):
@@ -27,7 +28,7 @@ def test_containers_of_every_type_are_log_sources():
         containerStatuses=[container("csi-rbdplugin", 2)],
         ephemeralContainerStatuses=[container("debugger")],
     )
-    parsed = convert_pod(item)
+    parsed = parse_pod(item)
     assert [(source.container, source.restarted) for source in list_log_sources([parsed])] == [
         ("init", False),
         ("sidecar", True),
@@ -86,12 +87,10 @@ def test_the_previous_log_may_be_missing_after_an_old_restart():
 
 
 def test_the_previous_log_is_required_after_a_recent_restart():
-    before = convert_pod(
+    before = parse_pod(
         pod(containerStatuses=[container("csi-rbdplugin", 2), container("driver", 1)])
     )
-    now = convert_pod(
-        pod(containerStatuses=[container("csi-rbdplugin", 2), container("driver", 2)])
-    )
+    now = parse_pod(pod(containerStatuses=[container("csi-rbdplugin", 2), container("driver", 2)]))
     old, recent = list_log_sources([now], [before])
     assert (old.recently_restarted, recent.recently_restarted) == (False, True)
     # A pod that was created in the meantime started with a restart count of zero.

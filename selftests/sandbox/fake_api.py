@@ -36,7 +36,7 @@ def as_running(pod):
         "spec": spec,
         "status": {
             "phase": "Running",
-            "startTime": "x",
+            "startTime": "2026-01-01T00:00:00Z",
             "conditions": [{"type": "Ready", "status": "True"}],
             "containerStatuses": [state],
         },
@@ -192,7 +192,7 @@ class FakeApi:
         expected_uid = json.loads(request.body or "")["preconditions"]["uid"]
         if item["metadata"]["uid"] != expected_uid:
             return 409, {"reason": "Conflict", "message": "another one"}
-        item["metadata"]["deletionTimestamp"] = "x"
+        item["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
         return 200, item
 
     def _age(self, path):

@@ -160,7 +160,7 @@ def stuck(reason, message=""):
         item = as_running(pod)
         item["status"] = {
             "phase": "Pending",
-            "startTime": "x",
+            "startTime": "2026-01-01T00:00:00Z",
             "containerStatuses": [{"name": "trial", "ready": False, "state": state}],
         }
         return item

@@ -48,12 +48,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.cilium.lan import CiliumLan
     from rke2_acceptance.components.cilium.release import CiliumRelease
     from rke2_acceptance.components.cilium.status import CiliumStatus
-    from rke2_acceptance.components.pods.daemonsets import DaemonSets
     from rke2_acceptance.components.preconditions.bastion.provisioning import Provisioning
     from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.verdicts import Verdict
     from rke2_acceptance.queries.kube.nodes import NodeList, Nodes
     from rke2_acceptance.queries.kube.pods import Pods
+    from rke2_acceptance.queries.kube.workloads import DaemonSets
 
     Record = Callable[[str, object], None]
 

@@ -11,9 +11,9 @@ from rke2_acceptance.queries.fields import parse_optional_time
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from rke2_acceptance.components.argocd.api_types import ManagedResource
     from rke2_acceptance.components.argocd.application import Application
     from rke2_acceptance.components.argocd.cli import RepositoryConnection
+    from rke2_acceptance.queries.kube.argocd import ManagedResource
 
 
 def compared_source(application: Application) -> tuple[str, str, str] | None:

@@ -11,12 +11,12 @@ from rke2_acceptance.components.workers import agents
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.components.pods.daemonsets import DaemonSet
     from rke2_acceptance.components.workers.worker_drill import WorkerDrill
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.queries.kube.workloads import DaemonSet
 
 
 def joined(seen: RegisteredNode | None, node: Node, cluster: Cluster | None = None) -> Findings:

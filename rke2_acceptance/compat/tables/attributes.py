@@ -3,16 +3,6 @@
 from typing import Final
 
 ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
-    "components.argocd.api_types:ManagedResource": {
-        "named": "compat.adapters.argocd:kind_and_name"
-    },
-    "components.argocd.api_types:Operation": {
-        "automated": "order.initiated_by.automated",
-        "dry": "order.sync.dry_run",
-        "path": "result.source.path",
-        "repo": "result.source.repo",
-        "revision": "result.revision",
-    },
     "components.argocd.application:Application": {
         "read": "read_interval",
         "requested": "sync_requested",
@@ -34,7 +24,6 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "sync": "status.sync.status",
         "target": "spec.source.target_revision",
     },
-    "components.argocd.argocd:TargetNamespace": {"name": "metadata.name", "phase": "status.phase"},
     "components.argocd.cli:RepositoryConnection": {
         "attempted": "compat.adapters.argocd:attempted_at",
         "message": "connection_state.message",
@@ -53,7 +42,6 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "recorded": "original_config_map",
     },
     "components.ceph.csi.settings:CephUser": {"admin": "is_admin", "missing": "missing_keys"},
-    "components.ceph.csi.storage_class:StorageClass": {"name": "metadata.name"},
     "components.ceph.csi.volume_lifecycle:ProvisionedVolume": {"drivers": "driver_pods"},
     "components.ceph.csi.volume_lifecycle:VolumeLifecycle": {"open": "needs_cleanup"},
     "components.ceph.csi.volumes:Volume": {
@@ -153,9 +141,6 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "seen": "node_read_interval",
         "lease": "compat.adapters.nodes:lease",
     },
-    "components.pods.budgets:Budget": {"selects": "selector"},
-    "components.pods.controllers:Controller": {"counted": "is_status_current", "wanted": "desired"},
-    "components.pods.daemonsets:DaemonSet": {"noticed": "is_status_current"},
     "components.pods.rollouts:Rollout": {"sets": "daemonsets"},
     "components.pods.system_components:Component": {"least": "min_pods", "remedy": "hint"},
     "components.preconditions.ansible_inventory:AnsibleHost": {
@@ -317,6 +302,15 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "rows": "details",
         "seen": "observed",
     },
+    "queries.kube.argocd:ManagedResource": {"named": "compat.adapters.argocd:kind_and_name"},
+    "queries.kube.argocd:Operation": {
+        "automated": "order.initiated_by.automated",
+        "dry": "order.sync.dry_run",
+        "path": "result.source.path",
+        "repo": "result.source.repo",
+        "revision": "result.revision",
+    },
+    "queries.kube.namespaces:NamespaceObject": {"phase": "status.phase"},
     "queries.kube.pod:Pod": {
         "ended_by": "status_reason",
         "known_as": "kubelet_uid",
@@ -326,6 +320,20 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "wants": "requested_node_labels",
     },
     "queries.kube.pod_logs:LogSource": {"lately": "recently_restarted"},
+    "queries.kube.storage:Claim": {"created": "metadata.created"},
+    "queries.kube.workloads:Budget": {
+        "allowed": "status.disruptions_allowed",
+        "desired": "status.desired_healthy",
+        "expected": "status.expected_pods",
+        "healthy": "status.current_healthy",
+        "selects": "compat.adapters.pods:budget_expressions",
+    },
+    "queries.kube.workloads:Workload": {
+        "counted": "is_status_current",
+        "noticed": "is_status_current",
+        "ready": "status.ready_replicas",
+        "wanted": "desired",
+    },
     "queries.query:BoundQueryMethod": {"question": "definition"},
     "queries.query:Observer": {"asker": "client"},
     "queries.requests:CommandResult": {"seen": "queries.results:stderr_reason"},

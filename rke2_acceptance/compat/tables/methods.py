@@ -17,7 +17,6 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "told": "from_log_fields",
     },
     "components.argocd.repository:ArgoCdRepository": {"registrations": "secrets"},
-    "components.argocd.repository:_Secret": {"registration": "to_repository_secret"},
     "components.argocd.self_heal:SelfHealTracker": {
         "proved": "require_drift_detected",
         "see": "check_healed",
@@ -31,7 +30,6 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     "components.ceph.csi.rbd:Rbd": {"held": "pool_contents"},
     "components.ceph.csi.settings:CephSettings": {"at_head": "committed_config"},
     "components.ceph.csi.settings:CsiConfig": {"read": "readable_files"},
-    "components.ceph.csi.storage_class:StorageClass": {"parameter": "get_parameter"},
     "components.ceph.csi.storage_class:StorageClasses": {"seen": "rbd_class"},
     "components.ceph.csi.volume_lifecycle:VolumeLifecycle": {
         "begin": "provision",
@@ -125,9 +123,6 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "values": "config_values",
         "where_applied": "query_applied_servers",
     },
-    "components.pods.budgets:Budgets": {"listed": "all_budgets"},
-    "components.pods.controllers:Controllers": {"listed": "all_controllers"},
-    "components.pods.daemonsets:DaemonSets": {"listed": "all_daemonsets"},
     "components.pods.dns:Dns": {"asked": "lookups"},
     "components.preconditions.ansible_hosts:AnsibleHosts": {"rendered": "rendered_inventory"},
     "components.preconditions.ansible_inventory:_InventoryBuilder": {
@@ -382,6 +377,10 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "on": "on_node",
         "single": "by_name",
     },
+    "queries.kube.storage:StorageClass": {"parameter": "get_parameter"},
+    "queries.kube.workloads:Budgets": {"listed": "all_budgets"},
+    "queries.kube.workloads:Controllers": {"listed": "all_controllers"},
+    "queries.kube.workloads:DaemonSets": {"listed": "all_daemonsets"},
     "queries.log_lines:LogLine": {"error": "is_error"},
     "queries.polling:SharedTimeouts": {"left": "remaining", "renew": "reset"},
     "queries.query:BoundQueryMethod": {"again": "refresh", "asking": "subquery"},

@@ -360,6 +360,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "places": "map_pods_to_nodes",
         "runs": "check_component_running",
     },
+    "subjects.pods.controllers": {"Controller": "Workload"},
     "subjects.pods.dns": {
         "SHORT": "KUBERNETES_SERVICE_SHORT",
         "facts": "summarize_dns_lookup",

@@ -3,9 +3,6 @@
 from typing import Final
 
 VALUES: Final[dict[str, dict[str, str]]] = {
-    "components.ceph.csi.storage_class:StorageClass": {
-        "parameters": "compat.adapters.containers:as_pairs"
-    },
     "components.cilium.endpoints:Endpoint": {"name": "compat.adapters.cilium:pod_name"},
     "components.cilium.endpoints:PodNetwork": {
         "endpoints": "compat.adapters.cilium:endpoints",
@@ -30,4 +27,5 @@ VALUES: Final[dict[str, dict[str, str]]] = {
     },
     "components.vip.keepalived_config:CheckScript": {"user": "compat.adapters.nodes:block_user"},
     "queries.kube.pods:Pods": {"everywhere": "compat.adapters.pods:everywhere"},
+    "queries.kube.storage:StorageClass": {"parameters": "compat.adapters.containers:as_pairs"},
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass
 from functools import partial
@@ -9,12 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import UNSET
 
-from rke2_acceptance.components.argocd.api_types import (
-    ApplicationObject,
-    ApplicationSpec,
-    ApplicationStatus,
-    Operation,
-)
 from rke2_acceptance.components.argocd.messages import (
     format_argocd_hint,
     get_argocd_namespace,
@@ -33,7 +28,13 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
     format_findings,
 )
-from rke2_acceptance.queries.json_models import convert_json
+from rke2_acceptance.queries.kube.argocd import (
+    ApplicationObject,
+    ApplicationSpec,
+    ApplicationStatus,
+    Operation,
+)
+from rke2_acceptance.queries.kube.model import parse_object
 from rke2_acceptance.queries.results import ReadInterval, Unknown, excerpt
 from rke2_acceptance.queries.settling import WaitPolicy
 
@@ -77,22 +78,28 @@ class Application:
 
 def parse_application(text: str, read_interval: ReadInterval | None = None) -> Application:
     """Parse the JSON of one Application."""
-    return to_application(fields.parse_json(text), read_interval)
+    return _convert_application(parse_object(text, ApplicationObject), read_interval)
 
 
 def to_application(item: object, read_interval: ReadInterval | None = None) -> Application:
     """Convert an Application that is already parsed, such as an item of a list."""
-    document = convert_json(item, ApplicationObject)
+    return parse_application(json.dumps(item), read_interval)
+
+
+def _convert_application(
+    document: ApplicationObject, read_interval: ReadInterval | None
+) -> Application:
+    """Return the view of an Application that the checks use."""
     metadata = document.metadata
     return Application(
         metadata.name,
         document.spec,
         document.status,
-        deleting=fields.parse_optional_time(metadata.deletion_timestamp),
+        deleting=metadata.deletion_due,
         sync_requested=document.operation is not UNSET,
         read_interval=read_interval,
         namespace=metadata.namespace,
-        created=fields.parse_optional_time(metadata.creation_timestamp),
+        created=metadata.created,
     )
 
 

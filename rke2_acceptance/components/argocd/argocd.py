@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.argocd.api_types import Metadata
 from rke2_acceptance.components.argocd.application import (
     Application,
     get_target_namespace,
@@ -15,8 +14,10 @@ from rke2_acceptance.components.pods.health import format_pod_state
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host import clocks
-from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.argocd import ApplicationObject
+from rke2_acceptance.queries.kube.namespaces import NamespaceObject
+from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.pods import PodList, parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, Uncached, or_unknown, query
 from rke2_acceptance.queries.requests import KubeGet
@@ -42,25 +43,13 @@ DEPLOYMENTS: Final = (
 )
 
 
-class _NamespaceStatus(JsonModel, frozen=True):
-    phase: str = ""
-
-
-class TargetNamespace(JsonModel, frozen=True):
-    """A namespace; its phase is `Active` or `Terminating`."""
-
-    kind: Literal["Namespace"]
-    metadata: Metadata
-    status: _NamespaceStatus = _NamespaceStatus()
-
-
 class ArgoCd(Observer):
     """Queries for Argo CD's objects in the Kubernetes API."""
 
     @query
     def pods(self) -> Query[PodList]:
         """Return all pods in Argo CD's namespace."""
-        path = f"/api/v1/namespaces/{get_argocd_namespace(self.cluster)}/pods"
+        path = PodObject.path_in(get_argocd_namespace(self.cluster))
         result = yield objects.build_list_request(self.cluster, path)
         return objects.parse_response(result, parse_selected_pods)
 
@@ -79,21 +68,18 @@ class ArgoCd(Observer):
     @query
     def application(self) -> Query[Application | None]:
         """Return the root Application, or None if its CRD exists but the Application does not."""
-        namespace_path = (
-            f"/apis/argoproj.io/v1alpha1/namespaces/{get_argocd_namespace(self.cluster)}"
-        )
         name = self.cluster.names.get("argocd_application", "root")
-        result = yield KubeGet(f"{namespace_path}/applications/{name}", self.cluster.limits.kubectl)
+        path = ApplicationObject.path_of(name, get_argocd_namespace(self.cluster))
+        result = yield KubeGet(path, self.cluster.limits.kubectl)
         return objects.parse_response_or_none(
             result, lambda text: parse_application(text, get_read_interval(result))
         )
 
     @query
-    def namespace(self) -> Query[TargetNamespace | None]:
+    def namespace(self) -> Query[NamespaceObject | None]:
         """Return the namespace that the sync creates, or None if it does not exist."""
-        path = f"/api/v1/namespaces/{get_target_namespace(self.cluster)}"
-        result = yield KubeGet(path, self.cluster.limits.kubectl)
-        return objects.parse_response_or_none(result, as_json(TargetNamespace))
+        name = get_target_namespace(self.cluster)
+        return objects.query_object(self.cluster, NamespaceObject, name)
 
 
 def _get_component_label(pod: Pod) -> str:
@@ -167,7 +153,7 @@ def summarize_argocd_pods(pod_list: PodList) -> dict[str, Any]:
     return {pod.name: f"{pod.node or 'no node'}, {format_pod_state(pod)}" for pod in pod_list.pods}
 
 
-def check_target_namespace_active(namespace: TargetNamespace | None, cluster: Cluster) -> Findings:
+def check_target_namespace_active(namespace: NamespaceObject | None, cluster: Cluster) -> Findings:
     """Return a finding unless the namespace that the sync creates exists and is Active."""
     description = f"namespace {get_target_namespace(cluster)}"
     if namespace is None:

@@ -9,11 +9,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
-from rke2_acceptance.components.argocd.api_types import (
-    ApplicationSpec,
-    ApplicationStatus,
-    ManagedResource,
-)
 from rke2_acceptance.components.argocd.application import (
     Application,
     check_root_application,
@@ -32,6 +27,11 @@ from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
+from rke2_acceptance.queries.kube.argocd import (
+    ApplicationSpec,
+    ApplicationStatus,
+    ManagedResource,
+)
 from rke2_acceptance.queries.requests import KUBERNETES
 from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
 

@@ -11,22 +11,21 @@ import hashlib
 import json
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
-from msgspec import field, structs
+from msgspec import structs
 
-from rke2_acceptance.components.argocd.api_types import Name
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, format_findings
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube import configuration, objects
+from rke2_acceptance.queries.kube.model import Metadata
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
     HttpResponse,
     KubeChange,
-    KubeGet,
     format_kube_request,
 )
 from rke2_acceptance.queries.results import ParseError
@@ -41,40 +40,27 @@ EDIT_STEP: Final = "edit what Git manages"
 REVERT_STEP: Final = "restore what Git manages"
 _APPENDED_TEXT: Final = "\n"
 _LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
-_CONFIG_MAP_PATH: Final = "/api/v1/namespaces/{}/configmaps/{}"
-
-
-class _Metadata(JsonModel, frozen=True):
-    namespace: str
-    name: Name
-    uid: str
-    resource_version: str
-    labels: dict[str, str] = field(default_factory=dict)
-    annotations: dict[str, str] = field(default_factory=dict)
 
 
 class _LastApplied(JsonModel, frozen=True):
     data: dict[str, str] | None = None
 
 
-class ConfigMap(JsonModel, frozen=True):
-    """The parts of a ConfigMap that Git defines. Binary data is ignored."""
+class ConfigMap(configuration.ConfigMap, frozen=True):
+    """A ConfigMap that Git manages. An edit needs its UID and version as preconditions."""
 
-    kind: Literal["ConfigMap"]
-    metadata: _Metadata
-    data: dict[str, str] = field(default_factory=dict)
-    immutable: bool = False
+    required: ClassVar[tuple[str, ...]] = ("namespace", "uid", "metadata.resource_version")
 
     @classmethod
     def placeholder(cls, value: str = "") -> ConfigMap:
         """Return a placeholder ConfigMap for `--plan`."""
-        metadata = _Metadata(
-            make_placeholder("namespace"),
-            make_placeholder("configmap"),
-            make_placeholder("uid"),
-            make_placeholder("version"),
+        metadata = Metadata(
+            name=make_placeholder("configmap"),
+            namespace=make_placeholder("namespace"),
+            uid=make_placeholder("uid"),
+            resource_version=make_placeholder("version"),
         )
-        return cls("ConfigMap", metadata, {make_placeholder("key"): value})
+        return cls(metadata, "ConfigMap", {make_placeholder("key"): value})
 
     @property
     def data_from_git(self) -> dict[str, str]:
@@ -99,10 +85,7 @@ class ManagedObjects(Observer):
     @query
     def config_map(self, namespace: str, name: str) -> Query[ConfigMap | None]:
         """Return the ConfigMap, or None if it does not exist."""
-        result = yield KubeGet(
-            _CONFIG_MAP_PATH.format(namespace, name), self.cluster.limits.kubectl
-        )
-        return objects.parse_response_or_none(result, as_json(ConfigMap))
+        return objects.query_object(self.cluster, ConfigMap, name, namespace)
 
 
 def _sha256(value: str) -> str:
@@ -186,7 +169,7 @@ class ConfigMapEdit(JsonModel, frozen=True):
         """Log and then send one PATCH that applies only to this version of the ConfigMap."""
         version, path = (
             config_map.metadata.resource_version,
-            _CONFIG_MAP_PATH.format(self.namespace, self.name),
+            ConfigMap.path_of(self.name, self.namespace),
         )
         patch = {"metadata": {"resourceVersion": version}, "data": {self.entry: value}}
         request = KubeChange("PATCH", path, context.cluster.limits.kubectl, json.dumps(patch))

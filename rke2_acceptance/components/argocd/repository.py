@@ -7,13 +7,9 @@ parsing.
 from __future__ import annotations
 
 import re
-from base64 import b64decode
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from msgspec import field
-
-from rke2_acceptance.components.argocd.api_types import Metadata
 from rke2_acceptance.components.argocd.application import require_inventory_names
 from rke2_acceptance.components.argocd.cli import (
     CREDENTIAL_PLACEHOLDER,
@@ -38,9 +34,9 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
     format_findings,
 )
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.configuration import Secret
+from rke2_acceptance.queries.kube.model import parse_list
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ParseError, ReadInterval, Unknown, excerpt
@@ -67,33 +63,6 @@ _CREDENTIAL_REFUSED: Final = re.compile(
     r"|repository not found",  # which is how a private repository answers a token without access
     re.IGNORECASE,
 )
-
-
-class _AnnotatedMetadata(Metadata, frozen=True):
-    annotations: dict[str, str] = field(default_factory=dict)
-
-
-class _Secret(JsonModel, frozen=True):
-    metadata: _AnnotatedMetadata
-    data: dict[str, str] = field(default_factory=dict)
-
-    def _decode(self, key: str) -> str:
-        """Return the base64-decoded text that the Secret stores under the key."""
-        try:
-            return b64decode(self.data.get(key, ""), validate=True).decode("utf-8")
-        except ValueError:
-            raise ParseError(f"data.{key} is not base64-encoded text") from None
-
-    def to_repository_secret(self) -> RepositorySecret:
-        """Return the parts of the Secret that are safe to keep."""
-        return RepositorySecret(
-            name=self.metadata.name,
-            url=redact_url_credential(self._decode("url")),
-            type=self._decode("type"),
-            has_username=bool(self._decode("username").strip()),
-            has_password=bool(self._decode("password").strip()),
-            created_by_cli="managed-by" in self.metadata.annotations,
-        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +98,15 @@ class ArgoCdRepository(Observer):
 def parse_repository_secrets(text: str) -> tuple[RepositorySecret, ...]:
     """Parse a JSON list of repository Secrets. A `ParseError` never quotes a value."""
     return tuple(
-        convert_json(item, _Secret).to_repository_secret() for item in kube.parse_list_items(text)
+        RepositorySecret(
+            name=secret.name,
+            url=redact_url_credential(secret.read_text("url")),
+            type=secret.read_text("type"),
+            has_username=bool(secret.read_text("username").strip()),
+            has_password=bool(secret.read_text("password").strip()),
+            created_by_cli="managed-by" in secret.metadata.annotations,
+        )
+        for secret in parse_list(text, Secret)
     )
 
 

@@ -15,14 +15,14 @@ from rke2_acceptance.queries.results import Unknown, excerpt
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.components.argocd.api_types import (
+    from rke2_acceptance.components.argocd.drift_edit import ConfigMap
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.kube.argocd import (
         IgnoredDifference,
         ManagedResource,
         Operation,
     )
-    from rke2_acceptance.components.argocd.drift_edit import ConfigMap
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.clock import Skew
 
 
 def get_deferral_reason(application: Application, cluster: Cluster, clock: Skew | Unknown) -> str:

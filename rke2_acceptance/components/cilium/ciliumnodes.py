@@ -13,13 +13,12 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, PermanentFinding
-from rke2_acceptance.queries.json_models import convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.custom_resources import CiliumNodeObject
+from rke2_acceptance.queries.kube.model import parse_unique_list
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, excerpt, require_unique
+from rke2_acceptance.queries.results import ParseError, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -37,7 +36,7 @@ class CiliumNodes(Observer):
     @query
     def by_name(self) -> Query[dict[str, CiliumNode]]:
         """Return all CiliumNodes by name, as listed through the VIP."""
-        result = yield objects.build_list_request(self.cluster, "/apis/cilium.io/v2/ciliumnodes")
+        result = yield objects.build_list_request(self.cluster, CiliumNodeObject.path)
         return objects.parse_response(result, parse_ciliumnodes)
 
 
@@ -52,24 +51,17 @@ class CiliumNode:
 
 def parse_ciliumnodes(text: str) -> dict[str, CiliumNode]:
     """Parse a JSON list of CiliumNodes into a mapping by name."""
-    nodes = [_parse_ciliumnode(item) for item in kube.parse_list_items(text)]
-    unique_nodes = require_unique(nodes, "a CiliumNode", lambda node: node.name)
-    return {node.name: node for node in unique_nodes}
+    return {item.name: _convert_node(item) for item in parse_unique_list(text, CiliumNodeObject)}
 
 
-def _parse_ciliumnode(item: JsonObject) -> CiliumNode:
-    """Parse the name, IPv4 pod CIDRs and IPAM error of a CiliumNode object."""
-    cidrs = convert_json(
-        kube.read_field(item, "spec.ipam", JsonObject).get("podCIDRs", []), list[str]
-    )
-    error = convert_json(
-        kube.read_field(item, "status.ipam.operator-status", JsonObject).get("error", ""), str
-    )
+def _convert_node(item: CiliumNodeObject) -> CiliumNode:
+    """Return the view of a CiliumNode, or raise `ParseError` if a pod CIDR is not a network."""
+    cidrs = item.spec.ipam.pod_cidrs
     try:
         ipv4 = tuple(cidr for cidr in map(ip_network, cidrs) if isinstance(cidr, IPv4Network))
     except ValueError:
         raise ParseError("a podCIDR is not a network") from None
-    return CiliumNode(kube.get_object_name(item), ipv4, error)
+    return CiliumNode(item.name, ipv4, item.status.ipam.operator.error)
 
 
 def check_ciliumnodes(cilium_nodes: Mapping[str, CiliumNode], cluster: Cluster) -> Findings:

@@ -17,9 +17,9 @@ from rke2_acceptance.queries.results import excerpt
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from rke2_acceptance.components.pods.daemonsets import DaemonSet
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.queries.kube.workloads import DaemonSet
 
 PRE_INSTALL_GATE: Final = "E.1"
 LAST_GATE_BEFORE_CILIUM: Final = "F6-2R"

@@ -10,13 +10,13 @@ from rke2_acceptance.components.cilium.ciliumnodes import POD_POOL_HINT, CiliumN
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.custom_resources import CiliumEndpoint
+from rke2_acceptance.queries.kube.model import parse_list, parse_unique_list
+from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import excerpt, require_unique
+from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -33,7 +33,7 @@ class CiliumEndpoints(Observer):
     @query
     def pod_network(self) -> Query[PodNetwork]:
         """Return the running pods, the CiliumEndpoints and the CiliumNodes."""
-        paths = "/api/v1/pods", "/apis/cilium.io/v2/ciliumendpoints"
+        paths = PodObject.path, CiliumEndpoint.path
         requests = [objects.build_list_request(self.cluster, path) for path in paths]
         (pods, endpoints), nodes = yield requests, self.observer_for(CiliumNodes).by_name.subquery()
         running = objects.parse_response(pods, parse_running_pods)
@@ -72,66 +72,30 @@ class PodNetwork:
         return [(name, node.pod_cidrs) for name, node in self.nodes.items()]
 
 
-class _Spec(JsonModel, frozen=True):
-    node_name: str = ""
-    host_network: bool = False
-
-
 def parse_running_pods(text: str) -> list[RunningPod]:
     """Parse a JSON list of pods and return those that are running."""
-    return [pod for item in kube.parse_list_items(text) if (pod := _parse_running_pod(item))]
+    pods = parse_list(text, PodObject)
+    return [_convert_running_pod(pod) for pod in pods if pod.status.phase == "Running"]
 
 
 def parse_cilium_endpoints(text: str) -> dict[str, Endpoint]:
     """Parse a JSON list of CiliumEndpoints, which may be empty, into a mapping by name."""
-    endpoints = [_parse_endpoint(item) for item in kube.parse_list_items(text)]
-    return {
-        endpoint.name: endpoint
-        for endpoint in require_unique(
-            endpoints, "a CiliumEndpoint", lambda endpoint: endpoint.name
-        )
-    }
+    return {str(item): _convert_endpoint(item) for item in parse_unique_list(text, CiliumEndpoint)}
 
 
-def _parse_running_pod(item: JsonObject) -> RunningPod | None:
-    """Parse a pod, or return None if it is not running."""
-    metadata, spec, status = (
-        kube.get_object_field(item, key) for key in ("metadata", "spec", "status")
-    )
-    if convert_json(status.get("phase"), str) != "Running":
-        return None
-    ips = _parse_addresses(
-        [row.get("ip") for row in kube.get_object_list(status, "podIPs")] or [status.get("podIP")]
-    )
-    uid, pod_spec = convert_json(metadata.get("uid", ""), str), convert_json(spec, _Spec)
-    return RunningPod(
-        _get_namespaced_name(item),
-        uid,
-        ips,
-        pod_spec.node_name,
-        pod_spec.host_network,
-        kube.is_being_deleted(item),
-    )
+def _convert_running_pod(pod: PodObject) -> RunningPod:
+    """Return the view of a running pod that has its addresses."""
+    addresses = _parse_addresses([entry.ip for entry in pod.status.pod_ips] or [pod.status.pod_ip])
+    spec = pod.spec
+    return RunningPod(str(pod), pod.uid, addresses, spec.node_name, spec.host_network, pod.deleting)
 
 
-def _parse_endpoint(item: JsonObject) -> Endpoint:
-    """Parse the name, owning pod and IP addresses of a CiliumEndpoint object."""
-    networking = kube.get_object_field(item, "status").get("networking")
-    pairs = (
-        []
-        if networking is None
-        else kube.get_object_list(convert_json(networking, JsonObject), "addressing")
-    )
-    owners = kube.get_object_list(kube.get_object_field(item, "metadata"), "ownerReferences")
-    uid = next((row.get("uid", "") for row in owners if row.get("kind") == "Pod"), "")
-    addresses = _parse_addresses(pair.get(family) for pair in pairs for family in ("ipv4", "ipv6"))
-    return Endpoint(_get_namespaced_name(item), convert_json(uid, str), addresses)
-
-
-def _get_namespaced_name(item: JsonObject) -> str:
-    """Return `namespace/name` for a Kubernetes object."""
-    metadata = kube.read_field(item, "metadata", kube.NamespacedObjectMeta)
-    return f"{metadata.namespace}/{metadata.name}"
+def _convert_endpoint(item: CiliumEndpoint) -> Endpoint:
+    """Return the name, the pod's UID and the IP addresses of a CiliumEndpoint."""
+    pairs = item.status.networking.addressing if item.status.networking else ()
+    uid = next((owner.uid for owner in item.metadata.owner_references if owner.kind == "Pod"), "")
+    addresses = _parse_addresses(address for pair in pairs for address in (pair.ipv4, pair.ipv6))
+    return Endpoint(str(item), uid, addresses)
 
 
 def _parse_addresses(values: Iterable[object]) -> tuple[str, ...]:

@@ -12,8 +12,9 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, c
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
 from rke2_acceptance.queries.json_models import JsonModel, as_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.configuration import ConfigMap
+from rke2_acceptance.queries.kube.model import parse_object
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.queries.results import (
@@ -93,9 +94,10 @@ def parse_helm_releases(text: str) -> tuple[HelmRelease, ...]:
 
 def parse_cilium_config(text: str) -> dict[str, str]:
     """Parse the ConfigMap cilium-config and return its data."""
-    if kube.get_object_name(item := kube.parse_object(text, "ConfigMap")) != CONFIG_MAP_NAME:
+    config_map = parse_object(text, ConfigMap)
+    if config_map.name != CONFIG_MAP_NAME:
         raise ParseError(f"it is not ConfigMap {CONFIG_MAP_NAME}")
-    return kube.get_string_map(item, "data")
+    return config_map.data
 
 
 def check_cilium_installation(installation: CiliumInstallation, cluster: Cluster) -> Findings:

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import hashlib
 import re
-from typing import TYPE_CHECKING, Annotated, Any, Literal
-
-from msgspec import Meta
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL, TLS
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.host.partial_results import unexpected_result_error
-from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import kubectl as kube
-from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.model import Metadata, parse_object
+from rke2_acceptance.queries.kube.namespaces import NamespaceObject
+from rke2_acceptance.queries.kube.nodes import Nodes, parse_nodes
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand, Request
 from rke2_acceptance.queries.results import (
+    ParseError,
     Unknown,
     parse_stdout,
     require_executed,
@@ -29,16 +29,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
 
 _PEM_CERTIFICATE_HEADER = "-----BEGIN CERTIFICATE-----"
-
-
-class _Metadata(JsonModel, frozen=True):
-    name: Literal["kube-system"]
-    uid: Annotated[str, Meta(pattern=r"\A[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\Z")]
-
-
-class _Namespace(JsonModel, frozen=True):
-    kind: Literal["Namespace"]
-    metadata: _Metadata
+_UID_PATTERN = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 def build_kube_system_command(cluster: Cluster, node: Node) -> HostCommand:
@@ -106,23 +97,22 @@ class Identity(Observer):
 
 def parse_kube_system_uid(text: str) -> str:
     """Return the UID from the JSON of the kube-system namespace."""
-    return as_json(_Namespace)(text).metadata.uid
+    namespace = parse_object(text, NamespaceObject)
+    if namespace.name != "kube-system" or not _UID_PATTERN.fullmatch(namespace.uid):
+        raise ParseError("it is not the namespace kube-system, or has no valid UID")
+    return namespace.uid
 
 
 def _parse_node_summary(text: str, cluster: Cluster) -> dict[str, Any]:
     """Extract the worker count, etcd member names and Node revisions from a node list."""
-    nodes = {
-        kube.get_object_name(item): kube.get_object_field(item, "metadata")
-        for item in kube.parse_list_items(text)
-    }
-    members, revisions = {}, {}
+    nodes = {node.name: node.metadata for node in parse_nodes(text).nodes}
+    members = {}
+    revisions = {}
     for name in (node.name for node in cluster.control_planes):
-        metadata = nodes.pop(name, {})
-        if member := kube.get_string_map(metadata, "annotations").get(
-            "etcd.rke2.cattle.io/node-name"
-        ):
+        metadata = nodes.pop(name, Metadata())
+        if member := metadata.annotations.get("etcd.rke2.cattle.io/node-name"):
             members[name] = member
-        revision = str(metadata.get("resourceVersion"))
+        revision = metadata.resource_version
         # A lab is recreated for each run, so its revisions start over.
         if re.fullmatch("[0-9]{1,18}", revision) and not cluster.rehearsal:
             revisions[name] = int(revision)

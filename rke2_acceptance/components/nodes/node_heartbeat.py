@@ -8,15 +8,14 @@ a live node look dead, or a dead node look alive.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.host import clocks
-from rke2_acceptance.queries.json_models import as_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import parse_object, parse_unique_list
 from rke2_acceptance.queries.kube.nodes import (
+    NodeLease,
     RegisteredNode,
     build_node_list_request,
     build_node_request,
@@ -26,11 +25,9 @@ from rke2_acceptance.queries.kube.nodes import (
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import (
-    ParseError,
     ReadInterval,
     Unknown,
     get_read_interval,
-    require_unique,
 )
 
 if TYPE_CHECKING:
@@ -38,8 +35,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.clock import Skew
-
-_NODE_LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +64,7 @@ class NodeHeartbeat(Observer):
     @query
     def for_node(self, node: Node) -> Query[Heartbeat]:
         """Return the heartbeat of one node."""
-        get_lease = KubeGet(f"{_NODE_LEASES_PATH}/{node.name}", self.cluster.limits.kubectl)
+        get_lease = KubeGet(NodeLease.path_of(node.name), self.cluster.limits.kubectl)
         item, lease, clock = yield (
             build_node_request(self.cluster, node),
             get_lease,
@@ -92,7 +87,7 @@ class NodeHeartbeat(Observer):
         """Return the heartbeat of every node in the inventory."""
         items, leases, skews = yield (
             build_node_list_request(self.cluster),
-            objects.build_list_request(self.cluster, _NODE_LEASES_PATH),
+            objects.build_list_request(self.cluster, NodeLease.path),
             {node.name: or_unknown(self._query_clock_skew(node)) for node in self.cluster.nodes},
         )
         nodes, renewed = (
@@ -120,27 +115,12 @@ class NodeHeartbeat(Observer):
 
 def parse_lease_renew_times(text: str) -> dict[str, datetime | None]:
     """Parse a list of Leases into a mapping from node name to renewal time."""
-    return dict(
-        map(
-            _parse_lease_item,
-            require_unique(kube.parse_list_items(text), "a Lease", kube.get_object_name),
-        )
-    )
+    return {lease.name: lease.spec.renew_time for lease in parse_unique_list(text, NodeLease)}
 
 
 def parse_lease_renew_time(text: str) -> datetime | None:
     """Parse one Lease and return its renewal time, or None if it was never renewed."""
-    if (item := as_json(dict[str, Any])(text)).get("kind") != "Lease":
-        raise ParseError("the object is not a Lease")
-    return _parse_lease_item(item)[1]
-
-
-def _parse_lease_item(item: dict[str, Any]) -> tuple[str, datetime | None]:
-    """Return the name of a node's Lease and the time of its last renewal, if any."""
-    renewed = kube.get_object_field(item, "spec").get("renewTime")
-    return kube.get_object_name(item), None if renewed is None else fields.require_time(
-        renewed, "renewTime"
-    )
+    return parse_object(text, NodeLease).spec.renew_time
 
 
 def compute_elapsed_bounds(

@@ -12,9 +12,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.registration import check_version_matches_pin
-from rke2_acceptance.components.pods.daemonsets import DaemonSet, DaemonSets
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE, Components
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
+from rke2_acceptance.queries.kube.workloads import DaemonSet, DaemonSets
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually

@@ -10,16 +10,16 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes import identity
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.host import clocks, units
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
-from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.queries.results import (
     ParseError,
     Unknown,
@@ -55,10 +55,6 @@ class FirstStart:
     clock: Skew | Unknown
 
 
-class _Namespace(JsonModel, frozen=True):
-    metadata: dict[str, Any]
-
-
 def query_first_server_start(observer: Observer) -> Query[FirstStart]:
     """Return the evidence of when rke2-server first started on the first control-plane node."""
     cluster, node = observer.cluster, observer.cluster.first_control_plane
@@ -88,8 +84,7 @@ def parse_directory_birth_time(text: str) -> datetime:
 def parse_namespace_creation_time(text: str) -> datetime:
     """Parse the creation time from the JSON of the kube-system namespace."""
     identity.parse_kube_system_uid(text)
-    created = as_json(_Namespace)(text).metadata.get("creationTimestamp")
-    return fields.require_time(created, "creationTimestamp")
+    return parse_object(text, NamespaceObject).metadata.require_created()
 
 
 def _read_directory_birth_time(

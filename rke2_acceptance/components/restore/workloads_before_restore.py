@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.findings import Finding, Findings, check_all
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.kube import kubectl as kube
+from rke2_acceptance.queries.kube.model import Object, parse_list, require_fields
+from rke2_acceptance.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.queries.kube.nodes import parse_nodes
+from rke2_acceptance.queries.kube.workloads import DaemonSet
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -23,7 +25,6 @@ from rke2_acceptance.queries.results import (
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries import fields
     from rke2_acceptance.queries.requests import Result
 
 BUILT_IN_NAMESPACES: Final = frozenset({"default", "kube-node-lease", "kube-public", "kube-system"})
@@ -45,23 +46,6 @@ _NO_SUCH_TYPE = re.compile(
 )
 
 
-class _Metadata(JsonModel, frozen=True):
-    namespace: str = ""
-
-
-class _Object(JsonModel, frozen=True):
-    kind: str
-    metadata: _Metadata
-
-
-class _HostPath(JsonModel, frozen=True):
-    path: str = ""
-
-
-class _Volume(JsonModel, frozen=True):
-    host_path: _HostPath = _HostPath()
-
-
 @dataclass(frozen=True, slots=True)
 class ClusterContents:
     """The names of the objects in the cluster, by kind. Each kind can be unknown separately."""
@@ -75,41 +59,36 @@ class ClusterContents:
 
 def parse_object_names(text: str) -> frozenset[str]:
     """Parse a kubectl JSON list of any objects into `Kind namespace/name` strings."""
-    return frozenset(_format_object_name(item) for item in kube.parse_list_items(text))
+    return frozenset(map(_format_object_name, parse_list(text, Object)))
 
 
 def parse_cni_daemonsets(text: str) -> frozenset[str]:
     """Return the CNI DaemonSets in a kubectl JSON list, found by name or by CNI host mounts."""
-    return frozenset(
-        _format_object_name(item) for item in kube.parse_list_items(text) if _is_cni_daemonset(item)
-    )
+    daemonsets = parse_list(text, DaemonSet)
+    return frozenset(map(_format_object_name, filter(_is_cni_daemonset, daemonsets)))
 
 
 def parse_namespace_names(text: str) -> frozenset[str]:
     """Parse `kubectl get namespaces -o json` into names, which must include kube-system."""
-    names = frozenset(kube.get_object_name(item) for item in kube.parse_list_items(text))
+    names = frozenset(item.name for item in parse_list(text, NamespaceObject))
     if "kube-system" not in names:
         raise ParseError("namespace kube-system is not in the list")
     return names
 
 
-def _format_object_name(item: fields.JsonObject) -> str:
+def _format_object_name(item: Object) -> str:
     """Format a Kubernetes object as its kind followed by its namespace and name."""
-    parsed = convert_json(item, _Object)
-    prefix = parsed.metadata.namespace and f"{parsed.metadata.namespace}/"
-    return f"{parsed.kind} {prefix}{kube.get_object_name(item)}"
+    require_fields(item, "kind")
+    return f"{item.kind} {item}"
 
 
-def _is_cni_daemonset(item: fields.JsonObject) -> bool:
+def _is_cni_daemonset(item: DaemonSet) -> bool:
     """Return whether a DaemonSet's name or host mounts identify it as a CNI plugin."""
-    spec = kube.get_object_field(
-        kube.get_object_field(kube.get_object_field(item, "spec"), "template"), "spec"
-    )
-    volumes = convert_json(spec.get("volumes", []), list[_Volume])
+    volumes = item.spec.template.spec.volumes
     mounts_cni_directory = any(
         f"{volume.host_path.path}/".startswith(_CNI_DIRECTORIES) for volume in volumes
     )
-    return bool(_CNI_NAMES.search(kube.get_object_name(item))) or mounts_cni_directory
+    return bool(_CNI_NAMES.search(item.name)) or mounts_cni_directory
 
 
 def _parse_ciliumnode_names(result: Result) -> frozenset[str]:

@@ -26,9 +26,9 @@ from rke2_acceptance.queries.results import excerpt
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rke2_acceptance.components.pods.budgets import Budget
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.workloads import Budget
 
 _MAX_TEXT_LENGTH: Final = 160
 _BLOCKED_BY_BUDGET_PATTERN = re.compile(
@@ -156,12 +156,13 @@ def _list_drain_blockers(
 
 def _describe_blocking_budgets(pod: Pod, budgets: Sequence[Budget]) -> str:
     """Describe the PodDisruptionBudgets that cover the pod and why they block its eviction."""
-    covering = [budget for budget in budgets if budget.covers(pod)]
+    labels = {label.key: label.value for label in pod.labels}
+    covering = [budget for budget in budgets if budget.covers(pod.namespace, labels)]
     names = ", ".join(sanitize(str(budget), _MAX_TEXT_LENGTH) for budget in covering)
     if len(covering) > 1:
         return f"several PodDisruptionBudgets cover it ({names}): the API evicts no such pod"
     if not covering:
         return "no PodDisruptionBudget covers it now"
     (budget,) = covering
-    counts = f"{budget.healthy} of {budget.expected} pods healthy, {budget.desired} required"
-    return f"PodDisruptionBudget {names} allows {budget.allowed} disruptions ({counts})"
+    allowed = budget.status.disruptions_allowed
+    return f"PodDisruptionBudget {names} allows {allowed} disruptions ({budget.format_counts()})"

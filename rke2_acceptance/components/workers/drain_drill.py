@@ -8,8 +8,6 @@ from math import ceil
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
-from rke2_acceptance.components.pods.budgets import Budgets
-from rke2_acceptance.components.pods.controllers import Controllers
 from rke2_acceptance.components.workers.cordon import (
     UNSCHEDULABLE_TAINT,
     check_node_cordoned,
@@ -42,6 +40,7 @@ from rke2_acceptance.queries.findings import (
     check_all,
     format_findings,
 )
+from rke2_acceptance.queries.kube.workloads import Budgets, Controllers
 from rke2_acceptance.queries.milestones import DRAINING
 from rke2_acceptance.queries.polling import Deadline
 from rke2_acceptance.queries.results import excerpt

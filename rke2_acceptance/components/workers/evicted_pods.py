@@ -11,9 +11,9 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, c
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rke2_acceptance.components.pods.controllers import Controller
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.workloads import Workload
 
 _MAX_LISTED_PODS: Final = 3
 _MAX_TEXT_LENGTH: Final = 160
@@ -87,7 +87,7 @@ def check_node_emptied(
 
 
 def check_replicas_rescheduled(
-    evicted_pods: Iterable[Pod], controllers: Sequence[Controller], pods: Iterable[Pod], node: Node
+    evicted_pods: Iterable[Pod], controllers: Sequence[Workload], pods: Iterable[Pod], node: Node
 ) -> Findings:
     """Return a finding for each controller of an evicted pod that lacks ready replicas elsewhere.
 
@@ -106,12 +106,14 @@ def check_replicas_rescheduled(
             if child.controller and child.controller.uid == controller.uid
         }
         ready = min(
-            controller.ready,
+            controller.status.ready_replicas,
             sum(uid == controller.uid or uid in replica_set_uids for uid in healthy),
         )
         if not controller.is_status_current:
             findings.append(
-                Finding(f"{controller} has not updated its status since it was changed")
+                Finding(
+                    f"{controller.kind_and_name} has not updated its status since it was changed"
+                )
             )
         elif ready < controller.desired:
             findings.append(
@@ -122,23 +124,27 @@ def check_replicas_rescheduled(
     return combine_findings(findings, unknown)
 
 
-def require_all_replicas_ready(pods: Iterable[Pod], controllers: Sequence[Controller]) -> Findings:
+def require_all_replicas_ready(pods: Iterable[Pod], controllers: Sequence[Workload]) -> Findings:
     """Raise `InconclusiveError` if a controller of the pods lacks replicas before the drain.
 
     The drill could not then tell whether all replicas come back.
     """
     affected, unknown = _find_pod_controllers(list_evictable_pods(pods), controllers)
     incomplete = [
-        _build_missing_replicas_finding(controller, controller.ready, "before the drain")
+        _build_missing_replicas_finding(
+            controller, controller.status.ready_replicas, "before the drain"
+        )
         for controller in affected
-        if controller.ready < controller.desired
+        if controller.status.ready_replicas < controller.desired
     ]
     return combine_findings((), [*incomplete, *unknown])
 
 
-def _build_missing_replicas_finding(controller: Controller, ready: int, qualifier: str) -> Finding:
+def _build_missing_replicas_finding(controller: Workload, ready: int, qualifier: str) -> Finding:
     """Return the finding that a workload has fewer ready replicas than it wants."""
-    observed = f"{controller} has {ready} of {controller.desired} replicas ready {qualifier}"
+    observed = (
+        f"{controller.kind_and_name} has {ready} of {controller.desired} replicas ready {qualifier}"
+    )
     return Finding(
         observed,
         hint=Diagnose(
@@ -148,8 +154,8 @@ def _build_missing_replicas_finding(controller: Controller, ready: int, qualifie
 
 
 def _find_pod_controllers(
-    pods: Iterable[Pod], controllers: Sequence[Controller]
-) -> tuple[list[Controller], list[Finding]]:
+    pods: Iterable[Pod], controllers: Sequence[Workload]
+) -> tuple[list[Workload], list[Finding]]:
     """Return the distinct controllers of the pods, and a finding for each unknown one.
 
     A ReplicaSet is replaced by its Deployment.

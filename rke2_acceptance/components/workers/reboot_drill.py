@@ -8,6 +8,8 @@ from dataclasses import replace
 from math import ceil
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from msgspec import structs
+
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.pods.system_components import (
@@ -207,7 +209,8 @@ class WorkerReboot(WorkerDrill):
         before, self._ready_period = self._ready_period, None
         heartbeat, limits = self.heartbeats.for_node(self.target), self.context.cluster.limits
         if heartbeat.node:
-            heartbeat = replace(heartbeat, node=replace(heartbeat.node, taints=()))
+            untainted = structs.replace(heartbeat.node.spec, taints=())
+            heartbeat = replace(heartbeat, node=structs.replace(heartbeat.node, spec=untainted))
         if findings := check_nodes_ready([heartbeat], limits):
             return findings
         condition = heartbeat.node.get_condition("Ready") if heartbeat.node else None

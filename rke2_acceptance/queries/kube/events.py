@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import Struct, decode_page
 from rke2_acceptance.queries.query import Observer, Query, query
 
 
@@ -21,16 +20,16 @@ class Events(Observer):
         return objects.parse_response(result, parse_warning_events)
 
 
-class _Event(JsonModel, frozen=True):
+class Event(Struct, frozen=True):
+    """An Event."""
+
+    type: str = ""
     reason: str = ""
     message: str = ""
 
 
 def parse_warning_events(text: str) -> tuple[str, ...]:
     """Return the distinct warning messages of an event list, in the API's order."""
-    events = [
-        convert_json(item, _Event)
-        for item in kube.parse_list_items(text)
-        if item.get("type") == "Warning"
-    ]
+    items = decode_page(text, Event, strict=True).items
+    events = [event for event in items if event.type == "Warning"]
     return tuple(dict.fromkeys(f"{event.reason}: {event.message}" for event in events))

@@ -1,25 +1,29 @@
-"""Queries of namespaces, including which run created them and what blocks their deletion."""
+"""The models of namespaces and their quotas, and the queries of namespaces."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, ClassVar
 
+from msgspec import field
+
+from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.ownership import MANAGED_BY_LABEL, RUN_LABEL_KEY
-from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.json_models import convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import (
+    Object,
+    Quantities,
+    Status,
+    Struct,
+    parse_list,
+    parse_object,
+    require_fields,
+)
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import KubeGet
 
 if TYPE_CHECKING:
     from datetime import datetime
-
-    from rke2_acceptance.inventory.cluster import Label
-    from rke2_acceptance.queries.fields import JsonObject
-
-_NAMESPACES_PATH = "/api/v1/namespaces"
 
 
 class Namespaces(Observer):
@@ -29,7 +33,7 @@ class Namespaces(Observer):
     def all_namespaces(self) -> Query[tuple[Namespace, ...]]:
         """Return all namespaces."""
         return objects.parse_response(
-            (yield objects.build_list_request(self.cluster, _NAMESPACES_PATH)), parse_namespaces
+            (yield objects.build_list_request(self.cluster, NamespaceObject.path)), parse_namespaces
         )
 
     @query
@@ -41,12 +45,12 @@ class Namespaces(Observer):
 
 def build_namespace_path(name: str) -> str:
     """Return the API path of a namespace."""
-    return f"{_NAMESPACES_PATH}/{name}"
+    return NamespaceObject.path_of(name)
 
 
 @dataclass(frozen=True, slots=True)
 class Namespace:
-    """A Kubernetes namespace.
+    """The view of a Namespace that the sandbox and the cleanup use.
 
     Attributes:
         created: The creation time on the API server's clock, or None if it is not reported.
@@ -69,33 +73,44 @@ class Namespace:
         return next((label.value for label in self.labels if label.key == RUN_LABEL_KEY), "")
 
 
-class _Metadata(kube.ObjectMeta, frozen=True):
-    uid: kube.NonEmptyStr
-    creation_timestamp: Any = None
+class NamespaceObject(Object, frozen=True):
+    """A Namespace. Its phase is `Active` or `Terminating`."""
+
+    kind_name: ClassVar[str] = "Namespace"
+    path: ClassVar[str] = "/api/v1/namespaces"
+    status: Status = Status()
+
+
+class _QuotaStatus(Struct, frozen=True):
+    hard: Quantities = field(default_factory=dict)
+    used: Quantities = field(default_factory=dict)
+
+
+class ResourceQuota(Object, frozen=True):
+    """A ResourceQuota of a namespace."""
+
+    kind_name: ClassVar[str] = "ResourceQuota"
+    path: ClassVar[str] = "/api/v1/resourcequotas"
+    status: _QuotaStatus = _QuotaStatus()
 
 
 def parse_namespace(text: str) -> Namespace:
     """Parse a Namespace object in JSON."""
-    return _convert_namespace(kube.parse_object(text, "Namespace"))
+    return _convert_namespace(parse_object(text, NamespaceObject))
 
 
 def parse_namespaces(text: str) -> tuple[Namespace, ...]:
     """Parse a list of namespaces in JSON, keeping the API's order."""
-    return tuple(_convert_namespace(item) for item in kube.parse_list_items(text))
+    return tuple(_convert_namespace(item) for item in parse_list(text, NamespaceObject))
 
 
-def _convert_namespace(item: JsonObject) -> Namespace:
-    """Convert a Namespace's JSON from the Kubernetes API to a Namespace object."""
-    metadata, terminating = (
-        kube.read_field(item, "metadata", _Metadata),
-        kube.is_being_deleted(item),
-    )
-    created = fields.parse_optional_time(metadata.creation_timestamp)
+def _convert_namespace(item: NamespaceObject) -> Namespace:
+    """Return the view of a namespace, or raise `ParseError` if it has no UID."""
+    require_fields(item, "uid")
+    labels = tuple(Label(*pair) for pair in item.metadata.labels.items())
     remaining = tuple(
-        convert_json(condition.get("message", ""), str)
-        for condition in kube.get_object_list(kube.get_object_field(item, "status"), "conditions")
-        if terminating and condition.get("status") == "True"
+        condition.message
+        for condition in item.status.conditions
+        if item.deleting and condition.status == "True"
     )
-    return Namespace(
-        metadata.name, metadata.uid, kube.read_labels(item), created, terminating, remaining
-    )
+    return Namespace(item.name, item.uid, labels, item.metadata.created, item.deleting, remaining)

@@ -1,28 +1,50 @@
-"""Queries of the Node objects in the Kubernetes API."""
+"""The models of Nodes and Leases, the parser of RKE2's arguments, and the queries of nodes."""
 
 from __future__ import annotations
 
+import re
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, ClassVar, Final
 
 from msgspec import field
 
-from rke2_acceptance.inventory.cluster import Cluster, Label, Node, Taint
+from rke2_acceptance.inventory.cluster import Cluster, Label, Node, Role, Taint
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
+from rke2_acceptance.queries.json_models import as_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import (
+    Condition,
+    Object,
+    Quantities,
+    Status,
+    Struct,
+    Time,
+    parse_object,
+    parse_unique_list,
+    require_fields,
+)
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
-from rke2_acceptance.queries.results import ParseError, require_unique
+from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from datetime import datetime
 
-    from rke2_acceptance.queries.fields import JsonObject
+ARGUMENTS_ANNOTATION: Final = "rke2.io/node-args"
+_ENVIRONMENT_ANNOTATION: Final = "rke2.io/node-env"
+_FLAG: Final = re.compile(r"--.*|-[a-z](?:=.*)?", re.DOTALL)
+_SETTINGS_BY_SHORT_FLAG: Final = {"d": "data-dir", "s": "server", "o": "write-kubeconfig"}
+_SETTINGS_BY_VARIABLE: Final = {
+    "RKE2_URL": "server",
+    "RKE2_DATA_DIR": "data-dir",
+    "RKE2_CIS_PROFILE": "profile",
+    "RKE2_CNI": "cni",
+    "RKE2_KUBECONFIG_OUTPUT": "write-kubeconfig",
+}
 
 
 class Nodes(Observer):
@@ -55,54 +77,169 @@ def build_kubectl_nodes_requests(cluster: Cluster) -> Sequence[HostCommand]:
 
 def build_node_list_request(cluster: Cluster) -> KubeGet:
     """Return the request for all Node objects, for `parse_nodes`."""
-    return objects.build_list_request(cluster, "/api/v1/nodes")
+    return objects.build_list_request(cluster, RegisteredNode.path)
 
 
 def build_node_request(cluster: Cluster, node: Node) -> KubeGet:
     """Return the request for one Node object, for `parse_node`."""
-    return KubeGet(f"/api/v1/nodes/{node.name}", cluster.limits.kubectl)
+    return KubeGet(RegisteredNode.path_of(node.name), cluster.limits.kubectl)
 
 
-@dataclass(frozen=True, slots=True)
-class Condition:
-    """A status condition of a node or a pod.
+class _Taint(Struct, frozen=True):
+    key: str
+    effect: str = ""
+    value: str = ""
 
-    Attributes:
-        status: The string `True`, `False` or `Unknown`. It is not a boolean.
-        since: The last transition time on the reporter's clock, or None if it is not reported.
+
+class _NodeSpec(Struct, frozen=True):
+    taints: tuple[_Taint, ...] = ()
+    unschedulable: bool = False
+    pod_cidrs: tuple[str, ...] = field(name="podCIDRs", default=())
+
+
+class _Address(Struct, frozen=True):
+    type: str = ""
+    address: str = ""
+
+
+class _NodeInfo(Struct, frozen=True):
+    boot_id: str = field(name="bootID", default="")
+    machine_id: str = field(name="machineID", default="")
+    system: str = field(name="operatingSystem", default="")
+    kubelet_version: str = ""
+
+
+class _NodeStatus(Status, frozen=True):
+    addresses: tuple[_Address, ...] = ()
+    node_info: _NodeInfo = _NodeInfo()
+    allocatable: Quantities = field(default_factory=dict)
+
+
+class RegisteredNode(Object, frozen=True):
+    """A Node object. The inventory need not list it.
+
+    A kubelet writes its own addresses and annotations, so they are untrusted text. They are parsed
+    only when they are used, which keeps one node's bad value from hiding all the other nodes.
     """
 
-    type: str
-    status: str
-    reason: str
-    message: str
-    since: datetime | None = None
+    kind_name: ClassVar[str] = "Node"
+    path: ClassVar[str] = "/api/v1/nodes"
+    spec: _NodeSpec = _NodeSpec()
+    status: _NodeStatus = _NodeStatus()
 
+    def validate(self) -> None:
+        """Raise `ParseError` if the node, a condition or a taint is incomplete."""
+        super().validate()
+        self.status.validate()
+        for taint in self.spec.taints:
+            require_fields(taint, "effect")
 
-@dataclass(frozen=True, slots=True)
-class RegisteredNode:
-    """A Node object.
+    @property
+    def labels(self) -> tuple[Label, ...]:
+        """Return its labels."""
+        return tuple(Label(*pair) for pair in self.metadata.labels.items())
 
-    Attributes:
-        valid_addresses: The valid addresses of type `InternalIP`. Checks use `addresses`.
-        address_error: Why another reported address is not valid, or an empty string.
-        pod_cidrs: The value of `spec.podCIDRs`, which Kubernetes allocates, not Cilium.
-        uid: The UID of the object. It changes if the node registers again after deletion.
-        boot_id: The boot ID that the kubelet last reported.
-    """
+    @property
+    def taints(self) -> tuple[Taint, ...]:
+        """Return its taints."""
+        return tuple(Taint(taint.key, taint.value, taint.effect) for taint in self.spec.taints)
 
-    name: str
-    labels: tuple[Label, ...]
-    taints: tuple[Taint, ...]
-    unschedulable: bool
-    conditions: tuple[Condition, ...]
-    valid_addresses: tuple[str, ...]
-    pod_cidrs: tuple[str, ...]
-    uid: str = ""
-    annotations: tuple[Label, ...] = ()
-    boot_id: str = ""
-    kubelet: str = ""
-    address_error: str = ""
+    @property
+    def unschedulable(self) -> bool:
+        """Return whether it is cordoned."""
+        return self.spec.unschedulable
+
+    @property
+    def pod_cidrs(self) -> tuple[str, ...]:
+        """Return the pod CIDRs that Kubernetes allocated to it. Cilium need not use them."""
+        return self.spec.pod_cidrs
+
+    @property
+    def conditions(self) -> tuple[Condition, ...]:
+        """Return its conditions."""
+        return self.status.conditions
+
+    @property
+    def boot_id(self) -> str:
+        """Return the boot ID that the kubelet last reported."""
+        return self.status.node_info.boot_id
+
+    @property
+    def kubelet(self) -> str:
+        """Return the version of its kubelet."""
+        return self.status.node_info.kubelet_version
+
+    @property
+    def annotations(self) -> tuple[Label, ...]:
+        """Return its annotations."""
+        return tuple(Label(*pair) for pair in self.metadata.annotations.items())
+
+    def get_label(self, key: str) -> str | None:
+        """Return the value of a label, or None if the node does not have it."""
+        return self.metadata.labels.get(key)
+
+    def get_annotation(self, key: str) -> str | None:
+        """Return the value of an annotation, or None if the node does not have it."""
+        return self.metadata.annotations.get(key)
+
+    def get_condition(self, condition_type: str) -> Condition | None:
+        """Return the condition of the given type, or None if the node does not have it."""
+        return self.status.find(condition_type)
+
+    @property
+    def ready_status(self) -> str:
+        """Return the status of the Ready condition, or `absent` before the kubelet reports it."""
+        ready = self.status.find("Ready")
+        return ready.status if ready else "absent"
+
+    @property
+    def is_ready(self) -> bool:
+        """Return whether its Ready condition is true."""
+        return self.ready_status == "True"
+
+    @property
+    def is_linux(self) -> bool:
+        """Return whether it runs Linux. Windows nodes run their network outside of pods."""
+        return self.get_label("kubernetes.io/os") != "windows"
+
+    def has_role(self, role: str) -> bool:
+        """Return whether it has the role `etcd` or `control-plane`, which no kubelet can claim."""
+        return f"node-role.kubernetes.io/{role}" in self.metadata.labels
+
+    @property
+    def runs_etcd(self) -> bool:
+        """Return whether it has the role `etcd`."""
+        return self.has_role("etcd")
+
+    @property
+    def runs_api_server(self) -> bool:
+        """Return whether it has the role `control-plane`."""
+        return self.has_role("control-plane")
+
+    @property
+    def role(self) -> Role:
+        """Return whether it is a server or an agent."""
+        return Role.CONTROL_PLANE if self.runs_etcd or self.runs_api_server else Role.WORKER
+
+    @property
+    def internal_addresses(self) -> list[str]:
+        """Return its InternalIP entries, which have not been validated."""
+        return [entry.address for entry in self.status.addresses if entry.type == "InternalIP"]
+
+    @property
+    def valid_addresses(self) -> tuple[str, ...]:
+        """Return those of its InternalIP entries that are IP addresses. Checks use `addresses`."""
+        addresses = []
+        for text in self.internal_addresses:
+            with suppress(ParseError):
+                addresses.append(fields.require_address(text, "address"))
+        return tuple(addresses)
+
+    @property
+    def address_error(self) -> str:
+        """Return why an InternalIP entry is not valid, or an empty string if all are."""
+        are_all_valid = len(self.valid_addresses) == len(self.internal_addresses)
+        return "" if are_all_valid else "address is not an IP address"
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -112,29 +249,49 @@ class RegisteredNode:
             raise InconclusiveError(Finding(observed, where=self.name))
         return self.valid_addresses
 
-    def get_label(self, key: str) -> str | None:
-        """Return the value of a label, or None if the node does not have it."""
-        return next((label.value for label in self.labels if label.key == key), None)
-
-    def get_annotation(self, key: str) -> str | None:
-        """Return the value of an annotation, or None if the node does not have it."""
-        return next(
-            (annotation.value for annotation in self.annotations if annotation.key == key), None
-        )
-
-    def get_condition(self, condition_type: str) -> Condition | None:
-        """Return the condition of the given type, or None if the node does not have it."""
-        return next(
-            (condition for condition in self.conditions if condition.type == condition_type), None
-        )
-
     @property
-    def ready_status(self) -> str:
-        """Return the status of the Ready condition, or `absent` before the kubelet reports it."""
-        return next(
-            (condition.status for condition in self.conditions if condition.type == "Ready"),
-            "absent",
-        )
+    def has_settings(self) -> bool:
+        """Return whether RKE2 has recorded the arguments that it was started with."""
+        return ARGUMENTS_ANNOTATION in self.metadata.annotations
+
+    def read_arguments(self) -> dict[str, list[str]]:
+        """Return the values of each flag that RKE2 was started with, including from config.yaml.
+
+        Raises:
+            ParseError: The annotation is malformed.
+        """
+        return parse_node_arguments(self.metadata.annotations.get(ARGUMENTS_ANNOTATION, "[]"))
+
+    def read_settings(self) -> dict[str, list[str]]:
+        """Return the values of each setting, from a long flag, a short flag or a variable.
+
+        Raises:
+            ParseError: An annotation is malformed.
+        """
+        settings: dict[str, list[str]] = {}
+        for flag, values in self.read_arguments().items():
+            settings.setdefault(_SETTINGS_BY_SHORT_FLAG.get(flag, flag), []).extend(values)
+        recorded = self.metadata.annotations.get(_ENVIRONMENT_ANNOTATION, "{}")
+        try:
+            variables = as_json(dict[str, str])(recorded)
+        except ParseError:
+            raise ParseError(f"its annotation {_ENVIRONMENT_ANNOTATION} is malformed") from None
+        for variable, name in _SETTINGS_BY_VARIABLE.items():
+            if variables.get(variable):
+                settings.setdefault(name, [variables[variable]])
+        return settings
+
+    def has_option(self, name: str) -> bool:
+        """Return whether RKE2 was started on it with `--<name>` and any value."""
+        return name in self.read_arguments()
+
+    def has_flag(self, name: str) -> bool:
+        """Return whether the last value of RKE2's Boolean flag `--<name>` is true."""
+        return self.read_arguments().get(name, [""])[-1].lower() in {"true", "t", "1"}
+
+    def disables(self, component: str) -> bool:
+        """Return whether RKE2 was started on it with the flag `--disable-<component>`."""
+        return self.has_flag(f"disable-{component}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,83 +310,60 @@ class NodeList:
         return next((node for node in self.nodes if node.name == name), None)
 
 
-class _Condition(JsonModel, frozen=True):
-    type: str
-    status: Literal["True", "False", "Unknown"]
-    reason: str = ""
-    message: str = ""
-    since: Any = field(name="lastTransitionTime", default=None)
+class _LeaseSpec(Struct, frozen=True):
+    holder_identity: str = ""
+    lease_duration_seconds: int = 0
+    renew_time: Time | None = None
 
 
-class _Taint(JsonModel, frozen=True):
-    key: str
-    effect: str
-    value: str = ""
+class Lease(Object, frozen=True):
+    """A Lease of a leader."""
+
+    kind_name: ClassVar[str] = "Lease"
+    path: ClassVar[str] = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
+    spec: _LeaseSpec = _LeaseSpec()
+
+    def validate(self) -> None:
+        """Raise `ParseError` if the Lease is incomplete, or was renewed at Go's zero time."""
+        super().validate()
+        if self.spec.renew_time and self.spec.renew_time.year < 1970:
+            raise ParseError("renewTime is not a timestamp")
 
 
-class _Spec(JsonModel, frozen=True):
-    taints: tuple[_Taint, ...] = ()
-    unschedulable: bool = False
-    pod_cidrs: tuple[str, ...] = field(name="podCIDRs", default=())
+class NodeLease(Lease, frozen=True):
+    """The Lease that a kubelet renews as its heartbeat."""
 
-
-class _NodeInfo(JsonModel, frozen=True):
-    boot_id: str = field(name="bootID", default="")
-    kubelet_version: str = ""
+    path: ClassVar[str] = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 
 
 def parse_nodes(text: str) -> NodeList:
     """Parse the output of `kubectl get nodes -o json`."""
-    nodes = [_convert_node(item) for item in kube.parse_list_items(text)]
-    return NodeList(require_unique(nodes, "a node", lambda node: node.name))
+    return NodeList(parse_unique_list(text, RegisteredNode))
 
 
 def parse_node(text: str) -> RegisteredNode:
     """Parse a Node object in JSON."""
-    return _convert_node(kube.parse_object(text, "Node"))
+    return parse_object(text, RegisteredNode)
 
 
-def _convert_node(item: JsonObject) -> RegisteredNode:
-    """Convert a Node's JSON from the Kubernetes API to a RegisteredNode."""
-    spec, info = (
-        kube.read_field(item, "spec", _Spec),
-        kube.read_field(item, "status.nodeInfo", _NodeInfo),
-    )
-    status = kube.get_object_field(item, "status")
-    addresses, address_error = [], ""
-    for entry in kube.get_object_list(status, "addresses"):
-        # A kubelet can report any text, and one node's must not hide all the other nodes.
-        try:
-            if entry.get("type") == "InternalIP":
-                addresses.append(fields.require_address(entry.get("address"), "address"))
-        except ParseError as error:
-            address_error = str(error)
-    return RegisteredNode(
-        name=kube.get_object_name(item),
-        labels=kube.read_labels(item),
-        taints=tuple(Taint(taint.key, taint.value, taint.effect) for taint in spec.taints),
-        unschedulable=spec.unschedulable,
-        conditions=read_conditions(status),
-        valid_addresses=tuple(addresses),
-        pod_cidrs=spec.pod_cidrs,
-        uid=convert_json(item["metadata"].get("uid", ""), str),
-        annotations=kube.read_labels(item, "metadata.annotations"),
-        boot_id=info.boot_id,
-        kubelet=info.kubelet_version,
-        address_error=address_error,
-    )
+def parse_node_arguments(text: str) -> dict[str, list[str]]:
+    """Parse the annotation of RKE2's arguments into the values of each flag, without its dashes.
 
-
-def read_conditions(status: JsonObject) -> tuple[Condition, ...]:
-    """Return the conditions in a node's or pod's status, and reject duplicate types."""
-    conditions = [
-        Condition(
-            entry.type,
-            entry.status,
-            entry.reason,
-            entry.message,
-            fields.parse_optional_time(entry.since),
-        )
-        for entry in convert_json(status.get("conditions", []), list[_Condition])
-    ]
-    return require_unique(conditions, "a condition", lambda condition: condition.type)
+    A flag without a value has the value `true`.
+    """
+    try:
+        words = as_json(list[str])(text)[::-1]
+    except ParseError:
+        raise ParseError(f"its annotation {ARGUMENTS_ANNOTATION} is malformed") from None
+    flags: dict[str, list[str]] = {}
+    while words:
+        word = words.pop()
+        if not _FLAG.fullmatch(word):
+            continue
+        name, has_value, value = word.lstrip("-").partition("=")
+        if not has_value:
+            # In `--etcd-arg --data-dir=/x`, the second flag is etcd's and not RKE2's.
+            takes_next_word = words and (name.endswith("-arg") or not _FLAG.fullmatch(words[-1]))
+            value = words.pop() if takes_next_word else "true"
+        flags.setdefault(name, []).append(value)
+    return flags

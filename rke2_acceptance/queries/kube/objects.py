@@ -10,6 +10,7 @@ from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.kube.model import ObjectT, parse_object, parse_unique_list
 from rke2_acceptance.queries.requests import (
     ConnectionRejected,
     ExecResult,
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.query import Query
 
 T = TypeVar("T")
 
@@ -56,6 +58,20 @@ def build_list_request(
         if value
     )
     return KubeGet(f"{path}?{query}" if query else path, cluster.limits.kubectl, slim=True)
+
+
+def query_list(cluster: Cluster, kind: type[ObjectT], path: str = "") -> Query[tuple[ObjectT, ...]]:
+    """Return all objects of a kind, or those of the list at `path`."""
+    result = yield build_list_request(cluster, path or kind.path)
+    return parse_response(result, lambda text: parse_unique_list(text, kind))
+
+
+def query_object(
+    cluster: Cluster, kind: type[ObjectT], name: str, namespace: str = ""
+) -> Query[ObjectT | None]:
+    """Return the named object, or None if the API reports that it does not exist."""
+    result = yield KubeGet(kind.path_of(name, namespace), cluster.limits.kubectl)
+    return parse_response_or_none(result, lambda text: parse_object(text, kind))
 
 
 def parse_response(result: Result, parse: Callable[[str], T]) -> T:

@@ -1,34 +1,22 @@
-"""The Pod model, with the fields that the scheduling and health checks need."""
+"""The views of a Pod: `Pod` for gates and fixtures, and the small `PodSummary` for health."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Literal
-
-from msgspec import field
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.fields import JsonObject
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
-from rke2_acceptance.queries.kube.nodes import Condition, read_conditions
+from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.kube.pod_model import FINISHED_PHASES, PodObject, StateDetails
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from rke2_acceptance.queries.kube.model import Condition, OwnerReference
+    from rke2_acceptance.queries.kube.pod_model import ContainerStatus
 
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 # Kubernetes allows more than a day, but that is never intended and could overflow a date.
 _MAX_GRACE_PERIOD_SECONDS = 86400
-
-
-class OwnerReference(JsonModel, frozen=True):
-    """A reference to the controller of an object, which recreates the object if it is deleted."""
-
-    kind: str
-    name: str
-    uid: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +40,7 @@ class Container:
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """A Pod object.
+    """The view of a Pod that gates and fixtures use.
 
     Attributes:
         node: The node that the pod is bound to, or empty if it is not scheduled.
@@ -101,7 +89,7 @@ class Pod:
     @property
     def finished(self) -> bool:
         """Return whether the pod is in a terminal phase, Succeeded or Failed."""
-        return self.phase in {"Succeeded", "Failed"}
+        return self.phase in FINISHED_PHASES
 
     @property
     def healthy(self) -> bool:
@@ -141,168 +129,88 @@ class Pod:
         return f"{self.namespace}/{self.name}"
 
 
-class _Metadata(kube.NamespacedObjectMeta, frozen=True):
-    uid: kube.NonEmptyStr
-    annotations: dict[str, str] = field(default_factory=dict)
-    owner_references: tuple[JsonObject, ...] = ()
-
-
-class _Spec(JsonModel, frozen=True):
-    node_name: str = ""
-    containers: tuple[JsonObject, ...] = ()
-    volumes: tuple[JsonObject, ...] = ()
-
-
-class _ReasonAndMessage(JsonModel, frozen=True):
-    reason: str = ""
-    message: str = ""
-
-
-class _Status(_ReasonAndMessage, frozen=True, kw_only=True):
-    phase: Literal["Pending", "Running", "Succeeded", "Failed", "Unknown"]
-    init_container_statuses: tuple[JsonObject, ...] = ()
-    container_statuses: tuple[JsonObject, ...] = ()
-    ephemeral_container_statuses: tuple[JsonObject, ...] = ()
-
-
-class _RestartCount(JsonModel, frozen=True):
-    name: str
-    restart_count: int = 0
-
-
-class _ContainerStatus(JsonModel, frozen=True):
-    name: str
-    ready: bool
-    image: str = ""
-
-
 def parse_pod(text: str) -> Pod:
     """Parse a Pod object in JSON."""
-    return convert_pod(kube.parse_object(text, "Pod"))
+    return convert_pod(parse_object(text, PodObject))
 
 
-def convert_pod(item: JsonObject) -> Pod:
-    """Convert parsed JSON to a `Pod`, and raise `ParseError` if it is not a valid pod."""
-    metadata, spec = (
-        kube.read_field(item, "metadata", _Metadata),
-        kube.read_field(item, "spec", _Spec),
-    )
-    status, conditions = kube.read_field(item, "status", _Status), read_conditions(item["status"])
-    container_statuses = status.init_container_statuses + status.container_statuses
-    restart_counts = convert_json(
-        container_statuses + status.ephemeral_container_statuses, list[_RestartCount]
-    )
+def convert_pod(pod: PodObject) -> Pod:
+    """Return the view of a pod that gates and fixtures use."""
+    metadata = pod.metadata
+    spec = pod.spec
+    status = pod.status
+    started_containers = status.init_container_statuses + status.container_statuses
     # The most specific reason comes first: a container's, then the pod's, then a condition's.
     reasons = [
-        reason
-        for entry in container_statuses
-        if entry.get("ready") is not True
-        for reason in _list_state_reasons(entry)
-    ]
-    reasons += [
+        *(_get_state(container).reason for container in started_containers if not container.ready),
         status.reason,
-        *(condition.reason for condition in conditions if condition.status != "True"),
+        *(condition.reason for condition in status.conditions if condition.status != "True"),
     ]
+    affinity_labels = (
+        Label(expression.key, value)
+        for expression in spec.node_expressions
+        if expression.operator == "In"
+        for value in expression.values
+    )
     return Pod(
-        namespace=metadata.namespace,
-        name=metadata.name,
-        uid=metadata.uid,
+        namespace=pod.namespace,
+        name=pod.name,
+        uid=pod.uid,
         node=spec.node_name,
         phase=status.phase,
         mirror=_MIRROR_ANNOTATION in metadata.annotations,
-        owners=tuple(convert_json(entry.get("kind"), str) for entry in metadata.owner_references),
-        labels=kube.read_labels(item),
+        owners=tuple(owner.kind for owner in metadata.owner_references),
+        labels=tuple(Label(*pair) for pair in metadata.labels.items()),
         requested_node_labels=(
-            *kube.read_labels(item, "spec.nodeSelector"),
-            *_iterate_affinity_labels(item),
+            *(Label(*pair) for pair in spec.node_selector.items()),
+            *affinity_labels,
         ),
         containers=tuple(map(_convert_container, status.container_statuses)),
-        conditions=conditions,
-        deleting=kube.is_being_deleted(item),
-        accepted_by_kubelet="startTime" in item["status"],
-        kubelet_uid=metadata.annotations.get(_MIRROR_ANNOTATION, metadata.uid),
-        since=_find_last_change_time(item["metadata"], conditions),
+        conditions=status.conditions,
+        deleting=pod.deleting,
+        accepted_by_kubelet=status.start_time is not None,
+        kubelet_uid=metadata.annotations.get(_MIRROR_ANNOTATION, pod.uid),
+        since=_find_last_change_time(pod),
         reason=next(filter(None, reasons), ""),
         status_reason=status.reason,
         message=status.message,
-        restart_counts=tuple((count.name, count.restart_count) for count in restart_counts),
-        controller=find_controller(item["metadata"]),
-        images=tuple(
-            str(entry.get("image")) for entry in spec.containers + status.container_statuses
+        restart_counts=tuple(
+            (container.name, container.restart_count)
+            for container in started_containers + status.ephemeral_container_statuses
+        ),
+        controller=pod.controller,
+        images=(
+            *(container.image for container in spec.containers),
+            *(container.image for container in status.container_statuses),
         ),
         empty_dir_volumes=tuple(
-            convert_json(entry.get("name"), str) for entry in spec.volumes if "emptyDir" in entry
+            volume.name for volume in spec.volumes if volume.empty_dir is not None
         ),
     )
 
 
-def find_controller(metadata: JsonObject) -> OwnerReference | None:
-    """Return the owner reference that is marked as the controller, or None if there is none."""
-    owners = kube.get_object_list(metadata, "ownerReferences")
-    return next(
-        (
-            convert_json(owner, OwnerReference)
-            for owner in owners
-            if owner.get("controller") is True
-        ),
-        None,
-    )
+def _get_state(container: ContainerStatus) -> StateDetails:
+    """Return why a container is waiting or terminated. The details are empty while it runs."""
+    return container.state.waiting or container.state.terminated or StateDetails()
 
 
-def _get_container_states(container: JsonObject) -> list[JsonObject]:
-    """Return the `waiting` and `terminated` states of a container status, empty if unset."""
-    return [
-        kube.get_object_field(kube.get_object_field(container, "state"), key)
-        for key in ("waiting", "terminated")
-    ]
-
-
-def _list_state_reasons(container: JsonObject) -> list[str]:
-    """Return the reasons of a container's `waiting` and `terminated` states, empty if unset."""
-    return [
-        convert_json(state.get("reason", ""), str) for state in _get_container_states(container)
-    ]
-
-
-def _convert_container(status: JsonObject) -> Container:
-    """Convert one entry of a pod's container statuses to a Container."""
-    waiting, terminated = _get_container_states(status)
-    container, state = (
-        convert_json(status, _ContainerStatus),
-        convert_json(waiting or terminated, _ReasonAndMessage),
-    )
-    code = convert_json(terminated["exitCode"], int) if "exitCode" in terminated else None
+def _convert_container(status: ContainerStatus) -> Container:
+    """Return the view of one entry of a pod's container statuses."""
+    state = _get_state(status)
     return Container(
-        container.name, container.ready, container.image, state.reason, state.message, code
+        status.name, bool(status.ready), status.image, state.reason, state.message, state.exit_code
     )
 
 
-def _find_last_change_time(
-    metadata: JsonObject, conditions: Sequence[Condition]
-) -> datetime | None:
+def _find_last_change_time(pod: PodObject) -> datetime | None:
     """Return when the pod entered its current state.
 
     This is the time of its deletion request, or else the last transition of its Ready or
     PodScheduled condition, or else its creation time.
     """
-    if due := fields.parse_optional_time(metadata.get("deletionTimestamp")):
-        grace = convert_json(metadata.get("deletionGracePeriodSeconds", 0), int)
-        return due - timedelta(seconds=max(0, min(grace, _MAX_GRACE_PERIOD_SECONDS)))
-    since = {condition.type: condition.since for condition in conditions}
-    changed = since.get("Ready") or since.get("PodScheduled")
-    return changed or fields.parse_optional_time(metadata.get("creationTimestamp"))
-
-
-def _iterate_affinity_labels(item: JsonObject) -> Iterator[Label]:
-    """Yield the labels in the `In` expressions of a pod's required and preferred node affinity."""
-    affinity = kube.read_field(item, "spec.affinity.nodeAffinity", JsonObject)
-    required = kube.get_object_field(affinity, "requiredDuringSchedulingIgnoredDuringExecution")
-    preferred = kube.get_object_list(affinity, "preferredDuringSchedulingIgnoredDuringExecution")
-    terms = kube.get_object_list(required, "nodeSelectorTerms")
-    for term in terms + [kube.get_object_field(row, "preference") for row in preferred]:
-        for row in kube.get_object_list(term, "matchExpressions"):
-            if convert_json(row.get("operator"), str) == "In":
-                key = convert_json(row.get("key"), str)
-                yield from (
-                    Label(key, value) for value in convert_json(row.get("values"), list[str])
-                )
+    due = pod.metadata.deletion_due
+    if due and due.year >= 1970:
+        grace = min(pod.metadata.deletion_grace_period_seconds, _MAX_GRACE_PERIOD_SECONDS)
+        return due - timedelta(seconds=max(0, grace))
+    since = {condition.type: condition.since for condition in pod.status.conditions}
+    return since.get("Ready") or since.get("PodScheduled") or pod.metadata.created

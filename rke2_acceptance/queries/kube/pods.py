@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -10,10 +11,12 @@ from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import parse_unique_list
 from rke2_acceptance.queries.kube.pod import Pod, convert_pod, parse_pod
+from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
-from rke2_acceptance.queries.results import ParseError, require_unique
+from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -40,7 +43,8 @@ class Pods(Observer):
     @query
     def by_name(self, namespace: str, names: Sequence[str]) -> Query[dict[str, Pod | None]]:
         """Return the named pods through the VIP, with None for each pod that does not exist."""
-        path, limit = f"/api/v1/namespaces/{namespace}/pods", self.cluster.limits.kubectl
+        path = PodObject.path_in(namespace)
+        limit = self.cluster.limits.kubectl
         results = yield {name: KubeGet(f"{path}/{name}", limit) for name in names}
         return {name: objects.parse_response_or_none(results[name], parse_pod) for name in names}
 
@@ -48,7 +52,7 @@ class Pods(Observer):
     def on_node(self, node: Node) -> Query[tuple[Pod, ...]]:
         """Return the pods that are bound to the node, queried through the VIP."""
         request = objects.build_list_request(
-            self.cluster, "/api/v1/pods", field_selector=f"spec.nodeName={node.name}"
+            self.cluster, PodObject.path, field_selector=f"spec.nodeName={node.name}"
         )
         return objects.parse_response((yield request), parse_pods).on_node(node.name)
 
@@ -56,7 +60,7 @@ class Pods(Observer):
     def via_api(self) -> Query[PodList]:
         """Return the pods of all namespaces through the VIP. This works from phase E on."""
         return objects.parse_response(
-            (yield objects.build_list_request(self.cluster, "/api/v1/pods")), parse_pods
+            (yield objects.build_list_request(self.cluster, PodObject.path)), parse_pods
         )
 
     @query
@@ -95,19 +99,16 @@ def parse_pods(text: str) -> PodList:
 
 def parse_selected_pods(text: str) -> PodList:
     """Parse a possibly empty pod list, in JSON or as `build_kubectl_pods_requests` prints it."""
-    is_jsonpath = text.endswith("\n") and "\t" in text.partition("\n")[0]
-    items = (
-        map(_parse_jsonpath_line, text.split("\n")[:-1])
-        if is_jsonpath
-        else kube.parse_list_items(text)
-    )
-    pods = [convert_pod(item) for item in items]
-    return PodList(require_unique(pods, "a pod", str))
+    if text.endswith("\n") and "\t" in text.partition("\n")[0]:
+        items = [_parse_jsonpath_line(line) for line in text.split("\n")[:-1]]
+        text = json.dumps({"kind": "List", "items": items})
+    return PodList(tuple(map(convert_pod, parse_unique_list(text, PodObject))))
 
 
 def _parse_jsonpath_line(line: str) -> fields.JsonObject:
     """Rebuild a partial Pod object from one tab-separated line of kubectl's JSONPath output."""
-    cells, item = line.split("\t"), dict[str, Any]()
+    cells = line.split("\t")
+    item: dict[str, Any] = {}
     if len(cells) != len(_STRING_FIELDS) + len(_JSON_FIELDS):
         raise ParseError("a line does not have the expected pod fields")
     for path, cell in zip((*_STRING_FIELDS, *_JSON_FIELDS), cells, strict=True):

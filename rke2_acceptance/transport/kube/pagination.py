@@ -5,19 +5,18 @@ from __future__ import annotations
 import json
 import re
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import quote
 
+from rke2_acceptance.queries.kube.lists import LIST_CHANGED_MESSAGE, PAGE_SIZE, PageCursor
+from rke2_acceptance.queries.kube.model import ListMetadata
+from rke2_acceptance.queries.results import ParseError
 from rke2_acceptance.transport.errors import ResponseTooLargeError, TransportError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-PAGE_SIZE: Final = 500
-"""The number of objects per page, which is kubectl's default chunk size."""
 SLIM_LIST_SIZE_FACTOR: Final = 64
 """A slim list may be this many times the read cap: 1 GiB, or about 60,000 pods."""
 
-_LIST_CHANGED_MESSAGE: Final = "the list changed while it was read"
 _HTTP_GONE: Final = 410
 _PAGINATION_KEYS: Final = ("continue", "remainingItemCount")
 # A page is parsed here only if it may contain the key "continue", in any JSON encoding.
@@ -44,16 +43,17 @@ def fetch_all_pages(
     status, body = fetch(paged_path, max_bytes)
     may_have_more = status == 200 and any(marker in body for marker in _CONTINUE_KEY_MARKERS)
     first_page = _parse_page(body, slim=slim) if may_have_more else None
-    if first_page is None or not (token := _get_continue_token(first_page)):
+    if first_page is None or not _get_continue_token(first_page):
         return status, body
-    items, used_tokens, size = list(first_page["items"]), {token}, len(body)
+    cursor = PageCursor(paged_path)
+    _advance(cursor, first_page)
+    items = list(first_page["items"])
+    size = len(body)
     max_total_bytes = max_bytes * SLIM_LIST_SIZE_FACTOR if slim else max_bytes
-    while token:
-        status, body = fetch(
-            f"{paged_path}&continue={quote(token, safe='')}", min(max_bytes, max_total_bytes - size)
-        )
+    while cursor.path:
+        status, body = fetch(cursor.path, min(max_bytes, max_total_bytes - size))
         if status == _HTTP_GONE:
-            raise TransportError(_LIST_CHANGED_MESSAGE)
+            raise TransportError(LIST_CHANGED_MESSAGE)
         if status != 200:
             return status, body
         size += len(body)
@@ -62,17 +62,21 @@ def fetch_all_pages(
         page = _parse_page(body, slim=slim)
         if page is None:
             raise TransportError("a page of the list cannot be read")
-        if page["metadata"].get("resourceVersion") != first_page["metadata"].get("resourceVersion"):
-            raise TransportError(_LIST_CHANGED_MESSAGE)
+        _advance(cursor, page)
         items += page["items"]
-        token = _get_continue_token(page)
-        if token in used_tokens:
-            raise TransportError("the list never ends: a page was returned twice")
-        used_tokens.add(token)
     metadata = {
         key: value for key, value in first_page["metadata"].items() if key not in _PAGINATION_KEYS
     }
     return 200, json.dumps({**first_page, "metadata": metadata, "items": items}).encode()
+
+
+def _advance(cursor: PageCursor, page: dict[str, Any]) -> None:
+    """Move the cursor past the page, or raise `TransportError` if it does not fit the others."""
+    version = str(page["metadata"].get("resourceVersion"))
+    try:
+        cursor.advance(ListMetadata(_get_continue_token(page), version))
+    except ParseError as error:
+        raise TransportError(str(error)) from None
 
 
 def _parse_page(body: bytes, *, slim: bool) -> dict[str, Any] | None:

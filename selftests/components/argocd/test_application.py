@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.argocd.api_types import ManagedResource
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
@@ -20,6 +19,7 @@ from rke2_acceptance.components.argocd.self_heal import get_deferral_reason
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.clock import Skew
 from rke2_acceptance.queries.findings import PermanentFinding
+from rke2_acceptance.queries.kube.argocd import ManagedResource
 from rke2_acceptance.queries.results import ParseError, ReadInterval, Unknown
 from selftests.components.world import wetopi
 

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import suppress
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -14,7 +15,6 @@ from rke2_acceptance.components.argocd.argocd import (
     ARGOCD_SERVER,
     DEPLOYMENTS,
     ArgoCd,
-    TargetNamespace,
     check_argocd_pods_ready,
 )
 from rke2_acceptance.components.argocd.cli import parse_repositories, parse_versions
@@ -22,15 +22,16 @@ from rke2_acceptance.components.argocd.drift_edit import ConfigMap
 from rke2_acceptance.components.argocd.manifest import parse_digest, parse_manifest_split
 from rke2_acceptance.components.argocd.repository import parse_repository_secrets
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.json_models import as_json
+from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.queries.requests import CommandResult, HttpResponse, KubeGet, NoResponse
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.world import AT, wetopi
 
 PARSERS = [
     parse_application,
-    as_json(ConfigMap),
-    as_json(TargetNamespace),
+    partial(parse_object, kind=ConfigMap),
+    partial(parse_object, kind=NamespaceObject),
     parse_digest,
     parse_manifest_split,
 ]

@@ -6,7 +6,6 @@ from itertools import product
 
 import pytest
 
-from rke2_acceptance.components.argocd.api_types import ApplicationStatus, ManagedResource
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from rke2_acceptance.components.argocd.self_heal import (
     SelfHealTracker,
@@ -16,6 +15,7 @@ from rke2_acceptance.components.argocd.self_heal import (
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.json_models import convert_json
+from rke2_acceptance.queries.kube.argocd import ApplicationStatus, ManagedResource
 from rke2_acceptance.queries.results import Unknown
 from selftests.components.argocd.test_application import (
     CLOCK,

@@ -14,14 +14,15 @@ from rke2_acceptance.components.ceph.csi.rbd import Rbd, parse_rbd_images, parse
 from rke2_acceptance.components.ceph.csi.settings import parse_ceph_user, parse_csi_config_file
 from rke2_acceptance.components.ceph.csi.storage_class import (
     check_rbd_storage_class,
-    parse_storage_class,
     summarize_storage_class,
 )
 from rke2_acceptance.components.ceph.csi.volumes import parse_claim, parse_volume, parse_volumes
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import format_findings
+from rke2_acceptance.queries.kube.model import parse_object
 from rke2_acceptance.queries.kube.pod_logs import PodLog, parse_container_log
+from rke2_acceptance.queries.kube.storage import StorageClass
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import ParserFuzzTests, quick
@@ -78,7 +79,7 @@ MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 
 
 def check_class_text(text):
-    storage_class = parse_storage_class(text)
+    storage_class = parse_object(text, StorageClass)
     json.dumps(summarize_storage_class(storage_class))
     return format_findings(check_rbd_storage_class(storage_class, wetopi()))
 
@@ -165,15 +166,17 @@ def test_storage_class_settings(change, message):
     text = json.dumps({**CLASS, **change})
     if message is None:
         with pytest.raises(ParseError):
-            parse_storage_class(text)
+            parse_object(text, StorageClass)
     else:
-        findings = format_findings(check_rbd_storage_class(parse_storage_class(text), wetopi()))
+        findings = format_findings(
+            check_rbd_storage_class(parse_object(text, StorageClass), wetopi())
+        )
         assert (message in findings) if message else not findings
 
 
 def test_missing_class_fields_take_the_api_defaults():
     minimal = {key: CLASS[key] for key in ("kind", "metadata", "provisioner")}
-    storage_class = parse_storage_class(json.dumps(minimal))
+    storage_class = parse_object(json.dumps(minimal), StorageClass)
     assert (storage_class.expands, storage_class.reclaim, storage_class.binding) == (
         False,
         "Delete",

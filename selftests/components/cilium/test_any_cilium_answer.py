@@ -11,11 +11,12 @@ from rke2_acceptance.components.cilium.health import parse_agent_health
 from rke2_acceptance.components.cilium.lan import parse_port_probes
 from rke2_acceptance.components.cilium.release import parse_cilium_config, parse_helm_releases
 from rke2_acceptance.components.cilium.status import parse_cilium_status
-from rke2_acceptance.components.pods.daemonsets import parse_daemonsets
 from rke2_acceptance.components.preconditions.bastion.copied_files import parse_hosts_json_stat
 from rke2_acceptance.components.preconditions.bastion.tools import parse_tool_version
 from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
 from rke2_acceptance.queries.host.tcp import TcpResult
+from rke2_acceptance.queries.kube.model import parse_unique_list
+from rke2_acceptance.queries.kube.workloads import DaemonSet
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import ParserFuzzTests, quick
 from selftests.components.installed import (
@@ -50,6 +51,10 @@ def api_response(path):
 
 def version_parser(name):
     return lambda text: parse_tool_version(text, name)
+
+
+def parse_daemonsets(text):
+    return parse_unique_list(text, DaemonSet)
 
 
 def parse_probes(text):

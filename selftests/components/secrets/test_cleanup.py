@@ -20,8 +20,8 @@ from rke2_acceptance.components.secrets.encryption import (
     ClusterEncryption,
     EncryptionStatus,
 )
-from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.model import Metadata
 from rke2_acceptance.queries.kube.nodes import NodeList, RegisteredNode
 from rke2_acceptance.queries.results import Unknown
 from selftests.components.world import wetopi
@@ -49,9 +49,7 @@ def status(**changes):
     server_status = EncryptionStatus(stage="start", hash_error="", active="AES-CBC k", **fields)
     names = [node.name for node in CLUSTER.control_planes]
     nodes = tuple(
-        RegisteredNode(
-            name, (), (), False, (), (), (), annotations=(Label(CONFIG_HASH_ANNOTATION, "start-1"),)
-        )
+        RegisteredNode(Metadata(name, annotations={CONFIG_HASH_ANNOTATION: "start-1"}))
         for name in names
     )
     return ClusterEncryption(dict.fromkeys(names, server_status), NodeList(nodes))

@@ -6,9 +6,8 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec import convert
 
-from rke2_acceptance.components.pods.budgets import Budget, Expression
-from rke2_acceptance.components.pods.controllers import Controller
 from rke2_acceptance.components.workers.cordon import check_node_cordoned, check_node_schedulable
 from rke2_acceptance.components.workers.drain import DrainRun, check_drain_succeeded
 from rke2_acceptance.components.workers.evicted_pods import (
@@ -20,11 +19,12 @@ from rke2_acceptance.components.workers.evicted_pods import (
     require_all_replicas_ready,
 )
 from rke2_acceptance.drills.units import TransientUnit
-from rke2_acceptance.inventory.cluster import Label, Taint
+from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.model import OwnerReference
 from rke2_acceptance.queries.kube.nodes import parse_nodes
-from rke2_acceptance.queries.kube.pod import OwnerReference
 from rke2_acceptance.queries.kube.pods import parse_pods
+from rke2_acceptance.queries.kube.workloads import Budget, Deployment, ReplicaSet, StatefulSet
 from selftests.components.captured import find_captures
 from selftests.components.texts import items, node_object, pod_object
 from selftests.components.world import wetopi
@@ -33,7 +33,7 @@ NODE = wetopi().node("rke-platform01")
 UNIT = "rke2-drill-x-W-1-1"
 SET, DEPLOYMENT = (
     OwnerReference("ReplicaSet", "web-7d876db474", "rs"),
-    OwnerReference("Deployment", "web", "d"),
+    OwnerReference("Deployment", "web", "d", controller=True),
 )
 
 
@@ -72,12 +72,17 @@ def test_an_evicted_pod_is_gone_only_by_its_uid():
     assert finding.startswith("rke-platform01 received new pods during the drain: default/web-a")
 
 
-def make_controller(kind="Deployment", uid="d", desired=2, ready=2, **more):
-    fields = {"is_status_current": True, "controller": None} | more
-    return Controller(kind, "default", "web", uid, desired, ready, **fields)
+def make_controller(kind=Deployment, uid="d", desired=2, ready=2, *, generation=1, owners=()):
+    metadata = {"namespace": "default", "name": "web", "uid": uid, "generation": generation}
+    item = {
+        "metadata": metadata | {"ownerReferences": owners},
+        "spec": {"replicas": desired},
+        "status": {"readyReplicas": ready, "observedGeneration": 1},
+    }
+    return convert(item, kind)
 
 
-REPLICA_SET = make_controller("ReplicaSet", "rs", controller=DEPLOYMENT)
+REPLICA_SET = make_controller(ReplicaSet, "rs", owners=[DEPLOYMENT])
 
 
 def check_rescheduled(*controllers, pods, evicted=(WEB,)):
@@ -98,14 +103,14 @@ def test_controller_status_and_pods_must_both_show_all_replicas():
     ):
         (finding,) = check_rescheduled(controller, pods=pods)
         assert finding.startswith("Deployment default/web has 1 of 2 replicas ready on nodes other")
-    (finding,) = check_rescheduled(make_controller(is_status_current=False), pods=RESCHEDULED)
+    (finding,) = check_rescheduled(make_controller(generation=2), pods=RESCHEDULED)
     assert "has not updated its status" in finding
 
 
 def test_statefulset_is_checked_and_job_is_ignored():
     evicted_pod = pod("db-0", controller=OwnerReference("StatefulSet", "db", "s"))
     new_pod = pod("db-0", controller=evicted_pod.controller, on="rke-platform03")
-    database = make_controller("StatefulSet", "s", desired=1, ready=1)
+    database = make_controller(StatefulSet, "s", desired=1, ready=1)
     assert check_rescheduled(database, pods=[new_pod], evicted=[evicted_pod]) == ()
     assert check_rescheduled(database, pods=[evicted_pod], evicted=[evicted_pod]) != ()
     assert (
@@ -150,8 +155,18 @@ def captured(command):
 BLOCKED_OUTPUT = captured("drain rke-platform02 .*--timeout=8s")
 NAMES = ("xnch4", "k558h", "mgh2p", "s9zm2")
 WEBS = [pod(f"web-7d876db474-{name}", labels=(Label("app", "web"),)) for name in NAMES]
-ALL_OF_WEB = (Expression("app", "In", ("web",)),)
-BUDGET = Budget("default", "web", ALL_OF_WEB, allowed=0, healthy=4, desired=4, expected=4)
+
+
+def make_budget(namespace="default", name="web", labels=(("app", "web"),)):
+    item = {
+        "metadata": {"namespace": namespace, "name": name},
+        "spec": {"selector": {"matchLabels": dict(labels)}},
+        "status": {"currentHealthy": 4, "desiredHealthy": 4, "expectedPods": 4},
+    }
+    return convert(item, Budget)
+
+
+BUDGET = make_budget()
 
 
 def test_successful_drain_passes():
@@ -187,8 +202,8 @@ def test_timed_out_drain_is_explained_from_its_output():
     ("budgets", "expected_text"),
     [
         ([], "no PodDisruptionBudget covers it now"),
-        ([replace(BUDGET, namespace="other")], "no PodDisruptionBudget covers it now"),
-        ([BUDGET, replace(BUDGET, name="b2", selector=())], "several PodDisruptionBudgets"),
+        ([make_budget(namespace="other")], "no PodDisruptionBudget covers it now"),
+        ([BUDGET, make_budget(name="b2")], "several PodDisruptionBudgets"),
     ],
 )
 def test_budgets_that_do_not_explain_it(budgets, expected_text):
@@ -202,7 +217,7 @@ def test_pod_with_two_budgets_fails_the_drain():
         "PodDisruptionBudget, which the eviction subresource does not support."
     )
     lines = f'evicting pod default/web-a\nerror: unable to drain node "x" due to error: {error}'
-    two = [replace(BUDGET, selector=()), replace(BUDGET, name="b2", selector=())]
+    two = [make_budget(labels=()), make_budget(name="b2", labels=())]
     blocker, summary = check_drain_succeeded(run(lines), NODE, [WEB], two)
     assert blocker.startswith("a disruption budget blocks evictions from rke-platform01 (several")
     assert "(default/web, default/b2)" in blocker
@@ -283,9 +298,7 @@ def test_any_kubectl_output_gives_short_findings(output, active):
 
 
 def test_taints_are_compared_by_effect():
-    node = replace(
-        registered_node() or pytest.fail("no node"), taints=(Taint("k\x1b", "", "NoExecute"),)
-    )
+    node = registered_node(taints=[{"key": "k\x1b", "effect": "NoExecute"}])
     (finding,) = check_node_schedulable(node, NODE)
     assert "\x1b" not in finding
     assert json.dumps(finding)

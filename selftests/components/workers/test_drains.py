@@ -4,13 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.components.pods.budgets import parse_budgets
-from rke2_acceptance.components.pods.controllers import parse_controllers
 from rke2_acceptance.components.workers.drain import Drains
 from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.pod import OwnerReference
+from rke2_acceptance.queries.kube.model import OwnerReference, parse_list
 from rke2_acceptance.queries.kube.pods import parse_pods
+from rke2_acceptance.queries.kube.workloads import Budget, ReplicaSet
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.drill_world import build_drill_world
 from selftests.components.restore.test_journal import entry
@@ -72,15 +71,15 @@ def budgets(selector=None, **status):
     ],
 )
 def test_budget_selector_matches_pods(selector, covers):
-    (budget,) = parse_budgets(budgets(selector, disruptionsAllowed=1, currentHealthy=3))
-    assert budget.covers(POD) is covers
-    assert not budget.covers(replace(POD, namespace="other"))
-    assert (budget.allowed, budget.healthy) == (1, 3)
+    (budget,) = parse_list(budgets(selector, disruptionsAllowed=1, currentHealthy=3), Budget)
+    assert budget.covers("default", {"app": "web"}) is covers
+    assert not budget.covers("other", {"app": "web"})
+    assert (budget.status.disruptions_allowed, budget.status.current_healthy) == (1, 3)
 
 
 def test_an_operator_that_kubernetes_does_not_know_is_refused():
     with pytest.raises(ParseError):
-        parse_budgets(budgets({"matchExpressions": [{"key": "a", "operator": "Gt"}]}))
+        parse_list(budgets({"matchExpressions": [{"key": "a", "operator": "Gt"}]}), Budget)
 
 
 CONTROLLERS = items(
@@ -103,12 +102,13 @@ CONTROLLERS = items(
 
 
 def test_controller_status_is_parsed():
-    (controller,) = parse_controllers(CONTROLLERS, "ReplicaSet")
-    assert (controller.desired, controller.ready, controller.is_status_current) == (2, 0, False)
-    assert controller.controller == OwnerReference("Deployment", "web", "d")
+    (controller,) = parse_list(CONTROLLERS, ReplicaSet)
+    assert (controller.desired, controller.status.ready_replicas) == (2, 0)
+    assert not controller.is_status_current
+    assert controller.controller == OwnerReference("Deployment", "web", "d", controller=True)
     wrong_kind = CONTROLLERS.replace('"metadata"', '"kind": "StatefulSet", "metadata"', 1)
     with pytest.raises(ParseError):
-        parse_controllers(wrong_kind, "ReplicaSet")
+        parse_list(wrong_kind, ReplicaSet)
 
 
 def test_controller_and_emptydir_volumes_of_a_pod_are_parsed():
@@ -117,5 +117,6 @@ def test_controller_and_emptydir_volumes_of_a_pod_are_parsed():
     owners.append({"kind": "B", "name": "b", "uid": "2", "controller": True})
     item["metadata"]["ownerReferences"] = owners
     (pod,) = parse_pods(items([item])).pods
-    assert (pod.controller, pod.empty_dir_volumes) == (OwnerReference("B", "b", "2"), ("t",))
+    assert pod.controller == OwnerReference("B", "b", "2", controller=True)
+    assert pod.empty_dir_volumes == ("t",)
     assert POD.controller is None

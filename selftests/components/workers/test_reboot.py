@@ -1,7 +1,5 @@
 """Tests of the checks that a machine really rebooted and kept its identity (W-2)."""
 
-from dataclasses import replace
-
 import pytest
 
 from rke2_acceptance.components.workers.reboot import (
@@ -35,13 +33,14 @@ UNIT = "rke2-drill-x-W-2-1"
 ROLE = Label("wetopi.io/role", "platform")
 
 
-def registered_node(boot=NEW, ready="True", **changes):
-    item = node_object(NODE.name, taints=changes.pop("taints", []))
+def registered_node(boot=NEW, ready="True", uid="uid-1", labels=(ROLE,), taints=()):
+    item = node_object(NODE.name, taints=list(taints))
+    item["metadata"] |= {"uid": uid, "labels": {label.key: label.value for label in labels}}
     item["status"]["nodeInfo"] = {"bootID": boot}
     item["status"]["conditions"][0]["status"] = ready
     parsed = parse_nodes(items([item])).find_node(NODE.name)
     assert parsed is not None
-    return replace(parsed, **({"uid": "uid-1", "labels": (ROLE,)} | changes))
+    return parsed
 
 
 def reboot_run(boot, load="loaded"):

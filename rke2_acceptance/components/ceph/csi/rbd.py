@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NoReturn, cast
+from typing import TYPE_CHECKING, Annotated, NoReturn, cast
 
-from rke2_acceptance.components.ceph.csi.volumes import PROVISIONER_LOGS, Name, Volume
+from msgspec import Meta
+
+from rke2_acceptance.components.ceph.csi.volumes import PROVISIONER_LOGS, Volume
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
@@ -36,7 +38,7 @@ class PoolContents:
 
 
 class _TrashEntry(JsonModel, frozen=True):
-    name: Name
+    name: Annotated[str, Meta(min_length=1)]
 
 
 class Rbd(Observer):

@@ -6,10 +6,7 @@ The content of the Secret never leaves this module; only conclusions about it do
 from __future__ import annotations
 
 import re
-from base64 import b64decode
 from typing import TYPE_CHECKING, Final, NamedTuple
-
-from msgspec import field
 
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph, require_inventory_key
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
@@ -19,8 +16,9 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.git import build_git_command
-from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.configuration import Secret
+from rke2_acceptance.queries.kube.model import decode
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.requests import WORKSTATION, KubeGet
 from rke2_acceptance.queries.results import Unknown, excerpt, require_executed, require_success
@@ -76,10 +74,6 @@ class CephUser(NamedTuple):
 
     missing_keys: tuple[str, ...]
     is_admin: bool
-
-
-class _Secret(JsonModel, frozen=True):
-    data: dict[str, str] = field(default_factory=dict)
 
 
 class CephSettings(Observer):
@@ -138,12 +132,12 @@ def parse_csi_config_file(path: str, text: str) -> CsiConfigFile:
 def parse_ceph_user(text: str) -> CephUser | None:
     """Summarize a Secret without keeping its content. Return None if it cannot be decoded."""
     try:
-        data, keys = as_json(_Secret)(text).data, ("userID", "userKey")
-        values = {key: b64decode(data.get(key, ""), validate=True).decode().strip() for key in keys}
+        secret = decode(text, Secret, strict=True)
+        values = {key: secret.read_text(key).strip() for key in ("userID", "userKey")}
     except ValueError:
         return None
     admin = values["userID"].removeprefix("client.").casefold() == "admin"
-    return CephUser(tuple(key for key in keys if not values[key]), admin)
+    return CephUser(tuple(key for key, value in values.items() if not value), admin)
 
 
 def check_csi_config_complete(config: CsiConfig) -> Findings:

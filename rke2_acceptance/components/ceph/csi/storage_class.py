@@ -2,42 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
-from msgspec import field
-
-from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER, Metadata, Name
+from rke2_acceptance.components.ceph.csi.volumes import RBD_DRIVER
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
 from rke2_acceptance.components.secrets.at_rest import get_ceph_secret_ref
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
-from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.storage import StorageClass
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
-
-
-class StorageClass(JsonModel, frozen=True):
-    """A StorageClass. Missing fields take the defaults of the Kubernetes API."""
-
-    kind: Literal["StorageClass"]
-    metadata: Metadata
-    provisioner: Name
-    expands: bool = field(name="allowVolumeExpansion", default=False)
-    reclaim: str = field(name="reclaimPolicy", default="Delete")
-    binding: str = field(name="volumeBindingMode", default="Immediate")
-    parameters: dict[str, str] = field(default_factory=dict)
-
-    def get_parameter(self, key: str) -> str:
-        """Return a driver parameter, or an empty string if it is not set."""
-        return self.parameters.get(key, "")
-
-
-parse_storage_class = as_json(StorageClass)
 
 
 class StorageClasses(Observer):
@@ -46,9 +24,8 @@ class StorageClasses(Observer):
     @query
     def rbd_class(self) -> Query[StorageClass | None]:
         """Return the StorageClass that the inventory names, or None if it does not exist."""
-        path = f"/apis/storage.k8s.io/v1/storageclasses/{require_ceph(self.cluster).storage_class}"
-        result = yield KubeGet(path, self.cluster.limits.kubectl)
-        return objects.parse_response_or_none(result, parse_storage_class)
+        name = require_ceph(self.cluster).storage_class
+        return objects.query_object(self.cluster, StorageClass, name)
 
 
 def check_rbd_storage_class(storage_class: StorageClass | None, cluster: Cluster) -> Findings:

@@ -27,7 +27,6 @@ from rke2_acceptance.components.ceph.csi.rbd import (
 )
 from rke2_acceptance.components.ceph.csi.volumes import (
     CLAIM_STEP,
-    Claim,
     Volume,
     Volumes,
     are_all_retained,
@@ -55,6 +54,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pod_exec import ExecTarget
     from rke2_acceptance.queries.kube.pod_logs import PodLog
     from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.queries.kube.storage import Claim
     from rke2_acceptance.sandbox.sandbox import Sandbox
 
 _RUN_TOGETHER_HINT: Final = "select F2.bound to F2.e together"
@@ -197,7 +197,7 @@ class VolumeLifecycle:
         drivers = Components(sandbox.cluster, sandbox.client).csi
         current_pods = drivers.refresh()
         require_no_lost_logs(provisioned.driver_pods, current_pods)
-        since = provisioned.claim.created - LOG_LOOKBACK
+        since = provisioned.claim.metadata.require_created() - LOG_LOOKBACK
         since_time = sandbox.value_or_placeholder(f"{since:%Y-%m-%dT%H:%M:%SZ}", "claimed")
         sources = sandbox.get_log_sources(current_pods.pods, provisioned.driver_pods.pods)
         logs = PodLogs(sandbox.cluster, sandbox.client).logs_since.refresh(sources, since_time)

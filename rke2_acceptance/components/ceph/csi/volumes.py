@@ -7,25 +7,21 @@ verifies that the volume is gone, or reports what remains.
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
-
-from msgspec import Meta, field
 
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.fields import require_time
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, format_findings
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import parse_list, parse_object
+from rke2_acceptance.queries.kube.storage import Claim, PersistentVolume
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.queries.results import ParseError, excerpt
+from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
-    from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster
 
@@ -34,22 +30,10 @@ CLAIM_STEP: Final = "claim a volume"
 
 RBD_DRIVER: Final = "rbd.csi.ceph.com"
 PROVISIONER_LOGS: Final = "kubectl -n kube-system logs -l component=provisioner --all-containers"
-_VOLUMES_PATH: Final = "/api/v1/persistentvolumes"
-Name = Annotated[str, Meta(min_length=1)]
-
-
-class Claim(NamedTuple):
-    """A PersistentVolumeClaim."""
-
-    name: str
-    uid: str
-    phase: str
-    volume: str  # empty until it is bound
-    created: datetime  # by the API server's clock
 
 
 class Volume(NamedTuple):
-    """A PersistentVolume. Fields that the object does not have are empty."""
+    """The view of a PersistentVolume with its RBD image. Fields that it lacks are empty."""
 
     name: str
     phase: str
@@ -88,7 +72,7 @@ class Volumes(Observer):
     def volume(self, name: str) -> Query[Volume | None]:
         """Return the named PersistentVolume, or None if it does not exist."""
         result = yield KubeGet(
-            f"{_VOLUMES_PATH}/{quote(name, safe='')}", self.cluster.limits.kubectl
+            f"{PersistentVolume.path}/{quote(name, safe='')}", self.cluster.limits.kubectl
         )
         return objects.parse_response_or_none(result, parse_volume)
 
@@ -96,88 +80,44 @@ class Volumes(Observer):
     def all_volumes(self) -> Query[tuple[Volume, ...]]:
         """Return all PersistentVolumes in the cluster."""
         return objects.parse_response(
-            (yield objects.build_list_request(self.cluster, _VOLUMES_PATH)), parse_volumes
+            (yield objects.build_list_request(self.cluster, PersistentVolume.path)), parse_volumes
         )
 
 
 def build_claim_path(namespace: str, name: str) -> str:
     """Return the API path of a PersistentVolumeClaim."""
-    return f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
-
-
-class Metadata(JsonModel, frozen=True):
-    """Metadata of a class, claim or volume. Fields other than the name are validated on use."""
-
-    name: Name
-    uid: Any = None
-    creation_timestamp: Any = None
-    annotations: Any = field(default_factory=dict)
-
-
-class _Csi(JsonModel, frozen=True):
-    driver: str = ""
-    volume_handle: str = ""
-    volume_attributes: dict[str, str] = field(default_factory=dict)
-
-
-class _ClaimRef(JsonModel, frozen=True):
-    uid: str = ""
-    namespace: str = ""
-
-
-class _Spec(JsonModel, frozen=True):
-    volume_name: str = ""
-    csi: _Csi = _Csi()
-    claim_ref: _ClaimRef = _ClaimRef()
-    persistent_volume_reclaim_policy: str = ""
-
-
-class _Object(JsonModel, frozen=True):
-    metadata: Metadata
-    kind: Any = None
-    spec: _Spec = _Spec()
-    status: dict[str, Any] = field(default_factory=dict)
+    return Claim.path_of(name, namespace)
 
 
 def parse_claim(text: str) -> Claim:
     """Parse a PersistentVolumeClaim from JSON."""
-    item = as_json(_Object)(text)
-    metadata, phase = item.metadata, convert_json(item.status.get("phase", "Pending"), str)
-    has_valid_phase = phase in {"Pending", "Bound", "Lost"}
-    if item.kind != "PersistentVolumeClaim" or not has_valid_phase or not metadata.uid:
-        raise ParseError("not a PersistentVolumeClaim")
-    created = require_time(metadata.creation_timestamp, "creationTimestamp")
-    return Claim(
-        metadata.name, convert_json(metadata.uid, str), phase, item.spec.volume_name, created
-    )
+    return parse_object(text, Claim)
 
 
 def parse_volume(text: str) -> Volume:
     """Parse a PersistentVolume from JSON."""
-    if (item := as_json(_Object)(text)).kind != "PersistentVolume":
-        raise ParseError("not a PersistentVolume")
-    return _to_volume(item)
+    return _to_volume(parse_object(text, PersistentVolume))
 
 
 def parse_volumes(text: str) -> tuple[Volume, ...]:
     """Parse a JSON list of PersistentVolumes of any driver, keeping the API's order."""
-    return tuple(_to_volume(convert_json(item, _Object)) for item in kube.parse_list_items(text))
+    return tuple(map(_to_volume, parse_list(text, PersistentVolume)))
 
 
-def _to_volume(item: _Object) -> Volume:
+def _to_volume(item: PersistentVolume) -> Volume:
     """Convert a PersistentVolume from the Kubernetes API to a Volume."""
-    spec, annotations = item.spec, convert_json(item.metadata.annotations, dict[str, str])
+    spec = item.spec
     return Volume(
         name=item.metadata.name,
-        phase=convert_json(item.status.get("phase", ""), str),
+        phase=item.status.phase,
         driver=spec.csi.driver,
         claim_uid=spec.claim_ref.uid,
         claim_namespace=spec.claim_ref.namespace,
         handle=spec.csi.volume_handle,
         image=spec.csi.volume_attributes.get("imageName", ""),
         pool=spec.csi.volume_attributes.get("pool", ""),
-        reclaim_policy=spec.persistent_volume_reclaim_policy,
-        preexisting="pv.kubernetes.io/bound-by-controller" in annotations,
+        reclaim_policy=spec.reclaim_policy,
+        preexisting="pv.kubernetes.io/bound-by-controller" in item.metadata.annotations,
     )
 
 

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Literal
 
-from msgspec import field
-
 from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import kubectl as kube
+from rke2_acceptance.queries.kube.configuration import ConfigMap
+from rke2_acceptance.queries.kube.model import parse_object
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
@@ -23,6 +21,7 @@ from rke2_acceptance.queries.results import (
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Request, Result
@@ -40,18 +39,6 @@ class Marker:
     uid: str
     created: datetime
     run: str
-
-
-class _Metadata(JsonModel, frozen=True):
-    name: str
-    uid: str
-    creation_timestamp: str
-
-
-class _ConfigMap(JsonModel, frozen=True):
-    kind: Literal["ConfigMap"]
-    metadata: _Metadata
-    data: dict[str, str] = field(default_factory=dict)
 
 
 def get_marker_name(run: str, number: Literal[1, 2]) -> str:
@@ -87,21 +74,10 @@ def parse_created_marker(results: Mapping[Request, Result], request: HostCommand
 
 def parse_marker(text: str) -> Marker:
     """Parse the JSON of a marker's ConfigMap."""
-    item = as_json(_ConfigMap)(text)
-    meta = item.metadata
-    if not _MARKER_NAME.fullmatch(meta.name) or not meta.uid:
+    item = parse_object(text, ConfigMap)
+    if not _MARKER_NAME.fullmatch(item.name) or not item.uid:
         raise ParseError("it is not a marker, or has no UID")
-    return Marker(
-        meta.name, meta.uid, _parse_timestamp(meta.creation_timestamp), item.data.get("run", "")
-    )
-
-
-def _parse_timestamp(text: str) -> datetime:
-    """Parse a Kubernetes `creationTimestamp` as a UTC time."""
-    try:
-        return datetime.strptime(text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC)
-    except ValueError:
-        raise ParseError("creationTimestamp is not a UTC time") from None
+    return Marker(item.name, item.uid, item.metadata.require_created(), item.data.get("run", ""))
 
 
 def _build_kubectl_command(cluster: Cluster, node: Node, arguments: str) -> HostCommand:

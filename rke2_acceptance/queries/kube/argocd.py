@@ -1,33 +1,23 @@
-"""JSON models of Argo CD's Application. The API omits empty fields and never writes `null`.
+"""The model of Argo CD's Application. The API omits empty fields and never writes `null`.
 
-Timestamps are parsed leniently. An invalid one counts as missing, and the checks report that.
+The timestamps that Argo CD writes are parsed leniently. An invalid one counts as missing, and the
+checks report that.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Any, ClassVar
 
-from msgspec import UNSET, Meta, UnsetType, field
+from msgspec import UNSET, UnsetType, field
 
 from rke2_acceptance.queries import fields
-from rke2_acceptance.queries.json_models import JsonModel
+from rke2_acceptance.queries.kube.model import Object, Struct
 
 if TYPE_CHECKING:
     from datetime import datetime
 
-Name = Annotated[str, Meta(min_length=1)]
 
-
-class Metadata(JsonModel, frozen=True):
-    """The metadata of any Kubernetes object."""
-
-    name: Name
-    namespace: str = ""
-    creation_timestamp: Any = None
-    deletion_timestamp: Any = None
-
-
-class ManagedResource(JsonModel, frozen=True):
+class ManagedResource(Struct, frozen=True):
     """An object that the Application manages. `group` is empty for the core API group."""
 
     group: str = ""
@@ -47,7 +37,7 @@ class ManagedResource(JsonModel, frozen=True):
         return f"{self.kind} {self.namespace}/{self.name}"
 
 
-class _RepoPath(JsonModel, frozen=True):
+class _RepoPath(Struct, frozen=True):
     repo: str = field(name="repoURL", default="")
     path: str = ""
 
@@ -56,24 +46,24 @@ class _Source(_RepoPath, frozen=True):
     target_revision: str = ""
 
 
-class _Automated(JsonModel, frozen=True):
+class _Automated(Struct, frozen=True):
     enabled: bool = True
     prune: bool = False
     self_heal: bool = False
 
 
-class _SyncPolicy(JsonModel, frozen=True):
+class _SyncPolicy(Struct, frozen=True):
     # `automated: {}` turns it on, and leaving it out means manual sync.
     automated: _Automated = _Automated(enabled=False)
 
 
-class _Destination(JsonModel, frozen=True):
+class _Destination(Struct, frozen=True):
     namespace: str = ""
     server: str = ""
     name: str = ""
 
 
-class IgnoredDifference(JsonModel, frozen=True):
+class IgnoredDifference(Struct, frozen=True):
     """One entry of `ignoreDifferences`: fields in which Argo CD never reports drift."""
 
     group: str = ""
@@ -84,38 +74,38 @@ class IgnoredDifference(JsonModel, frozen=True):
     jq_path_expressions: tuple[str, ...] = ()
 
 
-class ApplicationSpec(JsonModel, frozen=True):
+class ApplicationSpec(Struct, frozen=True):
     """The desired state of an Application."""
 
     project: str = ""
     source: _Source = _Source()
-    sources: tuple[JsonModel, ...] = ()
+    sources: tuple[Struct, ...] = ()
     destination: _Destination = _Destination()
     sync_policy: _SyncPolicy = _SyncPolicy()
     ignore_differences: tuple[IgnoredDifference, ...] = ()
 
 
-class _Initiator(JsonModel, frozen=True):
+class _Initiator(Struct, frozen=True):
     automated: bool = False
 
 
-class _SyncRequest(JsonModel, frozen=True):
+class _SyncRequest(Struct, frozen=True):
     dry_run: bool = False
     resources: tuple[ManagedResource, ...] = ()
 
 
-class _OperationRequest(JsonModel, frozen=True):
+class _OperationRequest(Struct, frozen=True):
     initiated_by: _Initiator = _Initiator()
     sync: _SyncRequest = _SyncRequest()
 
 
-class _SyncResult(JsonModel, frozen=True):
+class _SyncResult(Struct, frozen=True):
     revision: str = ""
     source: _RepoPath = _RepoPath()
     resources: tuple[ManagedResource, ...] = ()
 
 
-class Operation(JsonModel, frozen=True):
+class Operation(Struct, frozen=True):
     """The last sync; its phase is `Running`, `Terminating`, `Failed`, `Error` or `Succeeded`."""
 
     phase: str = ""
@@ -155,27 +145,27 @@ class Operation(JsonModel, frozen=True):
         return self.result.resources or self.order.sync.resources
 
 
-class _ComparedTo(JsonModel, frozen=True):
+class _ComparedTo(Struct, frozen=True):
     source: _Source = _Source()
 
 
-class _SyncStatus(JsonModel, frozen=True):
+class _SyncStatus(Struct, frozen=True):
     status: str = ""
     revision: str = ""
     compared_to: _ComparedTo | UnsetType = UNSET
 
 
-class _HealthStatus(JsonModel, frozen=True):
+class _HealthStatus(Struct, frozen=True):
     status: str = ""
     last_transition_time: Any = None
 
 
-class _Condition(JsonModel, frozen=True):
+class _Condition(Struct, frozen=True):
     type: str = ""
     message: str = ""
 
 
-class ApplicationStatus(JsonModel, frozen=True):
+class ApplicationStatus(Struct, frozen=True):
     """The status that the application controller last wrote.
 
     It is empty before the first comparison.
@@ -185,16 +175,16 @@ class ApplicationStatus(JsonModel, frozen=True):
     health: _HealthStatus = _HealthStatus()
     conditions: tuple[_Condition, ...] = ()
     resources: tuple[ManagedResource, ...] = ()
-    history: tuple[JsonModel, ...] = ()
+    history: tuple[Struct, ...] = ()
     reconciled_at: Any = None
     operation_state: Operation | UnsetType = UNSET
 
 
-class ApplicationObject(JsonModel, frozen=True):
+class ApplicationObject(Object, frozen=True):
     """A whole Application. `operation` is set from when a sync is requested until it ends."""
 
-    kind: Literal["Application"]
-    metadata: Metadata
+    kind_name: ClassVar[str] = "Application"
+    path: ClassVar[str] = "/apis/argoproj.io/v1alpha1/applications"
     spec: ApplicationSpec = ApplicationSpec()
     status: ApplicationStatus = ApplicationStatus()
     operation: Any = UNSET

@@ -1,0 +1,105 @@
+"""The models of the custom resources of RKE2, its upgrade controller, Cilium and Longhorn."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from msgspec import field
+
+from rke2_acceptance.queries.kube.model import Object, Selector, Status, Struct
+from rke2_acceptance.queries.kube.pod_model import ContainerSpec, Toleration
+
+
+class HelmChart(Object, frozen=True):
+    """A chart that RKE2's Helm controller installs."""
+
+    kind_name: ClassVar[str] = "HelmChart"
+    path: ClassVar[str] = "/apis/helm.cattle.io/v1/helmcharts"
+    status: Status = Status()
+
+
+class _PlanSpec(Struct, frozen=True):
+    version: str = ""
+    channel: str = ""
+    concurrency: int = 0
+    node_selector: Selector | None = None
+    tolerations: tuple[Toleration, ...] | None = None
+    upgrade: ContainerSpec | None = None
+
+
+class _PlanStatus(Struct, frozen=True):
+    latest_version: str = ""
+    latest_hash: str = ""
+
+
+class UpgradePlan(Object, frozen=True):
+    """A Plan. Its `Complete` condition is not read, because it is also true if nothing matches."""
+
+    kind_name: ClassVar[str] = "Plan"
+    path: ClassVar[str] = "/apis/upgrade.cattle.io/v1/plans"
+    required: ClassVar[tuple[str, ...]] = ("metadata.namespace",)
+    spec: _PlanSpec = _PlanSpec()
+    status: _PlanStatus = _PlanStatus()
+
+
+class _IpamSpec(Struct, frozen=True):
+    pod_cidrs: tuple[str, ...] = field(name="podCIDRs", default=())
+
+
+class _CiliumNodeSpec(Struct, frozen=True):
+    ipam: _IpamSpec = _IpamSpec()
+
+
+class _OperatorStatus(Struct, frozen=True):
+    error: str = ""
+
+
+class _IpamStatus(Struct, frozen=True):
+    operator: _OperatorStatus = field(name="operator-status", default=_OperatorStatus())
+
+
+class _CiliumNodeStatus(Struct, frozen=True):
+    ipam: _IpamStatus = _IpamStatus()
+
+
+class CiliumNodeObject(Object, frozen=True):
+    """A CiliumNode, which holds the pod CIDRs that Cilium gave to a node."""
+
+    kind_name: ClassVar[str] = "CiliumNode"
+    path: ClassVar[str] = "/apis/cilium.io/v2/ciliumnodes"
+    spec: _CiliumNodeSpec = _CiliumNodeSpec()
+    status: _CiliumNodeStatus = _CiliumNodeStatus()
+
+
+class _AddressPair(Struct, frozen=True):
+    ipv4: str | None = None
+    ipv6: str | None = None
+
+
+class _Networking(Struct, frozen=True):
+    addressing: tuple[_AddressPair, ...] = ()
+
+
+class _CiliumEndpointStatus(Struct, frozen=True):
+    networking: _Networking | None = None
+
+
+class CiliumEndpoint(Object, frozen=True):
+    """A CiliumEndpoint, which has the name of its pod."""
+
+    kind_name: ClassVar[str] = "CiliumEndpoint"
+    path: ClassVar[str] = "/apis/cilium.io/v2/ciliumendpoints"
+    required: ClassVar[tuple[str, ...]] = ("metadata.namespace",)
+    status: _CiliumEndpointStatus = _CiliumEndpointStatus()
+
+
+class _LonghornStatus(Struct, frozen=True):
+    robustness: str = ""
+
+
+class LonghornVolume(Object, frozen=True):
+    """A replicated volume of Longhorn."""
+
+    kind_name: ClassVar[str] = "Volume"
+    path: ClassVar[str] = "/apis/longhorn.io/v1beta2/volumes"
+    status: _LonghornStatus = _LonghornStatus()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from rke2_acceptance.components.nodes.identity import (
@@ -12,18 +12,19 @@ from rke2_acceptance.components.nodes.identity import (
     parse_kube_system_uid,
 )
 from rke2_acceptance.components.nodes.rke2_config import KeySelection, merge_rke2_configs
-from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host, parse_path, read_paths
-from rke2_acceptance.health.queries.objects import Struct, decode, read_pages, request_list
+from rke2_acceptance.health.detection.nodes import parse_host, parse_path, read_paths
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
+from rke2_acceptance.queries.kube.lists import read_pages, request_list
+from rke2_acceptance.queries.kube.model import decode_page
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.objects import parse_response
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.queries.results import ParseError, parse_stdout, require_executed
 
 if TYPE_CHECKING:
-    from rke2_acceptance.health.queries.objects import Pager
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import CommandResult, Request, Result
     from rke2_acceptance.transport.remote_client import RemoteClient
@@ -120,10 +121,6 @@ class ApiUnavailableError(InconclusiveError):
         self.machine_id = machine_id
 
 
-class _NodeList(Struct, frozen=True):
-    items: list[ReportedNode]
-
-
 @dataclass(frozen=True, slots=True)
 class LoginServer:
     """What the named server knows.
@@ -135,7 +132,7 @@ class LoginServer:
     """
 
     facts: HostFacts
-    nodes: list[ReportedNode]
+    nodes: list[RegisteredNode]
     cluster_uid: str
 
 
@@ -196,7 +193,7 @@ def _list_kubectl_requests(seed: Cluster) -> list[Request]:
     ]
 
 
-def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[ReportedNode], str]:
+def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[RegisteredNode], str]:
     """Return the Node objects and the cluster's UID, from kubectl or else from the API itself.
 
     kubectl fails if its directory was set outside the configuration files, or if a large cluster's
@@ -205,15 +202,15 @@ def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[ReportedNode]
     nodes, namespace = client.send(_list_kubectl_requests(seed)).values()
     try:
         return (
-            parse_kubectl_result(nodes, lambda text: decode(text, _NodeList).items),
+            parse_kubectl_result(nodes, lambda text: decode_page(text, RegisteredNode).items),
             parse_kubectl_result(namespace, parse_kube_system_uid),
         )
     except InconclusiveError:
         namespace_request = KubeGet("/api/v1/namespaces/kube-system", seed.limits.kubectl)
-        requests = [request_list(seed, ReportedNode.path), namespace_request]
+        requests = [request_list(seed, RegisteredNode.path), namespace_request]
         nodes, namespace = client.send(requests).values()
         return (
-            list(read_pages(cast("Pager", client), nodes, ReportedNode)),
+            list(read_pages(client, nodes, RegisteredNode)),
             parse_response(namespace, parse_kube_system_uid),
         )
 

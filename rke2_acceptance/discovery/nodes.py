@@ -16,7 +16,12 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.health.detection.nodes import NAME_PATTERN
+from rke2_acceptance.health.detection.nodes import (
+    NAME_PATTERN,
+    read_addresses,
+    read_machine_id,
+    read_paths,
+)
 from rke2_acceptance.inventory.access import Login, Rke2Paths
 from rke2_acceptance.inventory.cluster import Node, Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -28,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.discovery.hosts import HostFacts, LoginServer
-    from rke2_acceptance.health.detection.nodes import ReportedNode
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 _MAX_INCLUDE_DEPTH: Final = 8
 _ALIAS_PATTERN: Final = re.compile(r"\w[\w.:-]*", re.ASCII)
@@ -156,7 +161,7 @@ def apply_host_facts(node: Node, facts: HostFacts) -> Node:
     return replace(node, paths=replace(paths, prefix=prefix or paths.prefix))
 
 
-def _build_node(reported: ReportedNode, number: int) -> Node:
+def _build_node(reported: RegisteredNode, number: int) -> Node:
     """Return the node without a login, or rejected if it reports something unsafe."""
     is_server = reported.role is Role.CONTROL_PLANE
     node = Node(
@@ -170,9 +175,9 @@ def _build_node(reported: ReportedNode, number: int) -> Node:
         problem = f"its name {excerpt(node.name)} is not a DNS name"
         return reject(replace(node, name=f"invalid-node-{number}"), problem)
     try:
-        node = replace(node, machine_id=reported.read_machine_id())
-        address, *others = reported.read_addresses()
-        paths = reported.read_paths()
+        node = replace(node, machine_id=read_machine_id(reported))
+        address, *others = read_addresses(reported)
+        paths = read_paths(reported.read_settings())
     except ParseError as error:
         return reject(node, str(error))
     return replace(node, address=address, other_addresses=tuple(others), paths=paths)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.objects import Reference
+    from rke2_acceptance.queries.kube.model import Reference
 
 Check: TypeAlias = "Callable[[HealthContext], Iterator[Finding]]"
 

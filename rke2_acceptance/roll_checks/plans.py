@@ -4,66 +4,34 @@ from __future__ import annotations
 
 import json
 import shlex
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from rke2_acceptance.components.pods.budgets import Expression
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
-from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.kube import kubectl, objects
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.custom_resources import UpgradePlan
+from rke2_acceptance.queries.kube.model import Expression, parse_list
 from rke2_acceptance.queries.kube.nodes import Nodes, parse_node, parse_nodes
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange
 from rke2_acceptance.roll_checks.baseline import format_taint
-from rke2_acceptance.roll_checks.scheduling import Toleration
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.kube.nodes import NodeList, RegisteredNode
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.roll_checks.context import RollContext
 
-_PLANS_PATH: Final = "/apis/upgrade.cattle.io/v1/plans"
 _TRANSIENT_TAINT_PREFIX: Final = "node.kubernetes.io/"
 
 
-class _Selector(JsonModel, frozen=True):
-    match_labels: dict[str, str] | None = None
-    match_expressions: tuple[Expression, ...] | None = None
-
-
-class _Container(JsonModel, frozen=True):
-    image: str = ""
-
-
-class _Spec(JsonModel, frozen=True):
-    version: str = ""
-    channel: str = ""
-    concurrency: int = 0
-    node_selector: _Selector | None = None
-    tolerations: tuple[Toleration, ...] | None = None
-    upgrade: _Container | None = None
-
-
-class _Status(JsonModel, frozen=True):
-    latest_version: str = ""
-    latest_hash: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Plan:
-    """A Plan. Its `Complete` condition is not read, because it is also true if nothing matches."""
-
-    namespace: str
-    name: str
-    spec: _Spec
-    status: _Status
+class Plan(UpgradePlan, frozen=True):
+    """A Plan, with the rules by which it selects and upgrades nodes."""
 
     @property
     def upgrades_rke2(self) -> bool:
@@ -80,9 +48,7 @@ class Plan:
     @property
     def selector(self) -> tuple[Expression, ...]:
         """Return the expressions that a node must all satisfy."""
-        selector = self.spec.node_selector or _Selector()
-        exact = (Expression(key, "In", (v,)) for key, v in (selector.match_labels or {}).items())
-        return *exact, *(selector.match_expressions or ())
+        return self.spec.node_selector.expressions if self.spec.node_selector else ()
 
     @property
     def roll_ids(self) -> set[str]:
@@ -92,13 +58,13 @@ class Plan:
 
     def covers(self, node: RegisteredNode) -> bool:
         """Return whether it is meant for the node, whatever the node's release label says."""
-        labels = _get_labels(node)
+        labels = node.metadata.labels
         others = (expression for expression in self.selector if expression.key != RELEASE_LABEL)
         return labels.get(self.done_label) != "disabled" and all(e.matches(labels) for e in others)
 
     def selects(self, node: RegisteredNode, released_in: str | None = None) -> bool:
         """Return whether it selects the node, or would once the node is released in that roll."""
-        labels = {**_get_labels(node), **({RELEASE_LABEL: released_in} if released_in else {})}
+        labels = {**node.metadata.labels, **({RELEASE_LABEL: released_in} if released_in else {})}
         return self.covers(node) and all(e.matches(labels) for e in self.selector)
 
     def is_done_with(self, node: RegisteredNode) -> bool:
@@ -127,7 +93,7 @@ class Plans(Observer):
     @query
     def all_plans(self) -> Query[tuple[Plan, ...]]:
         """Return the Plans of all namespaces. There are none if the controller is not installed."""
-        result = yield objects.build_list_request(self.cluster, _PLANS_PATH)
+        result = yield objects.build_list_request(self.cluster, Plan.path)
         if isinstance(result, HttpResponse) and result.status == 404:
             return ()
         return objects.parse_response(result, parse_plans)
@@ -152,13 +118,7 @@ class Plans(Observer):
 
 def parse_plans(text: str) -> tuple[Plan, ...]:
     """Parse a list of Plans, and return those that upgrade RKE2."""
-    plans = []
-    for item in kubectl.parse_list_items(text):
-        metadata = kubectl.read_field(item, "metadata", kubectl.NamespacedObjectMeta)
-        spec = convert_json(item.get("spec") or {}, _Spec)
-        status = convert_json(item.get("status") or {}, _Status)
-        plans.append(Plan(metadata.namespace, metadata.name, spec, status))
-    return tuple(plan for plan in plans if plan.upgrades_rke2)
+    return tuple(plan for plan in parse_list(text, Plan) if plan.upgrades_rke2)
 
 
 def remove_release_labels(cluster: Cluster, client: Client) -> list[str]:
@@ -312,8 +272,3 @@ def _read_plans_and_nodes(roll: RollContext) -> Query[tuple[tuple[Plan, ...], No
         roll.query(Nodes).via_api.subquery(),
     )
     return results
-
-
-def _get_labels(node: RegisteredNode) -> Mapping[str, str]:
-    """Return the labels of a node by their keys."""
-    return {label.key: label.value for label in node.labels}

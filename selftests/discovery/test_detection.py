@@ -17,11 +17,12 @@ from rke2_acceptance.discovery.hosts import (
 from rke2_acceptance.discovery.nodes import Aliases, apply_host_facts, build_nodes, read_aliases
 from rke2_acceptance.discovery.vip import parse_virtual_addresses
 from rke2_acceptance.health.detection import network
-from rke2_acceptance.health.detection.nodes import ReportedNode, parse_host
+from rke2_acceptance.health.detection.nodes import parse_host
 from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2_CONFIG
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.real_shell import run_in_shell
 
@@ -56,7 +57,7 @@ def report(name, address, *arguments, server=False, machine="b", env=None):
         "addresses": [{"type": "InternalIP", "address": address}],
         "nodeInfo": {"machineID": machine.zfill(32)},
     }
-    return msgspec.convert({"metadata": metadata, "status": status}, ReportedNode)
+    return msgspec.convert({"metadata": metadata, "status": status}, RegisteredNode)
 
 
 def first_server(*arguments, address="192.0.2.1", **fields):
@@ -156,13 +157,13 @@ def test_invalid_settings_are_unknown(flag):
 
 def test_a_flag_that_is_passed_to_a_component_is_not_a_setting_of_rke2():
     node = report("a1", "192.0.2.2", "--etcd-arg", "--data-dir=/etcd", "--selinux", "true")
-    assert node.read_settings() == {"etcd-arg": ["true"], "selinux": ["true"]}
+    assert node.read_settings() == {"etcd-arg": ["--data-dir=/etcd"], "selinux": ["true"]}
 
 
 def test_a_windows_node_is_rejected_with_that_reason():
     node = report("a1", "192.0.2.2")
     status = {"nodeInfo": {"machineID": "WIN-A1", "operatingSystem": "windows"}}
-    node = msgspec.convert(msgspec.to_builtins(node) | {"status": status}, ReportedNode)
+    node = msgspec.convert(msgspec.to_builtins(node) | {"status": status}, RegisteredNode)
     assert "it runs Windows" in build(node)[1].unreachable_reason
 
 

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.applylog.health.counters import Counter
-from rke2_acceptance.health.queries.pods import parse_quantity
 from rke2_acceptance.inventory.cluster import Waiver
+from rke2_acceptance.queries.kube.model import parse_quantity
 from rke2_acceptance.report.health.causes import group_by_cause
 from selftests.health.cluster_changes import (
     WORKER,

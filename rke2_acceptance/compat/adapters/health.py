@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from rke2_acceptance.applylog.health.history import CheckHistory
 from rke2_acceptance.health.checks import (
@@ -26,9 +26,9 @@ from rke2_acceptance.health.checks.addons import argocd
 from rke2_acceptance.health.checks.addons import cilium as cilium_checks
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.policy import classify_message
-from rke2_acceptance.health.queries.objects import get_first_page, read_pages
 from rke2_acceptance.health.registry import with_path_lookups
 from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.queries.kube.lists import get_first_page, read_pages
 from rke2_acceptance.queries.query import Observer
 from rke2_acceptance.queries.results import Unknown
 
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
     from datetime import datetime
 
-    from rke2_acceptance.health.queries.objects import Pager
     from rke2_acceptance.inventory.cluster import Node
 
 Found: TypeAlias = "Iterable[str | tuple[str, str]]"
@@ -75,7 +74,7 @@ class Look(Observer):
     def items(self, listed: str, kind: type[Any]) -> Iterator[Any]:
         """Iterate over the Kubernetes objects at the API path `listed`, parsed as `kind`."""
         first_page = get_first_page(self.context, str(listed))
-        return read_pages(cast("Pager", self.client), first_page, kind)
+        return read_pages(self.client, first_page, kind)
 
     def grown(self, name: str, value: int) -> int:
         """Record a counter, and return how much it has grown in the last 24 hours."""

@@ -8,6 +8,7 @@ MODULES: Final[dict[str, str | tuple[str, ...]]] = {
     "asking.host.clis": "queries.host.bastion_tools",
     "asking.host.replies": "queries.host.partial_results",
     "asking.kube.in_pod": "queries.kube.pod_exec",
+    "asking.kube.kubectl": ("queries.kube.kubectl", "compat.adapters.kubectl"),
     "asking.not_asked": "queries.not_queried",
     "asking.question": "queries.query",
     "asking.rows": "queries.json_models",

@@ -16,7 +16,6 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.queries.results import ParseError, excerpt, require_unique
 
@@ -113,7 +112,7 @@ def parse_agent_health(text: str) -> AgentHealth:
 
 def _parse_node_name(row: fields.JsonObject) -> str:
     """Return the node's name without the cluster prefix, as in `wetopi/rke-cp01`."""
-    if name := convert_json(row, kube.ObjectMeta).name.rpartition("/")[2]:
+    if name := fields.require_text(row.get("name"), "a node's name").rpartition("/")[2]:
         return name
     raise ParseError("a node has no name")
 

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from datetime import datetime
-from typing import TYPE_CHECKING, Any, ClassVar
-
-from msgspec import field
+from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
@@ -18,66 +15,17 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
-from rke2_acceptance.health.queries.nodes import get_nodes
-from rke2_acceptance.health.queries.objects import (
-    Object,
-    Reference,
-    Status,
-    Struct,
-    get_objects,
-)
-from rke2_acceptance.health.queries.pods import get_pods, parse_quantity
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, get_pods
+from rke2_acceptance.queries.kube.model import Reference, parse_quantity
+from rke2_acceptance.queries.kube.namespaces import NamespaceObject, ResourceQuota
+from rke2_acceptance.queries.kube.workloads import Autoscaler, Budget
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-
-
-class _QuotaStatus(Struct, frozen=True):
-    hard: dict[str, str | float] = field(default_factory=dict)
-    used: dict[str, str | float] = field(default_factory=dict)
-
-
-class _Quota(Object, frozen=True):
-    path: ClassVar[str] = "/api/v1/resourcequotas"
-    status: _QuotaStatus = _QuotaStatus()
-
-
-class _AutoscalerSpec(Struct, frozen=True):
-    scale_target_ref: Reference = Reference()
-    min_replicas: int = 1
-    max_replicas: int = 0
-
-
-class _AutoscalerStatus(Status, frozen=True):
-    current_replicas: int = 0
-    desired_replicas: int = 0
-    last_scale_time: datetime | None = None
-
-
-class _Autoscaler(Object, frozen=True):
-    path: ClassVar[str] = "/apis/autoscaling/v2/horizontalpodautoscalers"
-    spec: _AutoscalerSpec = _AutoscalerSpec()
-    status: _AutoscalerStatus = _AutoscalerStatus()
-
-
-class _BudgetStatus(Status, frozen=True):
-    current_healthy: int = 0
-    desired_healthy: int = 0
-    expected_pods: int | None = None
-
-
-class _Budget(Object, frozen=True):
-    path: ClassVar[str] = "/apis/policy/v1/poddisruptionbudgets"
-    status: _BudgetStatus = _BudgetStatus()
-
-
-class _Namespace(Object, frozen=True):
-    path: ClassVar[str] = "/api/v1/namespaces"
-    status: Status = Status()
 
 
 @needs_api
@@ -116,7 +64,7 @@ def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
 def _sum_quotas(ctx: HealthContext, resource: str) -> float:
     """Return the sum over all namespaces of the lowest quota for a resource."""
     lowest: dict[str, float] = {}
-    for quota in get_objects(ctx, _Quota):
+    for quota in get_objects(ctx, ResourceQuota):
         for key in quota.status.hard.keys() & {resource, f"requests.{resource}"}:
             hard, namespace = parse_quantity(quota.status.hard[key]), quota.metadata.namespace
             lowest[namespace] = min(hard, lowest.get(namespace, hard))
@@ -126,7 +74,7 @@ def _sum_quotas(ctx: HealthContext, resource: str) -> float:
 @needs_api
 def check_quotas(ctx: HealthContext) -> Iterator[Finding]:
     """Warn of quotas that are almost used up. A quota of zero forbids a resource on purpose."""
-    for quota in get_objects(ctx, _Quota):
+    for quota in get_objects(ctx, ResourceQuota):
         for resource, limit in quota.status.hard.items():
             used, hard = quota.status.used.get(resource, 0), parse_quantity(limit)
             if hard and 100 * parse_quantity(used) / hard > ctx.limits.quota_used_percent:
@@ -137,13 +85,13 @@ def check_quotas(ctx: HealthContext) -> Iterator[Finding]:
 @needs_api
 def check_autoscalers(ctx: HealthContext) -> Iterator[Finding]:
     """Warn of autoscalers that cannot scale, stay at their maximum, or miss their target."""
-    for autoscaler in get_objects(ctx, _Autoscaler):
+    for autoscaler in get_objects(ctx, Autoscaler):
         name, spec, status = autoscaler.metadata, autoscaler.spec, autoscaler.status
         current, desired = status.current_replicas, status.desired_replicas
         broken = status.find("AbleToScale", "False") or status.find("ScalingActive", "False")
-        since = status.last_scale_time or name.creation_timestamp
+        since = status.last_scale_time or name.exists_since
         if broken and broken.reason != "ScalingDisabled":
-            message, since = f"the autoscaler cannot scale: {broken}", broken.since
+            message, since = f"the autoscaler cannot scale: {broken}", broken.changed_at
         elif current == spec.max_replicas > spec.min_replicas:
             message = f"the autoscaler is at its maximum of {current} replicas"
         elif current != desired:
@@ -159,8 +107,8 @@ def check_autoscalers(ctx: HealthContext) -> Iterator[Finding]:
 @needs_api
 def check_disruption_budgets(ctx: HealthContext) -> Iterator[Finding]:
     """Warn of disruption budgets that have fewer healthy pods than they require."""
-    down = [node_cause(name) for name, node in get_nodes(ctx).items() if not node.ready]
-    for budget in get_objects(ctx, _Budget):
+    down = [node_cause(name) for name, node in get_nodes(ctx).items() if not node.is_ready]
+    for budget in get_objects(ctx, Budget):
         name, status = budget.metadata, budget.status
         if status.current_healthy >= status.desired_healthy or status.expected_pods == 0:
             continue
@@ -175,9 +123,9 @@ def check_disruption_budgets(ctx: HealthContext) -> Iterator[Finding]:
 def check_namespaces(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the namespaces that stay Terminating."""
     deleted = [
-        (namespace, seconds_since(ctx, namespace.metadata.deletion_timestamp))
-        for namespace in get_objects(ctx, _Namespace)
-        if namespace.metadata.deletion_timestamp
+        (namespace, seconds_since(ctx, namespace.metadata.deletion_due))
+        for namespace in get_objects(ctx, NamespaceObject)
+        if namespace.metadata.deletion_due
     ]
     ctx.record(Measurement("terminating_namespaces", len(deleted)))
     for namespace, age in deleted:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
@@ -13,52 +13,24 @@ from rke2_acceptance.health.api_findings import (
     workload_cause,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
-from rke2_acceptance.health.queries.endpoints import get_endpoints
-from rke2_acceptance.health.queries.nodes import Lease, get_nodes, measure_age
-from rke2_acceptance.health.queries.objects import (
-    Object,
-    Reference,
-    Status,
-    Struct,
-    get_first_page,
-    get_objects,
-)
+from rke2_acceptance.health.queries.nodes import measure_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.lists import get_endpoints, get_first_page, get_nodes, get_objects
+from rke2_acceptance.queries.kube.nodes import Lease
+from rke2_acceptance.queries.kube.services import (
+    ApiService,
+    MutatingWebhooks,
+    ValidatingWebhooks,
+    Webhook,
+)
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
-
-_ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
-
-
-class _Backend(Struct, frozen=True):
-    service: Reference | None = None
-    ca_bundle: str = ""
-
-
-class _Webhook(Struct, frozen=True):
-    name: str
-    client_config: _Backend = _Backend()
-    failure_policy: str = "Fail"
-
-
-class _Validating(Object, frozen=True):
-    path: ClassVar[str] = f"{_ADMISSION}/validatingwebhookconfigurations"
-    webhooks: tuple[_Webhook, ...] = ()
-
-
-class _Mutating(_Validating, frozen=True):
-    path: ClassVar[str] = f"{_ADMISSION}/mutatingwebhookconfigurations"
-
-
-class _ApiService(Object, frozen=True):
-    path: ClassVar[str] = "/apis/apiregistration.k8s.io/v1/apiservices"
-    spec: _Backend = _Backend()
-    status: Status = Status()
+    from rke2_acceptance.queries.kube.model import Reference
 
 
 @needs_api
@@ -103,7 +75,8 @@ def _explain_no_election(ctx: HealthContext, component: str) -> str:
     has_datastore = ctx.cluster.etcd_nodes or servers[0].has_option("datastore-endpoint")
     if not (servers[1:] or has_datastore):
         return "a single server with SQLite elects no leader"
-    if all(any("leader-elect=false" in word for word in node.arguments) for node in servers):
+    options = (node.read_arguments().get(f"{component}-arg", ()) for node in servers)
+    if all(any("leader-elect=false" in option for option in values) for values in options):
         return "leader election is turned off"
     return ""
 
@@ -119,7 +92,7 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
     endpoints = get_endpoints(ctx)
     webhooks = [
         (kind.path.rpartition("/")[2], configuration.metadata, webhook)
-        for kind in (_Validating, _Mutating)
+        for kind in (ValidatingWebhooks, MutatingWebhooks)
         for configuration in get_objects(ctx, kind)
         for webhook in configuration.webhooks
     ]
@@ -143,7 +116,7 @@ def check_webhooks(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_ca_bundle(
-    ctx: HealthContext, kind: str, name: Reference, webhook: _Webhook
+    ctx: HealthContext, kind: str, name: Reference, webhook: Webhook
 ) -> Iterator[Finding]:
     """Yield a finding if the newest certificate in the webhook's caBundle expires soon."""
     # The library is slow to import, and most runs that collect this module never need it.
@@ -168,14 +141,14 @@ def _check_ca_bundle(
 @needs_api
 def check_api_services(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the APIServices that are unavailable. One of them blocks all namespace deletions."""
-    services = get_objects(ctx, _ApiService)
+    services = get_objects(ctx, ApiService)
     if not services:
         raise ParseError("the list has no APIService, although the built-in ones always exist")
     unavailable = [item for item in services if not item.status.find("Available", "True")]
     ctx.record(Measurement("unavailable_api_services", len(unavailable), maximum=0))
     for item in unavailable:
         condition, backend = item.status.find("Available"), item.spec.service
-        if not is_recent(ctx, condition.since if condition else item.metadata.creation_timestamp):
+        if not is_recent(ctx, condition.changed_at if condition else item.metadata.exists_since):
             yield build_object_finding(
                 "H22.unavailable",
                 "apiservice",

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.health.api_findings import needs_api
 from rke2_acceptance.health.detection import parts
 from rke2_acceptance.health.detection.network import find_shared_endpoint, read_server_settings
-from rke2_acceptance.health.detection.nodes import ReportedNode
 from rke2_acceptance.health.policy import classify_message
-from rke2_acceptance.health.queries.objects import get_objects
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.lists import get_objects
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -59,7 +59,7 @@ def _check_discovery(cluster: Cluster) -> Iterator[Finding]:
 @needs_api
 def _check_nodes(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the nodes that were added or removed, or that have another role or address."""
-    reported = {node.name: node for node in get_objects(ctx, ReportedNode)}
+    reported = {node.name: node for node in get_objects(ctx, RegisteredNode)}
     for node in ctx.cluster.nodes:
         if node.name in reported:
             yield from _compare_node(ctx, node, reported.pop(node.name))
@@ -80,7 +80,7 @@ def _check_nodes(ctx: HealthContext) -> Iterator[Finding]:
         )
 
 
-def _compare_node(ctx: HealthContext, node: Node, reported: ReportedNode) -> Iterator[Finding]:
+def _compare_node(ctx: HealthContext, node: Node, reported: RegisteredNode) -> Iterator[Finding]:
     """Yield a finding if the node's role or its addresses are not those of the inventory."""
     observed, expected = _describe_role(reported), _describe_role(node)
     if observed != expected:
@@ -97,7 +97,7 @@ def _compare_node(ctx: HealthContext, node: Node, reported: ReportedNode) -> Ite
 def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
     """Yield each range, domain, profile, endpoint, CNI and part that differs."""
     cluster, network = ctx.cluster, ctx.cluster.network
-    servers = [node for node in get_objects(ctx, ReportedNode) if node.runs_api_server]
+    servers = [node for node in get_objects(ctx, RegisteredNode) if node.runs_api_server]
     configured = None
     for server in servers:
         settings = read_server_settings(server)
@@ -112,7 +112,7 @@ def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
             message = f"{server.name} runs with{'' if settings.cis_profile else 'out'} profile: cis"
             expected = f"expected it to run with{'' if cluster.cis_profile else 'out'} it"
             yield _build_finding(ctx, "profile", server.name, message, expected=expected)
-    joined = find_shared_endpoint(list(get_objects(ctx, ReportedNode)))
+    joined = find_shared_endpoint(list(get_objects(ctx, RegisteredNode)))
     known = (network.endpoint and network.endpoint.host, network.vip, *network.tls_san)
     if joined and str(joined) not in {str(host).lower() for host in known}:
         message = f"the nodes join through {joined}, which the inventory does not name"
@@ -154,7 +154,7 @@ def _build_finding(
     )
 
 
-def _describe_role(node: Node | ReportedNode) -> str:
+def _describe_role(node: Node | RegisteredNode) -> str:
     """Return the node's role as it completes the sentence "The node is ..."."""
     if node.role is Role.WORKER:
         return "an agent"

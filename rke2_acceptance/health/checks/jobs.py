@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-from typing import TYPE_CHECKING, ClassVar, Final
+from typing import TYPE_CHECKING
 
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
@@ -14,77 +13,18 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
-from rke2_acceptance.health.queries.nodes import get_nodes
-from rke2_acceptance.health.queries.objects import (
-    Object,
-    Reference,
-    Status,
-    Struct,
-    get_objects,
-)
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.custom_resources import HelmChart
+from rke2_acceptance.queries.kube.lists import get_nodes, get_objects
+from rke2_acceptance.queries.kube.model import Reference
+from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX, CronJob, Job
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.health.context import HealthContext
-
-_HELM_JOB_PREFIX: Final = "helm-install-"
-
-
-class HelmChart(Object, frozen=True):
-    """A chart that RKE2's Helm controller installs."""
-
-    path: ClassVar[str] = "/apis/helm.cattle.io/v1/helmcharts"
-    status: Status = Status()
-
-
-class _Spec(Struct, frozen=True):
-    suspend: bool = False
-    active_deadline_seconds: int | None = None
-
-
-class _JobStatus(Status, frozen=True):
-    succeeded: int = 0
-    start_time: datetime | None = None
-
-
-class _Job(Object, frozen=True):
-    path: ClassVar[str] = "/apis/batch/v1/jobs"
-    spec: _Spec = _Spec()
-    status: _JobStatus = _JobStatus()
-
-    @property
-    def started(self) -> datetime:
-        """Return when the Job started, or when it was created if it has not started."""
-        return self.status.start_time or self.metadata.creation_timestamp
-
-    @property
-    def failed(self) -> bool:
-        """Return whether the Job's Failed condition is true."""
-        return self.status.find("Failed", "True") is not None
-
-    @property
-    def complete(self) -> bool:
-        """Return whether the Job's Complete condition is true."""
-        return self.status.find("Complete", "True") is not None
-
-    @property
-    def installs_chart(self) -> bool:
-        """Return whether this is one of RKE2's Helm install Jobs in kube-system."""
-        return str(self.metadata).startswith(f"kube-system/{_HELM_JOB_PREFIX}")
-
-
-class _CronJobStatus(Struct, frozen=True):
-    last_successful_time: datetime | None = None
-
-
-class _CronJob(Object, frozen=True):
-    path: ClassVar[str] = "/apis/batch/v1/cronjobs"
-    spec: _Spec = _Spec()
-    status: _CronJobStatus = _CronJobStatus()
 
 
 @needs_api
@@ -102,7 +42,7 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
         )
     for chart in charts:
         if failure := chart.status.find("Failed", "True"):
-            installer = f"{chart.metadata.namespace}/{_HELM_JOB_PREFIX}{chart.metadata.name}"
+            installer = f"{chart.metadata.namespace}/{HELM_JOB_PREFIX}{chart.metadata.name}"
             yield build_object_finding(
                 "H19.failed",
                 "helmchart",
@@ -111,7 +51,7 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
                 details=(str(failure),),
                 cause=workload_cause(installer),
             )
-    for job in get_objects(ctx, _Job):
+    for job in get_objects(ctx, Job):
         is_overdue = job.failed or not is_recent(ctx, job.started)
         if job.installs_chart and is_overdue and not (job.status.succeeded or job.complete):
             logs = Reference(f"job/{job.metadata.name}", job.metadata.namespace).kubectl("logs")
@@ -126,18 +66,21 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
 
 def _is_coredns_disabled(ctx: HealthContext) -> bool:
     """Return whether a server disables rke2-coredns, as a cluster without any chart must."""
-    # The chart's name can only be the value of `--disable`, which also takes a list.
-    nodes = get_nodes(ctx).values()
-    return any("rke2-coredns" in argument for node in nodes for argument in node.arguments)
+    # Each value of `--disable` can be a list.
+    return any(
+        "rke2-coredns" in value
+        for node in get_nodes(ctx).values()
+        for value in node.read_arguments().get("disable", ())
+    )
 
 
 @needs_api
 def check_jobs(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Jobs that failed or run too long, and the CronJobs whose last runs all failed."""
-    cron_jobs = {str(item.metadata): item for item in get_objects(ctx, _CronJob)}
-    jobs = [job for job in get_objects(ctx, _Job) if not job.installs_chart]
+    cron_jobs = {str(item.metadata): item for item in get_objects(ctx, CronJob)}
+    jobs = [job for job in get_objects(ctx, Job) if not job.installs_chart]
     ctx.record(Measurement("failed_jobs", sum(job.failed for job in jobs)))
-    runs: dict[Reference, list[_Job]] = {}
+    runs: dict[Reference, list[Job]] = {}
     for job in jobs:
         parents = [owner.name for owner in job.metadata.owner_references if owner.kind == "CronJob"]
         name = Reference(parents[0] if parents else job.metadata.name, job.metadata.namespace)
@@ -155,7 +98,7 @@ def check_jobs(ctx: HealthContext) -> Iterator[Finding]:
 
 
 def _check_cron_job(
-    ctx: HealthContext, name: Reference, cron_job: _CronJob | None, jobs: Sequence[_Job]
+    ctx: HealthContext, name: Reference, cron_job: CronJob | None, jobs: Sequence[Job]
 ) -> Iterator[Finding]:
     """Yield a finding if the CronJob has failed since its last success and is not suspended."""
     successes = [job.started for job in jobs if job.complete]
@@ -179,7 +122,7 @@ def _check_cron_job(
 
 
 def _build_finding(
-    code: str, name: Reference, job: _Job, message: str, level: Level = Level.WARN
+    code: str, name: Reference, job: Job, message: str, level: Level = Level.WARN
 ) -> Finding:
     """Return a finding about a Job or CronJob, with the reason why `job` failed."""
     failure = job.status.find("Failed", "True")

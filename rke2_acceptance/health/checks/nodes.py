@@ -13,14 +13,12 @@ from rke2_acceptance.health.api_findings import (
     is_recent,
     needs_api,
 )
-from rke2_acceptance.health.queries.nodes import KubeNode, NodeLease, get_nodes, measure_age
-from rke2_acceptance.health.queries.objects import (
-    Reference,
-    get_first_page,
-    get_objects,
-)
+from rke2_acceptance.health.queries.nodes import measure_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.lists import get_first_page, get_nodes, get_objects
+from rke2_acceptance.queries.kube.model import Reference
+from rke2_acceptance.queries.kube.nodes import NodeLease, RegisteredNode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -43,7 +41,7 @@ _CONDITION_CAUSES: Final = {
 def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the problems of all nodes, including those that the inventory does not list."""
     nodes, listed = get_nodes(ctx), {node.name for node in ctx.cluster.nodes}
-    ready = sum(node.ready for node in nodes.values())
+    ready = sum(node.is_ready for node in nodes.values())
     ctx.record(Measurement("ready_nodes", ready, minimum=len(listed | nodes.keys())))
     for name in sorted(listed - nodes.keys()):
         yield _build_node_down_finding("H16.missing", name, "is not registered with the cluster")
@@ -61,11 +59,11 @@ def check_nodes(ctx: HealthContext) -> Iterator[Finding]:
                 cause=f"unlisted node {name}",
                 waivable_as=(("H16", "nodes"),),
             )
-        if name in listed or not is_recent(ctx, node.metadata.creation_timestamp):
+        if name in listed or not is_recent(ctx, node.metadata.exists_since):
             yield from _check_node(ctx, node)
 
 
-def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
+def _check_node(ctx: HealthContext, node: RegisteredNode) -> Iterator[Finding]:
     """Yield findings if the node is NotReady, flapping, cordoned or has a bad condition."""
     name, ready = node.metadata.name, node.status.find("Ready")
     if ready is None or ready.status != "True":
@@ -76,7 +74,7 @@ def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
             "H16.not-ready", name, f"is Ready but has the taint {taints[0]}"
         )
     else:
-        yield from _check_flapping(ctx, node, ready.since)
+        yield from _check_flapping(ctx, node, ready.changed_at)
     if node.spec.unschedulable:
         yield build_object_finding(
             "H16.cordoned",
@@ -101,7 +99,9 @@ def _check_node(ctx: HealthContext, node: KubeNode) -> Iterator[Finding]:
             )
 
 
-def _check_flapping(ctx: HealthContext, node: KubeNode, ready_since: datetime) -> Iterator[Finding]:
+def _check_flapping(
+    ctx: HealthContext, node: RegisteredNode, ready_since: datetime
+) -> Iterator[Finding]:
     """Warn if the node has become Ready again too often in the last 24 hours.
 
     A run counts one recovery if the Ready condition's timestamp differs from that in the previous
@@ -122,7 +122,7 @@ def check_heartbeats(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the nodes that still count as Ready although their kubelet has gone silent."""
     renewed = {lease.metadata.name: lease.spec.renew_time for lease in get_objects(ctx, NodeLease)}
     read_at = get_first_page(ctx, NodeLease.path).at
-    for name in (name for name, node in get_nodes(ctx).items() if node.ready):
+    for name in (name for name, node in get_nodes(ctx).items() if node.is_ready):
         if (written := renewed.get(name)) is None:
             yield _build_node_down_finding(
                 "H16.heartbeat", name, "is Ready but has never renewed its Lease"

@@ -12,11 +12,10 @@ from rke2_acceptance.health.api_findings import (
     needs_api,
     workload_cause,
 )
-from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
-from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.queries.kube.lists import get_nodes, get_pods
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_success
 
@@ -24,8 +23,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.pods import Container, Pod
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.kube.pod import PodSummary
+    from rke2_acceptance.queries.kube.pod_model import ContainerStatus
 
 _ALL_RESTARTS: Final = "restarts:*"
 # The kubelet resets its back-off once a container has run for this long.
@@ -107,7 +108,7 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
         yield _build_finding(code, pod, f"pod {pod.name} {message}", **fields)
 
 
-def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
+def _find_problem(ctx: HealthContext, pod: PodSummary) -> tuple[str, str] | None:
     """Return the code and the message for an unhealthy pod, or None if the pod is fine."""
     if pod.deletion_due:
         stuck = not is_recent(ctx, pod.deletion_due)
@@ -124,7 +125,7 @@ def _find_problem(ctx: HealthContext, pod: Pod) -> tuple[str, str] | None:
     return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready for over {duration}"
 
 
-def waits_by_design(ctx: HealthContext, pod: Pod) -> bool:
+def waits_by_design(ctx: HealthContext, pod: PodSummary) -> bool:
     """Return whether the pod has a scheduling gate, or is a spare operator with no node.
 
     RKE2's Cilium chart asks for two operators even in a cluster of one node.
@@ -139,12 +140,12 @@ def waits_by_design(ctx: HealthContext, pod: Pod) -> bool:
     )
 
 
-def is_starting(ctx: HealthContext, pod: Pod) -> bool:
+def is_starting(ctx: HealthContext, pod: PodSummary) -> bool:
     """Return whether a pod that is not Ready is still within its normal time."""
     return _find_problem(ctx, pod) is None
 
 
-def _is_crash_looping(ctx: HealthContext, container: Container) -> bool:
+def _is_crash_looping(ctx: HealthContext, container: ContainerStatus) -> bool:
     """Return whether a container is in CrashLoopBackOff or keeps failing soon after starting."""
     if container.state.waiting and container.state.waiting.reason == "CrashLoopBackOff":
         return True
@@ -159,10 +160,10 @@ def _is_crash_looping(ctx: HealthContext, container: Container) -> bool:
     )
 
 
-def find_outside_causes(pod: Pod, nodes: Mapping[str, KubeNode]) -> tuple[str, ...]:
+def find_outside_causes(pod: PodSummary, nodes: Mapping[str, RegisteredNode]) -> tuple[str, ...]:
     """Return the problems of its node, the network or storage that would explain a broken pod."""
     node = nodes.get(pod.node)
-    if node and (not node.ready or node.status.find("NetworkUnavailable", "True")):
+    if node and (not node.is_ready or node.status.find("NetworkUnavailable", "True")):
         return (node_cause(pod.node),)
     if node and not pod.ready and node.status.find("DiskPressure", "True"):
         return (causes.full_disk_cause(pod.node),)
@@ -193,7 +194,7 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("container_restarts", most, maximum=limit, trend=True))
 
 
-def _count_restarts(ctx: HealthContext, pod: Pod) -> int:
+def _count_restarts(ctx: HealthContext, pod: PodSummary) -> int:
     """Return the highest number of restarts of one container in the last 24 hours."""
     # The API object of a static pod can be recreated while its containers keep their counts.
     key, started = (str(pod), None) if pod.owner == "Node" else (pod.uid, pod.started)
@@ -237,7 +238,7 @@ def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
             expected.remove("etcd")
         if has_proxy and node.is_linux:
             expected.append("kube-proxy")
-        if not node.ready and is_recent(ctx, node.metadata.creation_timestamp):
+        if not node.is_ready and is_recent(ctx, node.metadata.exists_since):
             continue
         for component in (
             candidate for candidate in expected if f"{candidate}-{name}" not in present
@@ -253,7 +254,7 @@ def check_static_pods(ctx: HealthContext) -> Iterator[Finding]:
             )
 
 
-def _build_finding(code: str, pod: Pod, message: str, **fields: Any) -> Finding:
+def _build_finding(code: str, pod: PodSummary, message: str, **fields: Any) -> Finding:
     """Return a finding about the pod's workload, with the commands that diagnose the pod."""
     diagnose = [pod.kubectl("describe", "pod")]
     if restarted := next(

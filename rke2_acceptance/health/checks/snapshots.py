@@ -17,7 +17,6 @@ from rke2_acceptance.components.restore.snapshot.files import (
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.queries import installation
-from rke2_acceptance.health.queries.nodes import get_nodes
 from rke2_acceptance.health.queries.schedule import find_longest_interval
 from rke2_acceptance.health.queries.snapshots import Snapshots
 from rke2_acceptance.inventory.parts import Part
@@ -25,6 +24,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.files import is_file_missing, parse_sha256sum
+from rke2_acceptance.queries.kube.lists import get_nodes
 from rke2_acceptance.queries.results import require_executed, require_success
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ def _awaits_first_snapshot(ctx: HealthContext, node: Node) -> bool:
     # The runbook takes a snapshot during the bring-up, so its servers always have one.
     if ctx.cluster.has(Part.RUNBOOK_SITE) or not (registered := get_nodes(ctx).get(node.name)):
         return False
-    return ctx.now - registered.metadata.creation_timestamp < _get_max_age(ctx, node)
+    return ctx.now - registered.metadata.exists_since < _get_max_age(ctx, node)
 
 
 def _check_file(ctx: HealthContext, host: str, path: str, result: Result) -> Iterator[Finding]:

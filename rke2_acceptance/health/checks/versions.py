@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import dataclasses
 import re
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
+
+from msgspec import structs
 
 from rke2_acceptance.components.etcd.status import EtcdStatus, check_etcd_version_matches
 from rke2_acceptance.components.nodes.registration import (
@@ -21,7 +22,7 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.rolls.events import RollKind
@@ -95,7 +96,7 @@ def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -
     old = roll.facts["versions"].get(registered.name)
     return finding.code == "H15.inventory" and any(
         not check_node_matches_inventory(
-            dataclasses.replace(registered, kubelet=str(version)),
+            _with_version(registered, str(version)),
             cluster.node(registered.name),
             cluster,
         )
@@ -180,3 +181,9 @@ def _build_finding(code: str, subject: str, message: str, fix: str) -> Finding:
         fix=(fix,),
         cause=_CAUSE,
     )
+
+
+def _with_version(node: RegisteredNode, version: str) -> RegisteredNode:
+    """Return the node as it would be if its kubelet had that version."""
+    node_info = structs.replace(node.status.node_info, kubelet_version=version)
+    return structs.replace(node, status=structs.replace(node.status, node_info=node_info))

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.pods.system_components import (
     CSI_NODE_PLUGIN,
@@ -21,20 +20,20 @@ from rke2_acceptance.health.api_findings import (
 )
 from rke2_acceptance.health.checks.addons import ceph
 from rke2_acceptance.health.queries.nodes import query_kubelets
-from rke2_acceptance.health.queries.objects import (
-    Object,
-    Reference,
-    Status,
-    Struct,
-    decode,
-    get_objects,
-)
-from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.lists import get_objects, get_pods
+from rke2_acceptance.queries.kube.model import Reference, decode
 from rke2_acceptance.queries.kube.pods import PodList
+from rke2_acceptance.queries.kube.storage import (
+    Claim,
+    KubeletSummary,
+    PersistentVolume,
+    StorageClass,
+    VolumeAttachment,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -49,83 +48,28 @@ _DRIVER_CAUSES: Final = tuple(
 _STORAGE_CAUSES: Final = (*_DRIVER_CAUSES, ceph.MONITORS_CAUSE)
 
 
-class _StorageClass(Object, frozen=True):
-    path: ClassVar[str] = "/apis/storage.k8s.io/v1/storageclasses"
-    provisioner: str = ""
-    volume_binding_mode: str = ""
-
-
-class _Spec(Struct, frozen=True):
-    storage_class_name: str | None = None
-    access_modes: tuple[str, ...] = ()
-    persistent_volume_reclaim_policy: str = ""
-    node_name: str = ""
-
-
-class _Error(Struct, frozen=True):
-    message: str = ""
-
-
-class _Status(Status, frozen=True):
-    message: str = ""
-    last_phase_transition_time: datetime | None = None
-    attach_error: _Error | None = None
-    detach_error: _Error | None = None
-
-
-class _Claim(Object, frozen=True):
-    path: ClassVar[str] = "/api/v1/persistentvolumeclaims"
-    spec: _Spec = _Spec()
-    status: _Status = _Status()
-
-
-class _Volume(_Claim, frozen=True):
-    path: ClassVar[str] = "/api/v1/persistentvolumes"
-
-
-class _Attachment(_Claim, frozen=True):
-    path: ClassVar[str] = "/apis/storage.k8s.io/v1/volumeattachments"
-
-
-class _Usage(Struct, frozen=True):
-    pvc_ref: Reference | None = None
-    available_bytes: int = 0
-    used_bytes: int = 0
-    capacity_bytes: int = 0
-    inodes_free: int = 0
-    inodes_used: int = 0
-    inodes: int = 0
-
-
-class _PodStats(Struct, frozen=True):
-    volume: tuple[_Usage, ...] = ()
-
-
-class _Summary(Struct, frozen=True):
-    pods: tuple[_PodStats, ...]
-
-
 @needs_api
 def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the claims that are not bound, and the volumes that cannot be attached or deleted."""
     modes = {
-        storage_class.metadata.name: storage_class.volume_binding_mode
-        for storage_class in get_objects(ctx, _StorageClass)
+        storage_class.metadata.name: storage_class.binding
+        for storage_class in get_objects(ctx, StorageClass)
     }
-    claims = get_objects(ctx, _Claim)
+    claims = get_objects(ctx, Claim)
     ctx.record(Measurement("claims", len(claims)))
     for claim in claims:
-        name, phase = claim.metadata, claim.status.phase or "Pending"
-        is_overdue = phase == "Pending" and not is_recent(ctx, name.creation_timestamp)
+        name = claim.metadata
+        phase = claim.phase
+        is_overdue = phase == "Pending" and not is_recent(ctx, name.exists_since)
         if is_overdue and modes.get(claim.spec.storage_class_name or "") == "WaitForFirstConsumer":
             has_consumer = "volume.kubernetes.io/selected-node" in name.annotations
             is_overdue = has_consumer and has_lasted(ctx, f"{name} is being provisioned")
         if is_overdue or phase == "Lost":
             fields = {"cause": f"claim {name}", "symptom_of": _STORAGE_CAUSES}
             yield _build_finding("H20.claim", "pvc", name, f"the claim is {phase}", **fields)
-    for volume in get_objects(ctx, _Volume):
+    for volume in get_objects(ctx, PersistentVolume):
         yield from _check_volume(ctx, volume)
-    for attachment in get_objects(ctx, _Attachment):
+    for attachment in get_objects(ctx, VolumeAttachment):
         if error := attachment.status.attach_error or attachment.status.detach_error:
             verb = "attached" if attachment.status.attach_error else "detached"
             yield _build_finding(
@@ -137,16 +81,16 @@ def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
             )
 
 
-def _check_volume(ctx: HealthContext, volume: _Volume) -> Iterator[Finding]:
+def _check_volume(ctx: HealthContext, volume: PersistentVolume) -> Iterator[Finding]:
     """Yield a finding if the PersistentVolume has failed, or is stuck Pending or Released."""
     name, status = volume.metadata, volume.status
     details = (status.message,) if status.message else ()
-    since = status.last_phase_transition_time or name.creation_timestamp
+    since = status.last_phase_transition_time or name.exists_since
     if status.phase == "Failed" or (status.phase == "Pending" and not is_recent(ctx, since)):
         yield _build_finding(
             "H20.volume", "pv", name, f"the volume is {status.phase}", details=details
         )
-    is_due = status.phase == "Released" and volume.spec.persistent_volume_reclaim_policy == "Delete"
+    is_due = status.phase == "Released" and volume.spec.reclaim_policy == "Delete"
     if is_due and (age := seconds_since(ctx, since)) > ctx.limits.stuck_deletion:
         message = "the volume is Released but has not been deleted"
         fields = {"level": get_level_for_age(ctx, age), "urgency": Urgency.AT_RISK}
@@ -164,7 +108,7 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
     pods = ctx.query(Components).csi().pods
     if not pods and all(
         storage_class.provisioner != "rbd.csi.ceph.com"
-        for storage_class in get_objects(ctx, _StorageClass)
+        for storage_class in get_objects(ctx, StorageClass)
     ):
         return
     for pod in (pod for pod in pods if pod.finished):
@@ -203,13 +147,13 @@ def check_free_space(ctx: HealthContext) -> Iterator[Finding]:
     nodes = {pod.node for pod in get_pods(ctx) if pod.claims and pod.phase == "Running"}
     read_only = {
         str(claim.metadata)
-        for claim in get_objects(ctx, _Claim)
+        for claim in get_objects(ctx, Claim)
         if claim.spec.access_modes == ("ReadOnlyMany",)
     }
     lowest: dict[str, float] = {}
 
     def check_node(result: Result) -> Iterator[Finding]:
-        summary = objects.parse_response(result, lambda text: decode(text, _Summary))
+        summary = objects.parse_response(result, lambda text: decode(text, KubeletSummary))
         for usage in (usage for pod in summary.pods for usage in pod.volume):
             if not (claim := usage.pvc_ref) or str(claim) in read_only:
                 continue

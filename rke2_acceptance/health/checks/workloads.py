@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
@@ -13,27 +13,21 @@ from rke2_acceptance.health.api_findings import (
     workload_cause,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
-from rke2_acceptance.health.checks.jobs import HelmChart
 from rke2_acceptance.health.checks.pods import find_outside_causes, is_starting, waits_by_design
-from rke2_acceptance.health.queries.endpoints import get_endpoints
-from rke2_acceptance.health.queries.nodes import KubeNode, get_nodes
-from rke2_acceptance.health.queries.objects import (
-    Object,
-    Status,
-    Struct,
-    get_objects,
-)
-from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.custom_resources import HelmChart
+from rke2_acceptance.queries.kube.lists import get_endpoints, get_nodes, get_objects, get_pods
+from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, DaemonSet, Workload
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.pods import Pod
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.kube.pod import PodSummary
 
 _COREDNS: Final = "kube-system/rke2-coredns-rke2-coredns"
 # The main workload of each chart that RKE2 bundles.
@@ -58,128 +52,52 @@ _SYSTEM_NAMESPACES: Final = frozenset({"kube-system", "calico-system"})
 _NO_LEADER: Final = "H18.no-leader kube-controller-manager"
 
 
-class _RollingUpdate(Struct, frozen=True):
-    partition: int = 0
-
-
-class _Strategy(Struct, frozen=True):
-    type: str = ""
-    rolling_update: _RollingUpdate = _RollingUpdate()
-
-
-class _Spec(Struct, frozen=True):
-    replicas: int = 1
-    paused: bool = False
-    update_strategy: _Strategy = _Strategy()
-
-
-class _Status(Status, frozen=True):
-    observed_generation: int | None = None
-    available_replicas: int | None = None
-    ready_replicas: int = 0
-    updated_replicas: int | None = None
-    current_revision: str = ""
-    update_revision: str = ""
-    desired_number_scheduled: int = 0
-    current_number_scheduled: int | None = None
-    updated_number_scheduled: int = 0
-    number_available: int = 0
-    number_misscheduled: int = 0
-
-
-class _Counts(NamedTuple):
-    desired: int
-    available: int
-    outdated: int
-
-
-class _Deployment(Object, frozen=True):
-    path: ClassVar[str] = "/apis/apps/v1/deployments"
-    kind_name: ClassVar[str] = "Deployment"
-    pod_owner: ClassVar[str] = "ReplicaSet"
-    spec: _Spec = _Spec()
-    status: _Status = _Status()
-
-    def count(self) -> _Counts:
-        """Return the numbers of desired, available and outdated pods."""
-        desired, updated = self.spec.replicas, self.status.updated_replicas
-        outdated = 0 if updated is None or self.spec.paused else desired - updated
-        return _Counts(desired, self.status.available_replicas or 0, outdated)
-
-
-class _StatefulSet(_Deployment, frozen=True):
-    path: ClassVar[str] = "/apis/apps/v1/statefulsets"
-    kind_name: ClassVar[str] = "StatefulSet"
-    pod_owner: ClassVar[str] = "StatefulSet"
-
-    def count(self) -> _Counts:
-        """Return the numbers of desired, ready and outdated pods."""
-        spec, status = self.spec, self.status
-        to_update = spec.replicas - spec.update_strategy.rolling_update.partition
-        is_updating = status.current_revision != status.update_revision
-        outdated = to_update - (status.updated_replicas or 0) if is_updating else 0
-        return _Counts(spec.replicas, status.ready_replicas, outdated)
-
-
-class _DaemonSet(_Deployment, frozen=True):
-    path: ClassVar[str] = "/apis/apps/v1/daemonsets"
-    kind_name: ClassVar[str] = "DaemonSet"
-    pod_owner: ClassVar[str] = "DaemonSet"
-
-    def count(self) -> _Counts:
-        """Return the numbers of desired, available and outdated pods."""
-        status, desired = self.status, self.status.desired_number_scheduled
-        scheduled = status.current_number_scheduled
-        available = min(status.number_available, desired if scheduled is None else scheduled)
-        return _Counts(desired, available, desired - status.updated_number_scheduled)
-
-
-_KINDS: Final = (_Deployment, _StatefulSet, _DaemonSet)
-
-
 @needs_api
 def check_controllers(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Deployments, StatefulSets and DaemonSets that differ from their desired state."""
-    owned: dict[tuple[str, str], list[Pod]] = {}
+    owned: dict[tuple[str, str], list[PodSummary]] = {}
     for pod in get_pods(ctx):
         if pod.owner and not pod.finished:
             owned.setdefault((pod.owner, pod.workload), []).append(pod)
-    nodes, desired, available = get_nodes(ctx), 0, 0
-    for controller in (item for kind in _KINDS for item in get_objects(ctx, kind)):
-        if controller.metadata.deletion_timestamp:
+    nodes = get_nodes(ctx)
+    total_desired = 0
+    total_available = 0
+    for controller in (item for kind in WORKLOAD_KINDS for item in get_objects(ctx, kind)):
+        if controller.deleting:
             continue
         pods = owned.get((controller.pod_owner, str(controller.metadata)), [])
-        counts = controller.count()
+        available = controller.available
         if controller.metadata.namespace in _SYSTEM_NAMESPACES:
             # A status can be stale, so the cluster's own components must show their pods too.
-            counts = counts._replace(
-                available=min(counts.available, sum(pod.ready for pod in pods))
-            )
-        desired += counts.desired
-        available += min(counts.available, counts.desired)
-        yield from _check_controller(ctx, controller, counts, pods, nodes)
-    ctx.record(Measurement("available_replicas", available, minimum=desired))
+            available = min(available, sum(pod.ready for pod in pods))
+        total_desired += controller.desired
+        total_available += min(available, controller.desired)
+        yield from _check_controller(ctx, controller, available, pods, nodes)
+    ctx.record(Measurement("available_replicas", total_available, minimum=total_desired))
 
 
 def _check_controller(
     ctx: HealthContext,
-    controller: _Deployment,
-    counts: _Counts,
-    pods: Sequence[Pod],
-    nodes: Mapping[str, KubeNode],
+    controller: Workload,
+    available: int,
+    pods: Sequence[PodSummary],
+    nodes: Mapping[str, RegisteredNode],
 ) -> Iterator[Finding]:
     """Yield the controller's most serious problem, unless it is a normal transition."""
-    name, status = controller.metadata, controller.status
+    name = controller.metadata
+    status = controller.status
     gated = sum(waits_by_design(ctx, pod) for pod in pods)
-    problem = _find_problem(controller, counts._replace(available=counts.available + gated))
+    problem = _find_problem(controller, available + gated)
     if problem is None:
         return
     code, message, level = problem
     failure = status.find("ReplicaFailure", "True") or status.find("Progressing", "False")
     activity = [name.changed_at, *(pod.deletion_due or pod.since for pod in pods)]
-    activity += [condition.last_update_time or condition.since for condition in status.conditions]
+    activity += [
+        condition.last_update_time or condition.changed_at for condition in status.conditions
+    ]
     # The state includes the progress, so that a long rollout that keeps advancing is not stuck.
-    is_stuck = has_lasted(ctx, f"{code} {name} {name.generation} {counts.outdated}")
+    is_stuck = has_lasted(ctx, f"{code} {name} {name.generation} {controller.outdated}")
     if not (failure or is_stuck) and is_recent(ctx, max(activity)):
         return
     broken = [pod for pod in pods if not pod.ready or find_outside_causes(pod, nodes)]
@@ -201,16 +119,15 @@ def _check_controller(
     )
 
 
-def _find_problem(controller: _Deployment, counts: _Counts) -> tuple[str, str, Level] | None:
+def _find_problem(controller: Workload, available: int) -> tuple[str, str, Level] | None:
     """Return the code, the message and the level of the controller's most serious problem."""
-    status, (desired, available, outdated) = controller.status, counts
+    status = controller.status
+    desired = controller.desired
     if available < desired:
         return "H30.unavailable", f"has {available} of {desired} pods available", Level.FAIL
-    observed = status.observed_generation
-    if observed is not None and observed < controller.metadata.generation:
+    if controller.has_unobserved_change:
         return "H30.generation", "was changed, but its controller has not reacted", Level.FAIL
-    is_manual = controller.spec.update_strategy.type == "OnDelete"
-    if status.find("Progressing", "False") or (outdated > 0 and not is_manual):
+    if status.find("Progressing", "False") or controller.is_rolling_out:
         return "H30.rollout", "has a rollout that is stuck", Level.FAIL
     if status.number_misscheduled:
         return "H30.misscheduled", "has pods on nodes that should not run them", Level.WARN
@@ -221,8 +138,8 @@ def _find_problem(controller: _Deployment, counts: _Counts) -> tuple[str, str, L
 def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the bundled charts whose workload was deleted or scaled to zero."""
     wanted = {
-        str(controller.metadata): controller.count().desired
-        for kind in _KINDS
+        str(controller.metadata): controller.desired
+        for kind in WORKLOAD_KINDS
         for controller in get_objects(ctx, kind)
     }
     for chart in get_objects(ctx, HelmChart):
@@ -268,14 +185,14 @@ def check_cni_agents(ctx: HealthContext, code: str, cni: Cni) -> Iterator[Findin
     usual_name, pattern = _CNI_AGENTS[cni]
     names = [
         str(daemon_set.metadata)
-        for daemon_set in get_objects(ctx, _DaemonSet)
+        for daemon_set in get_objects(ctx, DaemonSet)
         if re.fullmatch(pattern, daemon_set.metadata.name)
     ]
     served = {pod.node for pod in get_pods(ctx) if pod.workload in names and not pod.finished}
     unserved = [
         name
         for name, node in get_nodes(ctx).items()
-        if node.ready and node.is_linux and name not in served
+        if node.is_ready and node.is_linux and name not in served
     ]
     subject = next(iter(names), usual_name)
     if not names:
@@ -298,22 +215,22 @@ def check_cni_agents(ctx: HealthContext, code: str, cni: Cni) -> Iterator[Findin
 def _wants_too_few_pods(ctx: HealthContext, name: str) -> bool:
     """Return whether the DaemonSet excludes a Ready node, and is not merely replacing a pod."""
     desired = sum(
-        daemon_set.status.desired_number_scheduled
-        for daemon_set in get_objects(ctx, _DaemonSet)
+        daemon_set.desired
+        for daemon_set in get_objects(ctx, DaemonSet)
         if str(daemon_set.metadata) == name
     )
-    return desired < sum(node.ready and node.is_linux for node in get_nodes(ctx).values())
+    return desired < sum(node.is_ready and node.is_linux for node in get_nodes(ctx).values())
 
 
 def check_required_workloads(ctx: HealthContext, code: str, *names: str) -> Iterator[Finding]:
     """Yield a finding for each named controller that is missing, scaled to 0 or lacks pods."""
-    controllers = [item for kind in _KINDS for item in get_objects(ctx, kind)]
+    controllers = [item for kind in WORKLOAD_KINDS for item in get_objects(ctx, kind)]
     for name in names:
         matching = [item for item in controllers if item.metadata.name == name]
         subject = str(matching[0].metadata) if matching else f"kube-system/{name}"
         pods = [pod for pod in get_pods(ctx) if pod.workload == subject and not pod.finished]
         ready = sum(pod.ready for pod in pods)
-        desired = matching[0].count().desired if matching else 0
+        desired = matching[0].desired if matching else 0
         if not desired:
             state = "is scaled to 0" if matching else "does not exist"
         elif ready < desired and not all(is_starting(ctx, pod) for pod in pods if not pod.ready):

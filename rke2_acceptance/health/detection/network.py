@@ -20,8 +20,8 @@ from rke2_acceptance.queries.results import ParseError, excerpt
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.health.detection.nodes import ReportedNode
     from rke2_acceptance.inventory.access import HostAddress
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 _DEFAULT_RANGES: Final = {"cluster-cidr": DEFAULT_POD_RANGE, "service-cidr": DEFAULT_SERVICE_RANGE}
 
@@ -45,7 +45,7 @@ class ServerSettings:
     disabled: frozenset[Part]
 
 
-def read_server_settings(server: ReportedNode) -> ServerSettings:
+def read_server_settings(server: RegisteredNode) -> ServerSettings:
     """Return the settings that a server was started with, or raise `InconclusiveError`."""
     try:
         return _parse_server_settings(server)
@@ -58,7 +58,7 @@ def read_server_settings(server: ReportedNode) -> ServerSettings:
         ) from None
 
 
-def _parse_server_settings(server: ReportedNode) -> ServerSettings:
+def _parse_server_settings(server: RegisteredNode) -> ServerSettings:
     """Return the server's settings, or raise `ParseError` if one is missing or invalid."""
     if not server.has_settings:
         raise ParseError("it has no annotation rke2.io/node-args")
@@ -82,7 +82,7 @@ def _parse_server_settings(server: ReportedNode) -> ServerSettings:
     )
 
 
-def list_certificate_names(nodes: Sequence[ReportedNode]) -> tuple[HostAddress, ...]:
+def list_certificate_names(nodes: Sequence[RegisteredNode]) -> tuple[HostAddress, ...]:
     """Return the valid `tls-san` entries that every API server with such entries has."""
     lists = [
         names
@@ -93,7 +93,7 @@ def list_certificate_names(nodes: Sequence[ReportedNode]) -> tuple[HostAddress, 
     return tuple(dict.fromkeys(filter(None, map(parse_host, shared))))
 
 
-def find_shared_endpoint(nodes: Sequence[ReportedNode]) -> HostAddress | None:
+def find_shared_endpoint(nodes: Sequence[RegisteredNode]) -> HostAddress | None:
     """Return the load balancer or VIP through which the nodes have joined, or None.
 
     The API's certificate must be valid for it, so an agent cannot name a host of its own choice.
@@ -115,7 +115,7 @@ def find_shared_endpoint(nodes: Sequence[ReportedNode]) -> HostAddress | None:
     return next((candidates[host] for host, _ in joined.most_common() if host in candidates), None)
 
 
-def _get_setting(node: ReportedNode, name: str) -> list[str]:
+def _get_setting(node: RegisteredNode, name: str) -> list[str]:
     """Return the values of a setting. A node with malformed settings is reported elsewhere."""
     try:
         return node.read_settings().get(name, [])

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from rke2_acceptance.health.detection.nodes import parse_host
-from rke2_acceptance.health.queries.objects import Reference, Struct, read_pages, request_list
 from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.queries.kube.lists import read_pages, request_list
+from rke2_acceptance.queries.kube.pod_model import ContainerSpec, PodObject
+from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, DaemonSet
 from rke2_acceptance.queries.requests import KubeGet
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.health.queries.objects import Pager
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Client, Request
 
@@ -28,47 +29,7 @@ _CNI_BY_DAEMON_SET: Final = {
     "calico-node": Cni.CALICO,
     "kube-flannel-ds": Cni.FLANNEL,
 }
-_CONTROLLERS: Final = ("daemonsets", "deployments", "statefulsets")
 _MAX_SERVERS_FOR_STATIC_PODS: Final = 3
-
-
-class _Variable(Struct, frozen=True):
-    name: str = ""
-    value: str = ""
-
-
-class _Container(Struct, frozen=True):
-    image: str = ""
-    env: tuple[_Variable, ...] = ()
-
-    @property
-    def program(self) -> str:
-        """Return the image's name without its registry, tag and digest."""
-        return self.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-
-
-class _PodSpec(Struct, frozen=True):
-    containers: tuple[_Container, ...] = ()
-
-
-class _Template(Struct, frozen=True):
-    spec: _PodSpec = _PodSpec()
-
-
-class _Spec(_PodSpec, frozen=True):
-    template: _Template = _Template()
-
-
-class _Workload(Struct, frozen=True):
-    """A pod or a controller of pods."""
-
-    metadata: Reference
-    spec: _Spec = _Spec()
-
-    @property
-    def containers(self) -> tuple[_Container, ...]:
-        """Return the containers of the pod or of the controller's template."""
-        return self.spec.containers or self.spec.template.spec.containers
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,13 +58,11 @@ class Installed:
 
 def list_requests(cluster: Cluster) -> list[Request]:
     """Return the requests of `detect_installed`. The health checks list the controllers anyway."""
-    requests: list[Request] = [
-        request_list(cluster, f"/apis/apps/v1/{kind}") for kind in _CONTROLLERS
-    ]
+    requests: list[Request] = [request_list(cluster, kind.path) for kind in WORKLOAD_KINDS]
     if not cluster.has(Part.KEEPALIVED):
         # kube-vip is often a static pod, which has no controller.
         for node in cluster.api_servers[:_MAX_SERVERS_FOR_STATIC_PODS]:
-            path = f"/api/v1/pods?fieldSelector={quote(f'spec.nodeName={node.name}')}"
+            path = f"{PodObject.path}?fieldSelector={quote(f'spec.nodeName={node.name}')}"
             requests.append(KubeGet(path, cluster.limits.kubectl))
     return requests
 
@@ -112,13 +71,21 @@ def detect_installed(cluster: Cluster, client: Client) -> Installed:
     """Return what runs in the cluster, or raise `InconclusiveError` if a list cannot be read."""
     requests = list_requests(cluster)
     results = client.send(requests)
-    daemon_sets, *others = (
-        list(read_pages(cast("Pager", client), results[request], _Workload)) for request in requests
-    )
-    workloads = [*daemon_sets, *(workload for listed in others for workload in listed)]
-    containers = [container for workload in workloads for container in workload.containers]
-    names = {workload.metadata.name for workload in workloads}
-    daemon_set_names = {daemon_set.metadata.name for daemon_set in daemon_sets}
+    first_pages = [results[request] for request in requests]
+    workloads = [
+        workload
+        for kind, first_page in zip(WORKLOAD_KINDS, first_pages, strict=False)
+        for workload in read_pages(client, first_page, kind)
+    ]
+    pods = [
+        pod
+        for first_page in first_pages[len(WORKLOAD_KINDS) :]
+        for pod in read_pages(client, first_page, PodObject)
+    ]
+    specs = [*(workload.spec.template.spec for workload in workloads), *(pod.spec for pod in pods)]
+    containers = [container for spec in specs for container in spec.containers]
+    names = {item.name for item in (*workloads, *pods)}
+    daemon_set_names = {workload.name for workload in workloads if isinstance(workload, DaemonSet)}
     kube_vip = _find_kube_vip_address(containers)
     present = {
         Part.KUBE_VIP: kube_vip is not None,
@@ -135,7 +102,7 @@ def detect_installed(cluster: Cluster, client: Client) -> Installed:
     )
 
 
-def _find_kube_vip_address(containers: Iterable[_Container]) -> IPv4Address | str | None:
+def _find_kube_vip_address(containers: Iterable[ContainerSpec]) -> IPv4Address | str | None:
     """Return the API's address in kube-vip's settings. A kube-vip for Services has none."""
     for container in containers:
         settings = {variable.name: variable.value for variable in container.env}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.cilium.health import AgentHealth, parse_agent_health
 from rke2_acceptance.components.pods.system_components import (
@@ -14,8 +14,9 @@ from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.host import bastion_tools
-from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.json_models import JsonModel
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import Struct, decode_page
 from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -23,19 +24,10 @@ from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import excerpt, parse_stdout, require_executed, require_success
 
 if TYPE_CHECKING:
-    from rke2_acceptance.health.queries.objects import Reference
+    from rke2_acceptance.queries.kube.model import Reference
     from rke2_acceptance.queries.kube.pod import Pod
 
 _NO_HEALTH_DAEMON: Final = "health.sock: connect: no such file"
-
-
-class _ListMetadata(JsonModel, frozen=True):
-    remaining_item_count: int = 0
-
-
-class _Page(JsonModel, frozen=True):
-    items: list[Any] | None
-    metadata: _ListMetadata = _ListMetadata()
 
 
 class _Ipam(JsonModel, frozen=True):
@@ -81,8 +73,8 @@ class CiliumCluster(Observer):
         result = yield objects.build_list_request(
             self.cluster, "/apis/cilium.io/v2/ciliumidentities?limit=1"
         )
-        page = objects.parse_response(result, as_json(_Page))
-        return len(page.items or ()) + page.metadata.remaining_item_count
+        page = objects.parse_response(result, lambda text: decode_page(text, Struct))
+        return len(page.items) + page.metadata.remaining_item_count
 
     @query
     def probes(self) -> Query[AgentHealth | None]:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import json
 import re
 from contextlib import suppress
-from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -70,9 +68,7 @@ def get_setting(ctx: HealthContext, node: Node, key: str, default: str = "") -> 
     """Return the value that RKE2 was started with, or else the one in the node's files."""
     with suppress(InconclusiveError):
         registered = ctx.query(Nodes).via_api().find_node(node.name)
-        if registered and (annotation := registered.get_annotation("rke2.io/node-args")):
-            values = dict(pairwise([*json.loads(annotation), "--"]))
-            value = str(values.get(f"--{key}", default))
-            return "true" if value.startswith("--") else value
+        if registered and registered.has_settings:
+            return registered.read_settings().get(key, [default])[-1]
     # The full name of the provider's key would keep the query out of the node's bundle.
     return ctx.query(Installation).settings(node).get(key.removeprefix("secrets-")) or default

@@ -7,23 +7,21 @@ omits empty fields (`omitempty`).
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
-from msgspec import Meta
-
-from rke2_acceptance.inventory.cluster import Cluster, Label
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.fields import JsonObject
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.queries.results import ParseError, parse_stdout, require_success
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.inventory.cluster import Cluster
+
 T = TypeVar("T")
-NonEmptyStr = Annotated[str, Meta(min_length=1)]
 
 _KLOG_PATTERN: Final = re.compile(
     r"(?P<level>[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+ +\d+ [\w./-]+\.go:\d+\] (?P<text>.*)"
@@ -71,18 +69,6 @@ def _is_noise(line: str, api_group: str) -> bool:
     return discovery_error["group"] != api_group if discovery_error else klog_match["level"] in "IW"
 
 
-class ObjectMeta(JsonModel, frozen=True):
-    """The `metadata` that every object has."""
-
-    name: NonEmptyStr
-
-
-class NamespacedObjectMeta(ObjectMeta, frozen=True):
-    """The `metadata` that every namespaced object has."""
-
-    namespace: str
-
-
 class _ObjectList(JsonModel, frozen=True):
     kind: str
     items: list[JsonObject]
@@ -96,42 +82,9 @@ def parse_list_items(text: str) -> list[JsonObject]:
     return object_list.items
 
 
-def parse_object(text: str, kind: str) -> JsonObject:
-    """Parse a Kubernetes object in JSON, and raise `ParseError` if it is of another kind."""
-    item = as_json(JsonObject)(text)
-    if item.get("kind") != kind:
-        raise ParseError(f"expected an object of kind {kind}")
-    return item
-
-
-def read_field(item: JsonObject, path: str, model: type[T]) -> T:
-    """Return the object at a dotted path such as `status.nodeInfo`, converted to `model`."""
-    try:
-        for key in path.split("."):
-            item = get_object_field(item, key)
-        return convert_json(item, model)
-    except ParseError as error:
-        raise ParseError(f"{path}: {error}") from None
-
-
-def read_labels(item: JsonObject, path: str = "metadata.labels") -> tuple[Label, ...]:
-    """Return an object's labels, or the annotations or the selector at another `path`."""
-    return tuple(Label(*pair) for pair in read_field(item, path, dict[str, str]).items())
-
-
-def is_being_deleted(item: JsonObject) -> bool:
-    """Return whether the object has a deletion timestamp."""
-    return "deletionTimestamp" in get_object_field(item, "metadata")
-
-
 def get_object_field(parent: fields.JsonObject, key: str) -> fields.JsonObject:
     """Return a nested object such as `spec`, or an empty one if the key is missing."""
     return fields.require_object(parent.get(key, {}), key)
-
-
-def get_string_map(parent: fields.JsonObject, key: str) -> dict[str, str]:
-    """Return a string map such as `labels`, or an empty one if the key is missing."""
-    return fields.require_text_map(parent.get(key, {}), key)
 
 
 def get_object_list(parent: fields.JsonObject, key: str) -> list[fields.JsonObject]:
@@ -139,8 +92,3 @@ def get_object_list(parent: fields.JsonObject, key: str) -> list[fields.JsonObje
     return [
         fields.require_object(item, key) for item in fields.require_array(parent.get(key, []), key)
     ]
-
-
-def get_object_name(item: JsonObject) -> str:
-    """Return the object's `metadata.name`."""
-    return read_field(item, "metadata", ObjectMeta).name

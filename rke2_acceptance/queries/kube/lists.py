@@ -1,19 +1,27 @@
-"""Reads a long list of objects page by page, so that only one page is in memory at a time."""
+"""Reads long lists of objects page by page, so that only one page's JSON is in memory at a time.
+
+The `get_…` functions decode a list once for all checks. What they return must not be changed.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, TypeVar, cast
 from urllib.parse import quote
 
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.model import decode_page
+from rke2_acceptance.queries.kube.model import ObjectT, decode_page
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
+from rke2_acceptance.queries.kube.pod import PodSummary, summarize_pod
+from rke2_acceptance.queries.kube.pod_model import PodObject
+from rke2_acceptance.queries.kube.services import Endpoint, EndpointSlice
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.kube.model import ListMetadata, StructT
     from rke2_acceptance.queries.prefetch import BatchClient
     from rke2_acceptance.queries.requests import Client, Result
@@ -22,6 +30,8 @@ PAGE_SIZE: Final = 500
 """The number of objects per page, which is kubectl's default chunk size."""
 LIST_CHANGED_MESSAGE: Final = "the list changed while it was read"
 _MAX_PAGES: Final = 2000
+_LISTS: Final[dict[tuple[Result, type, object], object]] = {}
+T = TypeVar("T")
 
 
 class PageCursor:
@@ -78,3 +88,56 @@ def read_pages(client: Client, result: Result, kind: type[StructT]) -> Iterator[
     while cursor.path:
         request = KubeGet(cursor.path, first_request.limit)
         yield from objects.parse_response(cast("BatchClient", client).send_uncached(request), parse)
+
+
+def get_first_page(ctx: Context, path: str) -> Result:
+    """Return the first page of a list. Only this page becomes evidence."""
+    request = request_list(ctx.cluster, path)
+    return ctx.client.send([request])[request]
+
+
+def get_objects(ctx: Context, kind: type[ObjectT]) -> list[ObjectT]:
+    """Return all objects of a kind."""
+    return _read_once(ctx, kind, list)
+
+
+def get_nodes(ctx: Context) -> dict[str, RegisteredNode]:
+    """Return the Node objects by name."""
+    return {node.name: node for node in get_objects(ctx, RegisteredNode)}
+
+
+def get_pods(ctx: Context) -> list[PodSummary]:
+    """Return the pods of all namespaces."""
+    return _read_once(ctx, PodObject, _summarize_pods)
+
+
+def get_endpoints(ctx: Context) -> dict[str, list[Endpoint]]:
+    """Return the endpoints of each Service, by `namespace/name`."""
+    services: dict[str, list[Endpoint]] = {}
+    for item in get_objects(ctx, EndpointSlice):
+        name = item.metadata.labels.get("kubernetes.io/service-name")
+        services.setdefault(f"{item.metadata.namespace}/{name}", []).extend(item.endpoints or ())
+    return services
+
+
+def _read_once(ctx: Context, kind: type[ObjectT], summarize: Callable[[Iterator[ObjectT]], T]) -> T:
+    """Return what `summarize` makes of a list's objects, which is kept as long as its first page.
+
+    The client is no part of the key, because a speculative run uses another one than the real run.
+    """
+    first_page = get_first_page(ctx, kind.path)
+    key = (first_page, kind, summarize)
+    if key not in _LISTS:
+        _LISTS[key] = summarize(read_pages(ctx.client, first_page, kind))
+        for earlier in list(_LISTS)[:-1]:
+            if earlier[1:] == key[1:]:
+                del _LISTS[earlier]
+    return cast("T", _LISTS[key])
+
+
+def _summarize_pods(items: Iterator[PodObject]) -> list[PodSummary]:
+    """Return the summary of each pod, and raise ParseError if there is none."""
+    pods = list(map(summarize_pod, items))
+    if not pods:
+        raise ParseError("the list has no pod, although kube-system always has some")
+    return pods

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import lru_cache
+from sys import intern
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.kube.model import LONG_AGO, OwnerReference, Reference, parse_object
 from rke2_acceptance.queries.kube.pod_model import FINISHED_PHASES, PodObject, StateDetails
 
 if TYPE_CHECKING:
-    from rke2_acceptance.queries.kube.model import Condition, OwnerReference
+    from rke2_acceptance.queries.kube.model import Condition
     from rke2_acceptance.queries.kube.pod_model import ContainerStatus
 
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 # Kubernetes allows more than a day, but that is never intended and could overflow a date.
 _MAX_GRACE_PERIOD_SECONDS = 86400
+# A CronJob appends the scheduled time, in minutes since 1970, to the name of each Job.
+_SCHEDULED_TIME = re.compile(r"-\d{8}$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +134,46 @@ class Pod:
         return f"{self.namespace}/{self.name}"
 
 
+class PodSummary(Reference, frozen=True, kw_only=True):
+    """The view of a Pod that health keeps in memory. It is small, as there can be very many.
+
+    Attributes:
+        workload: `namespace/name` of its Deployment, CronJob or other controller. A static pod
+            and a pod without a controller stand for themselves.
+        owner: The kind of its direct owner, which is `Node` for a static pod.
+        working: Whether it is meant to end, as a Job's pod is, and has a running container.
+        since: When its readiness last changed, or else when it was created.
+        deletion_due: The end of its grace period, if it is terminating.
+        reason: Why it is not scheduled or not running, in Kubernetes' words.
+        containers: Only those that are not ready, have restarted or have terminated.
+        programs: The names of its containers' images, without registry and tag.
+        cpu: The cores that it requests.
+        memory: The bytes that it requests.
+    """
+
+    uid: str
+    workload: str
+    owner: str
+    node: str
+    phase: str
+    ready: bool
+    working: bool
+    started: datetime | None
+    since: datetime
+    deletion_due: datetime | None
+    reason: str
+    containers: tuple[ContainerStatus, ...]
+    claims: tuple[str, ...]
+    programs: frozenset[str]
+    cpu: float
+    memory: float
+
+    @property
+    def finished(self) -> bool:
+        """Return whether it has succeeded or failed, and so will never run again."""
+        return self.phase in FINISHED_PHASES
+
+
 def parse_pod(text: str) -> Pod:
     """Parse a Pod object in JSON."""
     return convert_pod(parse_object(text, PodObject))
@@ -214,3 +259,67 @@ def _find_last_change_time(pod: PodObject) -> datetime | None:
         return due - timedelta(seconds=max(0, grace))
     since = {condition.type: condition.since for condition in pod.status.conditions}
     return since.get("Ready") or since.get("PodScheduled") or pod.metadata.created
+
+
+def summarize_pod(pod: PodObject) -> PodSummary:
+    """Return the view of a pod that health keeps in memory."""
+    metadata = pod.metadata
+    spec = pod.spec
+    status = pod.status
+    owner = metadata.owner_references[0] if metadata.owner_references else OwnerReference()
+    condition = status.find("Ready") or status.find("PodScheduled")
+    created = metadata.created or status.start_time or LONG_AGO
+    is_ready = condition is not None and (condition.type, condition.status) == ("Ready", "True")
+    reason = "SchedulingGated" if spec.scheduling_gates else status.reason
+    if condition and not reason and condition.type == "PodScheduled":
+        reason = ": ".join(filter(None, (condition.reason, condition.message)))
+    containers = status.init_container_statuses + status.container_statuses
+    return PodSummary(
+        name=metadata.name,
+        namespace=intern(metadata.namespace),
+        uid=metadata.uid,
+        workload=intern(f"{metadata.namespace}/{_name_workload(metadata.name, owner)}"),
+        owner=intern(owner.kind),
+        node=intern(spec.node_name),
+        phase=intern(status.phase),
+        ready=is_ready
+        and status.phase == "Running"
+        and all(container.ready for container in status.container_statuses),
+        working=(owner.kind == "Job" or spec.restart_policy != "Always")
+        and any(container.state.running for container in containers),
+        started=status.start_time,
+        since=(condition and condition.last_transition_time) or created,
+        deletion_due=metadata.deletion_due,
+        reason=reason,
+        containers=tuple(
+            container
+            for container in containers
+            if container.restart_count
+            or not container.ready
+            or container.last_state.terminated
+            or (container.state.terminated and container.state.terminated.reason != "Completed")
+        ),
+        claims=tuple(
+            volume.claim.claim_name if volume.claim else f"{metadata.name}-{volume.name}"
+            for volume in spec.volumes
+            if volume.claim is not None or volume.ephemeral is not None
+        ),
+        programs=_share_names(*(container.program for container in spec.containers)),
+        cpu=pod.get_request("cpu"),
+        memory=pod.get_request("memory"),
+    )
+
+
+def _name_workload(pod: str, owner: OwnerReference) -> str:
+    """Return the name of the pod's Deployment, CronJob or other controller, or else its own."""
+    if owner.kind == "ReplicaSet":
+        return owner.name.rpartition("-")[0] or owner.name
+    if owner.kind == "Job":
+        return _SCHEDULED_TIME.sub("", owner.name)
+    return pod if owner.kind in {"", "Node"} else owner.name
+
+
+@lru_cache(maxsize=1024)
+def _share_names(*names: str) -> frozenset[str]:
+    """Return the names as a set. The cache lets the pods of a workload share one set."""
+    return frozenset(names)

@@ -6,12 +6,12 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.secrets.encryption import CONFIG_HASH_ANNOTATION, Encryption
-from rke2_acceptance.health.checks.jobs import HelmChart
-from rke2_acceptance.health.queries.objects import Object, Status
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.workloads import Job
 from rke2_acceptance.queries.results import Unknown, excerpt
 from rke2_acceptance.roll_checks.baseline import get_labels, get_taints, query_versions
 from rke2_acceptance.roll_checks.next.nodes import VERSION_CHECKS
@@ -25,14 +25,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.roll_checks.context import RollContext
 
 _RKE2_CHART_PREFIX: Final = "kube-system/rke2-"
-
-
-class _JobStatus(Status, frozen=True):
-    succeeded: int = 0
-
-
-class _Job(Object, frozen=True):
-    status: _JobStatus = _JobStatus()
 
 
 def check_etcd(roll: RollContext) -> Query[Findings]:
@@ -76,14 +68,14 @@ def check_charts(roll: RollContext) -> Query[Findings]:
     """
     charts, jobs = yield (
         query_list(roll.cluster, HelmChart.path, HelmChart),
-        query_list(roll.cluster, "/apis/batch/v1/namespaces/kube-system/jobs", _Job),
+        query_list(roll.cluster, Job.path_in("kube-system"), Job),
     )
     findings = []
     for name, chart in charts.items():
         job_name = f"helm-install-{name.partition('/')[2]}"
         job = jobs.get(f"kube-system/{job_name}")
         if job:
-            is_incomplete = not (job.status.succeeded or job.status.find("Complete", "True"))
+            is_incomplete = not (job.status.succeeded or job.complete)
         else:
             # The Helm controller deletes the old Job before it creates the one for a new version.
             is_incomplete = chart.status.find("JobCreated", "True") is not None

@@ -9,7 +9,7 @@ from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.host.machine import MachineIdentity, Machines
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.roll_checks.next.control_plane import explain_outage
-from rke2_acceptance.roll_checks.scheduling import read_nodes
+from rke2_acceptance.roll_checks.workloads import read_nodes
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.transport import routes

@@ -4,22 +4,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.pods.budgets import Budgets
-from rke2_acceptance.health.queries.objects import Reference
-from rke2_acceptance.health.queries.pods import parse_quantity
 from rke2_acceptance.inventory.text import format_count, format_first_names, sanitize
 from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.roll_checks.scheduling import read_nodes, read_pods
+from rke2_acceptance.queries.kube.model import parse_quantity
+from rke2_acceptance.queries.kube.workloads import Budgets
+from rke2_acceptance.roll_checks.workloads import read_nodes, read_pods
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from rke2_acceptance.components.pods.budgets import Budget
-    from rke2_acceptance.health.queries.nodes import KubeNode
     from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.kube.pod_model import PodObject
+    from rke2_acceptance.queries.kube.workloads import Budget
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
-    from rke2_acceptance.roll_checks.scheduling import PodObject
 
 _RESOURCES: Final = ("memory", "cpu", "pods")
 _MAX_LISTED: Final = 5
@@ -46,11 +45,11 @@ def check_budgets(roll: RollContext) -> Query[Findings]:
             where=_format_name(budget),
             details=[
                 f"it blocks the drain of {format_first_names(sorted(nodes), _MAX_LISTED)}",
-                f"{budget.healthy} of {budget.expected} pods healthy, {budget.desired} required",
+                budget.format_counts(),
             ],
             hint=Fix(
                 "ask its owner to add a replica or to change the budget: "
-                + Reference(budget.name, budget.namespace).kubectl("describe", "pdb")
+                + budget.metadata.kubectl("describe", "pdb")
             ),
         )
         for (budget, problem), nodes in blocked.items()
@@ -61,19 +60,14 @@ def _explain_blocked_eviction(
     pod: PodObject, budgets: Sequence[Budget]
 ) -> Iterator[tuple[Budget, str]]:
     """Yield each budget for which the API would refuse to evict the pod, with the reason."""
-    covering = [
-        budget
-        for budget in budgets
-        if budget.namespace == pod.metadata.namespace
-        and budget.selector is not None
-        and all(expression.matches(pod.metadata.labels) for expression in budget.selector)
-    ]
+    covering = [budget for budget in budgets if budget.covers(pod.namespace, pod.metadata.labels)]
     for budget in covering:
         # An unready pod may be evicted as long as the budget has enough healthy ones.
-        is_exempt = not pod.status.find("Ready", "True") and budget.healthy >= budget.desired > 0
+        has_enough = budget.status.current_healthy >= budget.status.desired_healthy > 0
+        is_exempt = has_enough and not pod.status.find("Ready", "True")
         if len(covering) > 1:
             yield budget, "shares a pod with another budget, and the API evicts no such pod"
-        elif budget.allowed <= 0 and not is_exempt:
+        elif budget.status.disruptions_allowed <= 0 and not is_exempt:
             yield budget, "allows zero disruptions"
 
 
@@ -83,7 +77,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
     free = {
         name: {key: parse_quantity(node.status.allocatable.get(key, 0)) for key in _RESOURCES}
         for name, node in nodes.items()
-        if node.ready and not node.spec.unschedulable
+        if node.is_ready and not node.spec.unschedulable
     }
     moving: dict[str, list[PodObject]] = {name: [] for name in roll.state.nodes}
     for pod in pods:
@@ -91,7 +85,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
             _subtract_requests(free[name], pod)
         # Nothing recreates a pod without an owner, and the pods of a dead node are already down.
         is_recreated = pod.is_evicted_by_drain and pod.metadata.owner_references
-        if is_recreated and name in moving and name in nodes and nodes[name].ready:
+        if is_recreated and name in moving and name in nodes and nodes[name].is_ready:
             moving[name].append(pod)
     findings = []
     for name, evicted in moving.items():
@@ -109,7 +103,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
 
 def _place_pods(
     pods: Sequence[PodObject],
-    nodes: Mapping[str, KubeNode],
+    nodes: Mapping[str, RegisteredNode],
     free: Mapping[str, dict[str, float]],
 ) -> Iterator[str]:
     """Put each pod on the first node with room, largest first, and describe those left over."""
@@ -122,7 +116,7 @@ def _place_pods(
                 break
             problem = f"the other nodes that could run it have too few free resources ({short[0]})"
         else:
-            yield f"{_format_name(pod.metadata)}: {problem}"
+            yield f"{_format_name(pod)}: {problem}"
 
 
 def _subtract_requests(available: dict[str, float], pod: PodObject) -> None:
@@ -131,6 +125,6 @@ def _subtract_requests(available: dict[str, float], pod: PodObject) -> None:
         available[key] -= pod.get_request(key)
 
 
-def _format_name(name: Budget | Reference) -> str:
+def _format_name(name: Budget | PodObject) -> str:
     """Return `namespace/name` in a form that is safe to print."""
     return sanitize(str(name), _MAX_NAME_LENGTH)

@@ -19,8 +19,7 @@ from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import parse_sha256sum
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.queries.json_models import as_json
-from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.nodes import ARGUMENTS_ANNOTATION, Nodes, parse_node_arguments
 from rke2_acceptance.queries.results import (
     ParseError,
     excerpt,
@@ -40,7 +39,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
 
-_ARGUMENTS_ANNOTATION: Final = "rke2.io/node-args"
 # These lines of the files never leave the node, so their values cannot be compared.
 _WITHHELD_KEY: Final = re.compile("token|secret|password|access-key|datastore-endpoint|^t$")
 _EXTRACT_TOKEN: Final = r"""s/^ *["']?(token["']? *:|RKE2_TOKEN=) *["']?([^"' ]+).*/\2/p"""
@@ -51,17 +49,6 @@ _CONFIG_PATH: Final = f"{RKE2_CONFIG}/config.yaml"
 def _query_settings(roll: RollContext) -> Query[ConfigValues]:
     """Query the node's config.yaml, merged with its drop-ins and without its secrets."""
     return roll.query(Rke2).query_config_values(roll.node.name, parse_all_settings)
-
-
-def parse_node_arguments(text: str) -> dict[str, list[str]]:
-    """Return the values of each flag in the annotation of RKE2's arguments."""
-    flags: dict[str, list[str]] = {}
-    arguments = iter(as_json(list[str])(text))
-    for word in arguments:
-        # RKE2 gives every flag from a file a value, which may itself start with dashes.
-        if word.startswith("--") and (value := next(arguments, None)) is not None:
-            flags.setdefault(word[2:], []).append(value)
-    return flags
 
 
 def check_arguments(roll: RollContext) -> Query[Findings]:
@@ -75,10 +62,10 @@ def check_arguments(roll: RollContext) -> Query[Findings]:
         build_command(roll.cluster, node, list_flags),
     )
     try:
-        annotation = registered and registered.get_annotation(_ARGUMENTS_ANNOTATION)
+        annotation = registered and registered.get_annotation(ARGUMENTS_ANNOTATION)
         running = parse_node_arguments(annotation or "")
     except ParseError:
-        observed = f"its Node has no readable annotation {_ARGUMENTS_ANNOTATION}"
+        observed = f"its Node has no readable annotation {ARGUMENTS_ANNOTATION}"
         raise InconclusiveError(Finding(observed, where=node.name)) from None
     from_unit = {flag[2:] for flag in require_executed(unit_flags).text.split()}
     restart = format_advice(roll.cluster, node, f"sudo systemctl restart {unit}")
@@ -86,11 +73,13 @@ def check_arguments(roll: RollContext) -> Query[Findings]:
         Finding(
             f"{node.name} does not run with the {excerpt(key)} of its configuration files",
             where=node.name,
-            details=[f"compare {_CONFIG_PATH} and config.yaml.d with {_ARGUMENTS_ANNOTATION}"],
+            details=[f"compare {_CONFIG_PATH} and config.yaml.d with {ARGUMENTS_ANNOTATION}"],
             hint=Fix(f"if RKE2 does not know the key, remove it; otherwise {restart}"),
         )
         for key in sorted((settings.keys() | running.keys()) - from_unit)
-        if not _WITHHELD_KEY.search(key)
+        # A short flag, such as `-d`, can only come from the unit.
+        if len(key) > 1
+        and not _WITHHELD_KEY.search(key)
         and list(filter(None, settings.get(key, ()))) != list(filter(None, running.get(key, ())))
     )
 

@@ -7,17 +7,16 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.pods.system_components import Components
-from rke2_acceptance.health.queries.objects import Object, Struct
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.roll_checks.next.control_plane import may_be_broken
 from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.roll_checks.workloads import (
     CNI_AGENT,
-    Workload,
     format_kubectl,
     query_claims,
     query_workloads,
@@ -25,6 +24,7 @@ from rke2_acceptance.roll_checks.workloads import (
 )
 
 if TYPE_CHECKING:
+    from rke2_acceptance.queries.kube.workloads import Workload
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
 
@@ -33,15 +33,6 @@ _ADD_ONS: Final = {
     "CoreDNS": r"Deployment kube-system/(rke2-coredns-rke2-)?coredns",
     "the ingress controller": r"\w+ kube-system/rke2-(ingress-nginx-controller|traefik)",
 }
-_LONGHORN_VOLUMES: Final = "/apis/longhorn.io/v1beta2/volumes"
-
-
-class _LonghornStatus(Struct, frozen=True):
-    robustness: str = ""
-
-
-class _LonghornVolume(Object, frozen=True):
-    status: _LonghornStatus = _LonghornStatus()
 
 
 def _find_add_on(key: str) -> str | None:
@@ -143,7 +134,7 @@ def check_claims(roll: RollContext) -> Query[Findings]:
 
 def check_longhorn_volumes(roll: RollContext) -> Query[Findings]:
     """Return a finding for each Longhorn volume that lacks replicas, if there is Longhorn."""
-    result = yield objects.build_list_request(roll.cluster, _LONGHORN_VOLUMES)
+    result = yield objects.build_list_request(roll.cluster, LonghornVolume.path)
     if isinstance(result, HttpResponse) and result.status == 404:
         roll.facts["left_out"] = {"replicated volumes": "this cluster has no Longhorn"}
         return ()
@@ -156,7 +147,7 @@ def check_longhorn_volumes(roll: RollContext) -> Query[Findings]:
             expected="expected all of its replicas to be healthy",
             hint=Diagnose(format_kubectl("describe", "volumes.longhorn.io", name)),
         )
-        for name, volume in read_list(result, _LonghornVolume).items()
+        for name, volume in read_list(result, LonghornVolume).items()
         if volume.status.robustness in ({"faulted"} if is_down else {"faulted", "degraded"})
     )
 

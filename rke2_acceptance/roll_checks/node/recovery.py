@@ -13,11 +13,10 @@ from rke2_acceptance.components.pods.health import format_pod_state
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.nodes import Nodes, build_node_request
+from rke2_acceptance.queries.kube.model import LONG_AGO
+from rke2_acceptance.queries.kube.nodes import Nodes, build_node_request, parse_node
 from rke2_acceptance.queries.results import ParseError, excerpt
 from rke2_acceptance.roll_checks.node.queries import NodeRuntime, parse_start_time
 from rke2_acceptance.roll_checks.node.versions import (
@@ -90,11 +89,12 @@ def _check_ready_since_restart(roll: RollContext) -> Query[Findings]:
 
 def parse_ready_heartbeat(text: str) -> datetime:
     """Parse a Node object, and return when its kubelet last wrote the Ready condition."""
-    status = kube.get_object_field(kube.parse_object(text, "Node"), "status")
-    for condition in kube.get_object_list(status, "conditions"):
-        if condition.get("type") == "Ready":
-            return fields.require_time(condition.get("lastHeartbeatTime"), "lastHeartbeatTime")
-    raise ParseError("the Node has no Ready condition")
+    ready = parse_node(text).get_condition("Ready")
+    if ready is None:
+        raise ParseError("the Node has no Ready condition")
+    if ready.last_heartbeat_time is None or ready.last_heartbeat_time < LONG_AGO:
+        raise ParseError("lastHeartbeatTime is not a timestamp")
+    return ready.last_heartbeat_time
 
 
 def check_api_server(roll: RollContext) -> Query[Findings]:

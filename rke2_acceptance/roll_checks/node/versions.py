@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.pods.health import format_pod_state
 from rke2_acceptance.components.restore.runtime import ContainerRuntime
-from rke2_acceptance.health.queries.nodes import KubeNode
-from rke2_acceptance.health.queries.objects import decode
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.nodes import Nodes, build_node_request
+from rke2_acceptance.queries.kube.model import decode
+from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode, build_node_request
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import excerpt, require_known
 from rke2_acceptance.roll_checks.node.queries import NodeRuntime
@@ -106,7 +105,7 @@ def check_static_pods(roll: RollContext) -> Query[Findings]:
         runtime.pods.subquery(node),
         build_node_request(roll.cluster, node),
     )
-    registered = objects.parse_response(node_result, lambda text: decode(text, KubeNode))
+    registered = objects.parse_response(node_result, lambda text: decode(text, RegisteredNode))
     required = {
         "etcd": node.runs_etcd,
         "kube-apiserver": node.runs_api_server,

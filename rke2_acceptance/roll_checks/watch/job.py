@@ -8,13 +8,16 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
-from rke2_acceptance.queries.kube import kubectl, objects
-from rke2_acceptance.queries.kube.nodes import Nodes, read_conditions
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import parse_list
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
+from rke2_acceptance.queries.kube.workloads import Job
 from rke2_acceptance.roll_checks.plans import Plans, format_word
 
 if TYPE_CHECKING:
-    from rke2_acceptance.queries.kube.nodes import Condition
+    from rke2_acceptance.queries.kube.model import Condition
     from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
@@ -59,7 +62,7 @@ class JobFollower:
         )
         job_list, pod_list = yield [
             objects.build_list_request(roll.cluster, path, label_selector=selector)
-            for path in ("/apis/batch/v1/jobs", "/api/v1/pods")
+            for path in (Job.path, PodObject.path)
         ]
         jobs = objects.parse_response(job_list, parse_job_failures)
         pods = objects.parse_response(pod_list, parse_selected_pods).pods
@@ -110,12 +113,7 @@ class JobFollower:
 
 def parse_job_failures(text: str) -> dict[str, Condition | None]:
     """Parse a list of Jobs, and return by name the condition of each failure, or else None."""
-    failures: dict[str, Condition | None] = {}
-    for item in kubectl.parse_list_items(text):
-        conditions = read_conditions(kubectl.get_object_field(item, "status"))
-        failed = (entry for entry in conditions if (entry.type, entry.status) == ("Failed", "True"))
-        failures[kubectl.get_object_name(item)] = next(failed, None)
-    return failures
+    return {job.name: job.status.find("Failed", "True") for job in parse_list(text, Job)}
 
 
 def _describe_pod(pod: Pod) -> str:

@@ -33,8 +33,8 @@ SAMPLES = {
     parse_start_time: ("Tue 2026-08-04 21:03:11 UTC", datetime(2026, 8, 4, 21, 3, 11, tzinfo=UTC)),
     parse_ready_heartbeat: (
         (
-            '{"kind": "Node", "status": {"conditions": '
-            '[{"type": "Ready", "lastHeartbeatTime": "2026-08-04T21:03:11Z"}]}}'
+            '{"kind": "Node", "metadata": {"name": "a"}, "status": {"conditions": '
+            '[{"type": "Ready", "status": "True", "lastHeartbeatTime": "2026-08-04T21:03:11Z"}]}}'
         ),
         datetime(2026, 8, 4, 21, 3, 11, tzinfo=UTC),
     ),

@@ -18,12 +18,11 @@ from rke2_acceptance.health.queries.cilium import (
     Endpoint,
     is_component_pod,
 )
-from rke2_acceptance.health.queries.nodes import get_nodes
-from rke2_acceptance.health.queries.pods import get_pods
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.json_models import convert_json
+from rke2_acceptance.queries.kube.lists import get_nodes, get_pods
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.results import Unknown, excerpt, value_or_unknown
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
@@ -34,7 +33,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.cilium.health import EndpointProbe
     from rke2_acceptance.components.cilium.status_report import CiliumStatusReport, ReportedProblems
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.objects import Reference
+    from rke2_acceptance.queries.kube.model import Reference
     from rke2_acceptance.queries.kube.pod import Pod
 
 _MAX_IDENTITIES: Final = 65_535
@@ -267,7 +266,7 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
 
 def _find_ready_agent(ctx: HealthContext) -> Reference | None:
     """Return a Ready agent on a Ready node, in whichever namespace Cilium is installed."""
-    ready_nodes = {name for name, node in get_nodes(ctx).items() if node.ready}
+    ready_nodes = {name for name, node in get_nodes(ctx).items() if node.is_ready}
     changing = list_nodes_in_transition(ctx.roll) if ctx.roll else []
     agents = sorted(
         (pod for pod in get_pods(ctx) if pod.workload.endswith(f"/{AGENT_DAEMONSET}")),

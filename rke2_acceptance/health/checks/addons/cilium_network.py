@@ -5,26 +5,23 @@ from __future__ import annotations
 import re
 from ipaddress import ip_network
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, ClassVar, Final
-
-import msgspec
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
 from rke2_acceptance.components.cilium.ciliumnodes import POD_POOL_HINT
 from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
+from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, RELAY_DEPLOYMENT
 from rke2_acceptance.health.queries.cilium import CiliumCluster, is_component_pod
-from rke2_acceptance.health.queries.objects import (
-    Object,
-    Struct,
-    decode,
-    get_objects,
-)
 from rke2_acceptance.health.queries.ports import Ports
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.custom_resources import CiliumNodeObject
+from rke2_acceptance.queries.kube.lists import get_objects
+from rke2_acceptance.queries.kube.workloads import DaemonSet
+from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -37,32 +34,11 @@ _CONFIG_PATH: Final = "/api/v1/namespaces/kube-system/configmaps/cilium-config"
 _OTHER_CNI: Final = re.compile(r"\b(canal|flannel|calico-node|weave-net|antrea-agent|kube-ovn)\b")
 
 
-class _DaemonSet(Object, frozen=True):
-    path: ClassVar[str] = "/apis/apps/v1/daemonsets"
-
-
-class _Ipam(Struct, frozen=True):
-    pod_cidrs: tuple[str, ...] = msgspec.field(name="podCIDRs", default=())
-
-
-class _Spec(Struct, frozen=True):
-    ipam: _Ipam = _Ipam()
-
-
-class _CiliumNode(Object, frozen=True):
-    path: ClassVar[str] = "/apis/cilium.io/v2/ciliumnodes"
-    spec: _Spec = _Spec()
-
-
-class _ConfigMap(Struct, frozen=True):
-    data: dict[str, str]
-
-
 def check_network(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the problems of nodes whose agent is Ready, and of Cilium's configuration."""
     pods = [pod for pod in ctx.query(CiliumCluster).system_pods().values() if pod.healthy]
     if not (nodes := {pod.node for pod in pods if is_component_pod(AGENT_DAEMONSET, pod)}):
-        names = [daemon_set.metadata for daemon_set in get_objects(ctx, _DaemonSet)]
+        names = [daemon_set.metadata for daemon_set in get_objects(ctx, DaemonSet)]
         if any(name.name == AGENT_DAEMONSET and name.namespace != "kube-system" for name in names):
             ctx.leave_out("pod CIDRs and configuration", "Cilium is not in kube-system")
         # Otherwise, the check of the agents has already reported the cause.
@@ -79,7 +55,7 @@ def check_network(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_other_cni(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding for each DaemonSet that belongs to another CNI."""
-    for name in (daemon_set.metadata for daemon_set in get_objects(ctx, _DaemonSet)):
+    for name in (daemon_set.metadata for daemon_set in get_objects(ctx, DaemonSet)):
         if _OTHER_CNI.search(name.name):
             message = "this DaemonSet is a second CNI, which conflicts with Cilium"
             yield _build_finding(
@@ -89,7 +65,9 @@ def _check_other_cni(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Finding]:
     """Yield a finding for each node whose pod CIDR is missing, overlapping or out of range."""
-    cidrs = {item.metadata.name: item.spec.ipam.pod_cidrs for item in get_objects(ctx, _CiliumNode)}
+    cidrs = {
+        item.metadata.name: item.spec.ipam.pod_cidrs for item in get_objects(ctx, CiliumNodeObject)
+    }
     for node in sorted(set(nodes) - cidrs.keys()):
         message = "the node has no CiliumNode, so other nodes have no route to its pods"
         yield _build_finding("node", node, message, OPERATOR_LOGS, symptom_of=(node_cause(node),))
@@ -115,7 +93,9 @@ def _check_pod_cidrs(ctx: HealthContext, nodes: Collection[str]) -> Iterator[Fin
 def _check_policy_enforcement(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if Cilium is configured never to enforce NetworkPolicies."""
     (result,) = ctx.client.send([objects.build_list_request(ctx.cluster, _CONFIG_PATH)]).values()
-    config = objects.parse_response(result, lambda text: decode(text, _ConfigMap)).data
+    config = objects.parse_response(result, parse_cilium_config)
+    if not config:
+        raise ParseError("the ConfigMap cilium-config has no data")
     if config.get("enable-policy") == "never":
         message = "NetworkPolicies are not enforced, because `enable-policy` is `never`"
         yield _build_finding(

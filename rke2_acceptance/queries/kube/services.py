@@ -1,0 +1,70 @@
+"""The models of EndpointSlices, and of the webhooks and APIServices that the API server calls."""
+
+from __future__ import annotations
+
+from typing import ClassVar, Final
+
+from rke2_acceptance.queries.kube.model import Object, Reference, Status, Struct
+
+_ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
+
+
+class _Conditions(Struct, frozen=True):
+    ready: bool | None = None
+
+
+class Endpoint(Struct, frozen=True):
+    """One backend of a Service."""
+
+    conditions: _Conditions = _Conditions()
+    target_ref: Reference | None = None
+
+    @property
+    def ready(self) -> bool:
+        """Return whether it receives traffic. The API defines an absent condition as ready."""
+        return self.conditions.ready is not False
+
+
+class EndpointSlice(Object, frozen=True):
+    """A part of the endpoints of a Service."""
+
+    kind_name: ClassVar[str] = "EndpointSlice"
+    path: ClassVar[str] = "/apis/discovery.k8s.io/v1/endpointslices"
+    endpoints: tuple[Endpoint, ...] | None = None
+
+
+class _Backend(Struct, frozen=True):
+    service: Reference | None = None
+    ca_bundle: str = ""
+
+
+class Webhook(Struct, frozen=True):
+    """One admission webhook of a configuration."""
+
+    name: str
+    client_config: _Backend = _Backend()
+    failure_policy: str = "Fail"
+
+
+class ValidatingWebhooks(Object, frozen=True):
+    """A ValidatingWebhookConfiguration."""
+
+    kind_name: ClassVar[str] = "ValidatingWebhookConfiguration"
+    path: ClassVar[str] = f"{_ADMISSION}/validatingwebhookconfigurations"
+    webhooks: tuple[Webhook, ...] = ()
+
+
+class MutatingWebhooks(ValidatingWebhooks, frozen=True):
+    """A MutatingWebhookConfiguration, in which the checks read the same fields."""
+
+    kind_name: ClassVar[str] = "MutatingWebhookConfiguration"
+    path: ClassVar[str] = f"{_ADMISSION}/mutatingwebhookconfigurations"
+
+
+class ApiService(Object, frozen=True):
+    """An APIService."""
+
+    kind_name: ClassVar[str] = "APIService"
+    path: ClassVar[str] = "/apis/apiregistration.k8s.io/v1/apiservices"
+    spec: _Backend = _Backend()
+    status: Status = Status()

@@ -63,8 +63,11 @@ def prefetch(
     *,
     include_secrets: bool = False,
     bundle: bool = True,
-) -> None:
-    """Fill the client's cache with the results that the checks will ask for.
+) -> datetime:
+    """Fill the cache with the results that the checks need, and return when the first arrived.
+
+    The checks must measure ages from that time. A later round can take long if a host hangs, and
+    would make a Lease of the first round look stale.
 
     Args:
         client: A `BatchClient`.
@@ -79,6 +82,7 @@ def prefetch(
     send = batch_client.prefetch if bundle else batch_client.send
     pending = list(checks)
     sent: set[Request] = set()
+    first_answered: datetime | None = None
     for _ in range(_MAX_ROUNDS):
         missing = [(check, _list_missing(check, batch_client)) for check in pending]
         pending = []
@@ -93,9 +97,11 @@ def prefetch(
                 pending.append(check)
                 batch |= dict.fromkeys(unsent)
         if not batch:
-            return
+            break
         send(list(batch))
         sent.update(batch)
+        first_answered = first_answered or datetime.now(UTC)
+    return first_answered or datetime.now(UTC)
 
 
 def list_first_requests(checks: Iterable[SpeculativeCheck]) -> list[Request]:
@@ -137,9 +143,8 @@ class _SpeculativeClient:
 
     refresh = send
 
-    def prefetch(self, requests: Sequence[Request]) -> None:
-        """Add a check's own batch to the outer one, which runs the check again afterwards."""
-        self.send(requests)
+    def prefetch(self, requests: Sequence[Request]) -> None:  # noqa: ARG002
+        """End the run, because a check that has a batch of its own sends it when it really runs."""
         end_speculation()
 
     def get_cached(self, request: Request) -> Result | None:
@@ -155,14 +160,14 @@ class _SpeculativeClient:
 
 
 class RefreshingClient:
-    """A `BatchClient` for one retry of a check: it uses no result from before the retry."""
+    """A `BatchClient` for one attempt of a check: it uses no result from before the attempt."""
 
     def __init__(self, client: Client) -> None:
         self._client = cast("BatchClient", client)
         self._current: set[Request] = set()
 
     def send(self, requests: Sequence[Request]) -> Mapping[Request, Result]:
-        """Return the results, and send each request unless this retry has already done so."""
+        """Return the results, and send each request unless this attempt has already done so."""
         self.discard([request for request in requests if request not in self._current])
         return self._client.send(requests)
 
@@ -172,16 +177,16 @@ class RefreshingClient:
         return self._client.send(requests)
 
     def prefetch(self, requests: Sequence[Request]) -> None:
-        """Send the requests that this retry has not sent yet."""
+        """Send the requests that this attempt has not sent yet."""
         self.discard([request for request in requests if request not in self._current])
         self._client.prefetch(requests)
 
     def get_cached(self, request: Request) -> Result | None:
-        """Return the result of the request, if it is from this retry."""
+        """Return the result of the request, if it is from this attempt."""
         return self._client.get_cached(request) if request in self._current else None
 
     def discard(self, requests: Sequence[Request]) -> None:
-        """Discard the cached results, so that the next ones are from this retry."""
+        """Discard the cached results, so that the next ones are from this attempt."""
         self._client.discard(requests)
         self._current.update(requests)
 

@@ -15,7 +15,7 @@ from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.health.catalog import explain_left_out
 from rke2_acceptance.queries.context import VALUES, Context
 from rke2_acceptance.queries.findings import Finding, Findings, Level, Urgency, get_level
-from rke2_acceptance.queries.prefetch import prefetch
+from rke2_acceptance.queries.prefetch import RefreshingClient, prefetch
 from rke2_acceptance.queries.query import Query
 from rke2_acceptance.queries.settling import WaitPolicy
 
@@ -77,7 +77,7 @@ class RollContext(Context):
     def check_health(
         self, *check_ids: str, node: Node | None = None, excuse_roll: bool = False
     ) -> list[Finding]:
-        """Run built-in health checks in one batch, and return their findings of every level.
+        """Run built-in health checks on new results, and return their findings of every level.
 
         The checks use the history in the log, but add nothing to it. A check for a part that the
         cluster does not have is left out.
@@ -91,14 +91,16 @@ class RollContext(Context):
         pins = {key: pin for key, pin in self.cluster.versions.items() if key not in _PINS_OF_RKE2}
         cluster = replace(self.cluster, versions=pins)
         checks = registry.list_speculative_checks(cluster, check_ids, node)
-        prefetch(self.client, checks, include_secrets=True)
+        # The step's batch may be minutes old, for example after hashing a large snapshot.
+        client = RefreshingClient(self.client)
+        now = prefetch(client, checks, include_secrets=True)
         findings: list[Finding] = []
         consistency_facts: Mapping[str, Any] = {}
         for check_id in check_ids:
             if explain_left_out(cluster, check_id) and not cluster.discovery_errors:
                 continue
-            ctx = self.add_history(HealthContext.without_history(cluster, self.client, check_id))
-            ctx = replace(ctx, roll=self.state if excuse_roll else None)
+            ctx = self.add_history(HealthContext.without_history(cluster, client, check_id))
+            ctx = replace(ctx, now=now, roll=self.state if excuse_roll else None)
             findings += registry.run_health_check(ctx, node)
             if check_id == "H8":
                 consistency_facts = ctx.facts

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.locks import DrillLocks
@@ -25,7 +24,6 @@ from rke2_acceptance.queries.findings import (
     require_no_findings,
 )
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.prefetch import RefreshingClient
 from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 from rke2_acceptance.report.health.causes import group_by_cause
 from rke2_acceptance.roll_checks.context import find_acceptance
@@ -80,7 +78,6 @@ def require_no_new_failures(roll: RollContext) -> None:
     A whole check that was accepted in `before` is not accepted for what it has found since.
     """
     before = roll.state.facts.get("health", {})
-    attempts = 0
     accepted = {
         name: reason
         for name, reason in roll.state.accepted.items()
@@ -88,10 +85,7 @@ def require_no_new_failures(roll: RollContext) -> None:
     }
 
     def check() -> Findings:
-        nonlocal attempts
-        attempts += 1
-        current = replace(roll, client=RefreshingClient(roll.client)) if attempts > 1 else roll
-        failures = _run_health_checks(current, excuse_roll=False)
+        failures = _run_health_checks(roll, excuse_roll=False)
         new = [finding for finding in failures if finding.id not in before.get("failures", ())]
         new = _drop_accepted(roll, new, accepted)
         findings = _report(new)

@@ -10,12 +10,12 @@ import pytest
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.inventory.health.catalog import CHECKS
-from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import CheckFailedError, Verdict
 from rke2_acceptance.lab.cluster.nodes import mark_node_unreachable
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.session.rolls.health import _find_acceptance, require_no_new_failures
-from selftests.health.harness import fault
+from selftests.health.harness import fault, merge
 from selftests.rolls.harness import TARGET
 
 EVERYTHING = {check.id: "in a hurry" for check in CHECKS}
@@ -141,3 +141,16 @@ def test_the_old_version_in_the_inventory_is_only_a_note(lab):
     notes = []
     require_no_new_failures(replace(lab.build_context(), note=notes.append))
     assert f"`versions: rke2` to {TARGET}" in notes[0]
+
+
+def test_a_roll_calls_a_health_check_for_one_node_or_for_the_cluster(lab):
+    first, second = lab.cluster.nodes[:2]
+    context = lab.build_context()
+    assert context.check_health("H13", "H16") == []
+    lab.apply(merge("Node", {"spec": {"unschedulable": True}}, name=second.name))
+    everywhere = context.check_health("H13", "H16")
+    assert [finding.id for finding in everywhere] == [f"H16.cordoned {second.name}"]
+    assert context.check_health("H13", "H16", node=second) == everywhere
+    assert context.check_health("H13", "H16", node=first) == []
+    with pytest.raises(CheckFailedError, match="cordoned"):
+        context.require(lambda roll: roll.check_health("H16", node=second))

@@ -4,21 +4,19 @@ from __future__ import annotations
 
 import argparse
 import re
-import subprocess
-import sys
 from functools import partial
 from typing import Final
 
 import yaml
 
+from bench.command import run_suite
 from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 
 _MAX_EXTRA_ROUND_TRIPS: Final = 6
-_MAIN: Final = "import rke2_acceptance.cli as c; exit(c.main())"
 _USE_INVENTORY_LIMIT: Final = (
     "import rke2_acceptance.discovery.discover as d; assert d._PARALLEL_COMMANDS; "
-    "d._PARALLEL_COMMANDS = d.Limits().parallel_commands; "
+    "d._PARALLEL_COMMANDS = d.Limits().parallel_commands"
 )
 """Makes discovery run no more commands at once than a run with an inventory does."""
 
@@ -47,16 +45,15 @@ def _count_extra_round_trips(nodes: int, rounds: int) -> int:
         config.write_text(re.sub(r"ProxyCommand .* ", "ProxyJump ", text), "utf-8")
         ssh = [f"--ssh={lab.cluster.first_control_plane.name}", f"--ssh-config={config}"]
 
-        def count(code: str, target: list[str], repetitions: int) -> int:
+        def count(target: list[str], repetitions: int, setup: str = "") -> int:
             reports = f"--reports={lab.folder / 'reports'}"
-            command = [sys.executable, "-c", code, "health", *target, reports]
-            run = partial(subprocess.check_output, command)
+            run = partial(run_suite, ["health", *target, reports], setup=setup)
             return min(relay.count_round_trips(run) for _ in range(repetitions))
 
-        with_inventory = count(_MAIN, [f"--inventory={lab.inventory}"], rounds)
-        with_ssh = count(_MAIN, ssh, rounds)
+        with_inventory = count([f"--inventory={lab.inventory}"], rounds)
+        with_ssh = count(ssh, rounds)
         # No goal depends on this count.
-        at_same_limit = count(_USE_INVENTORY_LIMIT + _MAIN, ssh, 1)
+        at_same_limit = count(ssh, 1, _USE_INVENTORY_LIMIT)
     rows = [
         ("With an inventory", with_inventory),
         ("With `--ssh`", with_ssh),

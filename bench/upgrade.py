@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import resource
-import subprocess
-import sys
-from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import yaml
 
+from bench.command import Seconds, run_suite
+from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 
 if TYPE_CHECKING:
@@ -20,7 +18,6 @@ if TYPE_CHECKING:
 _MAX_ROUND_TRIPS: Final = 15
 _MAX_COST_RATIO: Final = 2.0
 _TARGET: Final = "v1.36.4+rke2r1"
-_COMMAND: Final = (sys.executable, "-c", "import rke2_acceptance.cli as c; exit(c.main())")
 _LIMITS: Final = {"roll_settle": 0.001, "roll_node": 120, "roll_recovery": 120, "roll_poll": 0.5}
 """The settling time is left out of the goal. The limits that are not named have their defaults."""
 
@@ -36,9 +33,16 @@ def main() -> int:
     """Print the costs, and return 1 if a goal is missed."""
     parser = argparse.ArgumentParser(prog="python -m bench.upgrade", description=__doc__)
     parser.add_argument("--nodes", type=int, nargs="+", default=[6, 100], help="cluster sizes")
-    parser.add_argument("--rounds", type=int, default=3, help="counts to take the lowest of")
+    parser.add_argument("--rounds", type=int, default=2, help="counts to take the lowest of")
     options = parser.parse_args()
-    costs = [_measure_cluster(nodes, options.rounds) for nodes in sorted(options.nodes)]
+    sizes = {nodes: _measure_cluster(nodes, options.rounds) for nodes in sorted(options.nodes)}
+    rows = [
+        (f"{role} of {nodes} nodes", cost.round_trips, f"{cost.cpu_seconds:.1f} s")
+        for nodes, by_role in sizes.items()
+        for role, cost in by_role.items()
+    ]
+    print(format_markdown_table(["`upgrade node` on", "Round trips", "CPU time"], rows))
+    costs = list(sizes.values())
     missed = []
     if any(cost.round_trips > _MAX_ROUND_TRIPS for by_role in costs for cost in by_role.values()):
         missed.append(f"upgrade node takes at most {_MAX_ROUND_TRIPS} round trips")
@@ -48,9 +52,7 @@ def main() -> int:
         for small, large in zip(smallest, costs[-1][role], strict=True)
     ):
         missed.append(f"the largest cluster costs at most {_MAX_COST_RATIO:g} times the smallest")
-    for goal in missed:
-        print(f"goal missed: {goal}")
-    return int(bool(missed))
+    return report_goals(missed)
 
 
 def _measure_cluster(nodes: int, rounds: int) -> dict[str, Cost]:
@@ -62,7 +64,8 @@ def _measure_cluster(nodes: int, rounds: int) -> dict[str, Cost]:
         lab.inventory.write_text(yaml.safe_dump(inventory), "utf-8")
         lab.control({"snapshot": "before-upgrade"})
         _run_step(lab, "before", f"--to={_TARGET}")
-        servers, agent = lab.cluster.control_planes, lab.cluster.workers[0]
+        servers = lab.cluster.control_planes
+        agent = lab.cluster.workers[0]
         roles = {servers[-1].name: "a server", agent.name: "an agent"}
         for node in (*servers, agent):
             _run_step(lab, "next", node.name)
@@ -70,31 +73,25 @@ def _measure_cluster(nodes: int, rounds: int) -> dict[str, Cost]:
             # This run waits for the node, so that the measured ones find it ready.
             _run_step(lab, "node", node.name)
             if role := roles.get(node.name):
-                cost = costs[role] = _measure_node(lab, relay, node.name, rounds)
-                print(
-                    f"upgrade node on {role} of {nodes} nodes: {cost.round_trips} round trips, "
-                    f"{cost.cpu_seconds:.2f} CPU s"
-                )
+                costs[role] = _measure_node(lab, relay, node.name, rounds)
     return costs
 
 
 def _measure_node(lab: BenchLab, relay: RelayProcess, name: str, rounds: int) -> Cost:
     """Return the lowest of several measurements, because load on the machine only raises them."""
-    costs = []
-    for _ in range(rounds):
-        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
-        round_trips = relay.count_round_trips(partial(_run_step, lab, "node", name))
-        costs.append((round_trips, sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before))
-    return Cost(min(count for count, _ in costs), min(seconds for _, seconds in costs))
+    cpu_seconds = []
+
+    def run() -> None:
+        cpu_seconds.append(_run_step(lab, "node", name).cpu)
+
+    round_trips = [relay.count_round_trips(run) for _ in range(rounds)]
+    return Cost(min(round_trips), min(cpu_seconds))
 
 
-def _run_step(lab: BenchLab, *arguments: str) -> None:
+def _run_step(lab: BenchLab, *arguments: str) -> Seconds:
     """Run a step of the upgrade in a new process, and exit with its output unless it passes."""
     target = [f"--inventory={lab.inventory}", f"--reports={lab.folder / 'reports'}"]
-    command = [*_COMMAND, "upgrade", *arguments, *target]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
-    if result.returncode:
-        raise SystemExit(f"upgrade {' '.join(arguments)} failed:\n{result.stdout}{result.stderr}")
+    return run_suite(["upgrade", *arguments, *target])
 
 
 if __name__ == "__main__":

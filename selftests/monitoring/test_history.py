@@ -62,6 +62,13 @@ def test_compact_runs_extend_the_trends_and_keep_when_a_finding_began(tmp_path):
     assert summarize(log) == summarize(LogState.from_lines(compact.expand_compact_lines(stored)))
 
 
+def test_the_state_keeps_nothing_of_old_unchanged_runs(tmp_path):
+    """The generator relies on this when it leaves those runs out of its checkpoint."""
+    generate_health_log(tmp_path, "prod", [record()], 500)
+    resumed = LogReader(tmp_path / "prod", "").read_from_checkpoint()
+    assert summarize(resumed) == summarize(LogReader(tmp_path / "prod", "").read())
+
+
 def test_resuming_gives_what_a_full_read_gives(tmp_path):
     folder = write_log(tmp_path)
     Ledger.open(tmp_path, "prod").append(LineKind.CHECK, **record().to_fields())

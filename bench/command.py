@@ -1,0 +1,43 @@
+"""Runs `rke2-acceptance` in a new process, and measures how long it takes."""
+
+from __future__ import annotations
+
+import resource
+import subprocess
+import sys
+import time
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+_MAIN: Final = "import rke2_acceptance.cli as cli; exit(cli.main())"
+
+
+class Seconds(NamedTuple):
+    """The elapsed time and the CPU time of a process."""
+
+    elapsed: float
+    cpu: float
+
+
+def run_suite(arguments: Sequence[str], *, setup: str = "") -> Seconds:
+    """Run the command and return its times, or exit with its output if it fails.
+
+    Args:
+        arguments: The arguments of `rke2-acceptance`.
+        setup: Python code that the process runs first.
+    """
+    command = [sys.executable, "-c", f"{setup}\n{_MAIN}", *arguments]
+    cpu_before = _read_cpu_seconds_of_children()
+    started = time.perf_counter()
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise SystemExit(f"{' '.join(arguments)} failed:\n{result.stdout}{result.stderr}")
+    return Seconds(time.perf_counter() - started, _read_cpu_seconds_of_children() - cpu_before)
+
+
+def _read_cpu_seconds_of_children() -> float:
+    """Return the CPU time of all child processes that have exited."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime

@@ -1,6 +1,6 @@
-"""Adds old names to modules, classes and functions at run time.
+"""Resolves old names at run time. The import hook loads this module when one is first used.
 
-The source of the package has none of them, so mypy reports any use of an old name in it.
+The source of the package has no old names, so mypy reports any use of one in it.
 """
 
 from __future__ import annotations
@@ -8,114 +8,134 @@ from __future__ import annotations
 import inspect
 import linecache
 import re
-import sys
-from functools import cache, wraps
+from functools import cache
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
 from operator import attrgetter
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.compat import release_0_1
+from rke2_acceptance.compat.tables.modules import MODULES
+from rke2_acceptance.compat.tables.names import NAMES
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
     from types import ModuleType
 
-    from rke2_acceptance.compat.table import Renames
-
-_DONE: Final = "__aliases_added__"
-
-
-def add_all(module: ModuleType, renames: Renames) -> None:
-    """Add backward-compatible aliases for everything renamed in the module, only once."""
-    if vars(module).get(_DONE):
-        return
-    vars(module)[_DONE] = True
-    name = module.__name__.removeprefix(f"{renames.package}.")
-    if name in renames.names:
-        forward_names(module, [], renames.names[name], renames)
-    for path, keywords in _entries(renames.keywords, name):
-        owner_path, _, function = path.rpartition(".")
-        _accept_keywords(
-            attrgetter(owner_path)(module) if owner_path else module, function, keywords
-        )
-    for path, methods in _entries(renames.methods, name):
-        _add_methods(attrgetter(path)(module), methods, renames)
-    for path, attributes in _entries(renames.attributes, name):
-        for old, new in attributes.items():
-            setattr(attrgetter(path)(module), old, _make_attribute(new, renames))
-    for path, values in _entries(renames.values, name):
-        cls = attrgetter(path)(module)
-        for attribute, adapter in values.items():
-            setattr(cls, attribute, _ChangedValue(cls, attribute, adapter, renames))
+_PACKAGE: Final = "rke2_acceptance"
+_TABLES_BY_OLD_PACKAGE: Final = {
+    _PACKAGE: (MODULES, NAMES),
+    "fixtures": (release_0_1.MODULES, release_0_1.NAMES),
+}
 
 
-def _entries(table: Mapping[str, Any], module: str) -> Iterator[tuple[str, Any]]:
-    """Return the name and value of each `module:name` key of the table for this module."""
-    prefix = f"{module}:"
-    return ((key.removeprefix(prefix), table[key]) for key in table if key.startswith(prefix))
+def resolve(reference: str) -> Any:
+    """Import and return the object that `module:name` refers to in this package."""
+    return resolve_name(f"{_PACKAGE}.{reference}")
 
 
-def forward_names(
-    module: ModuleType, sources: Sequence[ModuleType], names: Mapping[str, str], renames: Renames
-) -> None:
-    """Give a module a `__getattr__` that resolves old names and those of the source modules."""
+def find_moved_module(name: str, directory: ModuleSpec | None) -> ModuleSpec | None:
+    """Return an import spec that forwards an old module to its successors, or None.
 
-    def list_names() -> list[str]:
-        forwarded = (name for source in sources for name in dir(source))
-        return sorted({*vars(module), *names, *forwarded})
-
-    def get_name(name: str) -> Any:
-        __tracebackhide__ = True
-        if name == "__all__" and sources:
-            return [public for public in list_names() if not public.startswith("_")]
-        new = names.get(name, name)
-        if ":" in new:
-            return renames.resolve(new)
-        if new in vars(module):
-            return vars(module)[new]
-        for source in sources:
-            if not new.startswith("__") and hasattr(source, new):
-                return getattr(source, new)
-        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
-
-    vars(module).update(__getattr__=get_name, __dir__=list_names)
-
-
-def _accept_keywords(owner: Any, name: str, keywords: Mapping[str, str | None]) -> None:
-    """Replace a function with one that also accepts its old keyword arguments."""
-    member = inspect.getattr_static(owner, name)
-    if isinstance(member, classmethod | staticmethod):
-        setattr(owner, name, type(member)(accept_old_keywords(member.__func__, keywords)))
-    elif hasattr(member, "method"):
-        # This is a `@query`. Its signature decides what goes into a batch, so it must stay.
-        member.method = accept_old_keywords(member.method, keywords, in_signature=False)
+    `directory` is what other finders have under that name. Another package named `fixtures` may
+    have modules in it, which must remain importable.
+    """
+    package, _, module = name.partition(".")
+    modules, names = _TABLES_BY_OLD_PACKAGE[package]
+    targets = _list_successors(module, modules)
+    if targets:
+        loader = _ProxyLoader(targets, names.get(module, {}))
+        spec = ModuleSpec(name, loader, is_package=True)  # type: ignore[arg-type]
+    elif any(old.startswith(f"{module}.") for old in modules):
+        spec = ModuleSpec(name, None, is_package=True)
     else:
-        setattr(owner, name, accept_old_keywords(member, keywords))
+        return None
+    if directory and package == "fixtures":
+        spec.submodule_search_locations = list(directory.submodule_search_locations or ())
+    return spec
 
 
-def accept_old_keywords(
-    function: Callable[..., Any], keywords: Mapping[str, str | None], *, in_signature: bool = True
-) -> Callable[..., Any]:
-    """Return a function that also accepts the old names of its keyword arguments."""
-
-    @wraps(function)
-    def call(*args: Any, **kwargs: Any) -> Any:
-        __tracebackhide__ = True
-        for old in keywords.keys() & kwargs.keys():
-            value, new = kwargs.pop(old), keywords[old]
-            if new in kwargs:
-                raise TypeError(f"{function.__qualname__}() got both {old!r} and {new!r}")
-            if new is not None:
-                kwargs[new] = value
-        return function(*args, **kwargs)
-
-    if in_signature:
-        vars(call)["__signature__"] = _signature_with(function, keywords)
-    return call
+def _list_successors(module: str, modules: Mapping[str, str | tuple[str, ...]]) -> list[str]:
+    """Return the full names of the modules that replaced `module`, or [] if it did not move."""
+    moved = module
+    while moved and moved not in modules:
+        moved = moved.rpartition(".")[0]
+    if not moved:
+        return []
+    new = modules[moved]
+    submodule = module.removeprefix(moved)
+    targets = [f"{_PACKAGE}.{name}{submodule}" for name in ([new] if isinstance(new, str) else new)]
+    try:
+        # A moved package has no other submodules than those of the new package.
+        return targets if not submodule or find_spec(targets[0]) else []
+    except ModuleNotFoundError:
+        return []
 
 
-def _signature_with(
+class _ProxyLoader:
+    """Creates a module that looks up each name in the modules that replaced it."""
+
+    def __init__(self, targets: Sequence[str], names: Mapping[str, str]) -> None:
+        self._targets = targets
+        self._names = names
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        """Let Python create the module object in the default way."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Import the modules that replaced the old one, and forward its attributes to them."""
+        sources = [import_module(target) for target in reversed(self._targets)]
+
+        def list_names() -> list[str]:
+            forwarded = (name for source in sources for name in dir(source))
+            return sorted({*vars(module), *self._names, *forwarded})
+
+        def get_name(name: str) -> Any:
+            __tracebackhide__ = True
+            if name == "__all__":
+                return [public for public in list_names() if not public.startswith("_")]
+            return find_name(name, self._names, sources, module)
+
+        vars(module).update(__getattr__=get_name, __dir__=list_names)
+
+
+def find_name(
+    name: str, names: Mapping[str, str], sources: Sequence[ModuleType], module: ModuleType
+) -> Any:
+    """Return what a name of `module` stands for: an adapter, or an object of one of the sources."""
+    __tracebackhide__ = True
+    new = names.get(name, name)
+    if ":" in new:
+        return resolve(new)
+    for source in sources:
+        if not new.startswith("__") and hasattr(source, new):
+            return getattr(source, new)
+    raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+
+
+def rename_keywords(
+    function: Callable[..., Any], kwargs: dict[str, Any], keywords: Mapping[str, str | None]
+) -> None:
+    """Replace the old keywords in the arguments of a call with the new ones."""
+    __tracebackhide__ = True
+    for old in kwargs.keys() & set(keywords):
+        value = kwargs.pop(old)
+        new = keywords[old]
+        if new in kwargs:
+            raise TypeError(f"{function.__qualname__}() got both {old!r} and {new!r}")
+        if new is not None:
+            kwargs[new] = value
+
+
+def build_signature(
     function: Callable[..., Any], keywords: Mapping[str, str | None]
 ) -> inspect.Signature:
     """Return a signature to which calls with either the old or the new keywords can be bound."""
-    signature, parameters, optional = inspect.signature(function), [], False
+    signature = inspect.signature(function)
+    parameters = []
+    optional = False
     for parameter in signature.parameters.values():
         # Python allows no required parameter after an optional one.
         optional = optional or parameter.name in keywords.values()
@@ -127,105 +147,45 @@ def _signature_with(
     return signature.replace(parameters=sorted(parameters, key=attrgetter("kind")))
 
 
-def _add_methods(cls: type, methods: Mapping[str, str], renames: Renames) -> None:
-    """Make each renamed method available under both its old and its new name.
-
-    This also applies to every subclass that overrides the method under either name.
-    """
-    renamed = {old: new for old, new in methods.items() if ":" not in new}
-    for old in methods.keys() - renamed.keys():
-        setattr(cls, old, _make_method(methods[old], renames))
-    if not renamed:
+def rename_override(subclass: type, old: str, new: str) -> None:
+    """Move a method that a subclass overrides under its old name to the new name."""
+    if ":" in new or new in vars(subclass):
         return
-
-    def add_missing_names(subclass: type[Any]) -> None:
-        for old, new in renamed.items():
-            for defined, missing in ((old, new), (new, old)):
-                if defined in vars(subclass) and missing not in vars(subclass):
-                    setattr(subclass, missing, vars(subclass)[defined])
-        for child in subclass.__subclasses__():
-            add_missing_names(child)
-
-    previous = vars(cls).get("__init_subclass__")
-
-    def init_subclass(subclass: type, /, **kwargs: Any) -> None:
-        if previous:
-            previous.__func__(subclass, **kwargs)
-        else:
-            super(cls, subclass).__init_subclass__(**kwargs)  # type: ignore[arg-type]
-        add_missing_names(subclass)
-
-    add_missing_names(cls)
-    cls.__init_subclass__ = classmethod(init_subclass)  # type: ignore[assignment]
+    member = vars(subclass)[old]
+    setattr(subclass, new, member)
+    # A property or a slot also stays under its old name, so that assignments still reach it.
+    if not inspect.isdatadescriptor(member):
+        delattr(subclass, old)
 
 
-def _make_method(adapter: str, renames: Renames) -> Callable[..., Any]:
-    """Return a method that imports the function `module:name` on first use and calls it."""
-
-    def method(*args: Any, **kwargs: Any) -> Any:
-        __tracebackhide__ = True
-        return renames.resolve(adapter)(*args, **kwargs)
-
-    return method
+def get_method(cls: type, new: str, instance: object, owner: type) -> Any:
+    """Return the member `new` of `cls`, or an adapter, bound as Python would bind it."""
+    __tracebackhide__ = True
+    member = resolve(new) if ":" in new else inspect.getattr_static(cls, new)
+    return member.__get__(instance, owner) if hasattr(member, "__get__") else member
 
 
-def _make_attribute(new: str, renames: Renames) -> property:
-    """Return a property that reads a dotted attribute path or calls a `module:function`."""
-    return property(_make_method(new, renames)) if ":" in new else _RenamedAttribute(new)
+def get_attribute(new: str, instance: object, owner: type, descriptor: object) -> Any:
+    """Return the value at a dotted path from the instance, or the result of an adapter."""
+    __tracebackhide__ = True
+    if instance is None:
+        # Read from the class, a dataclass field gives its default value.
+        return getattr(owner, new, descriptor)
+    return resolve(new)(instance) if ":" in new else attrgetter(new)(instance)
 
 
-class _RenamedAttribute(property):
-    """An old attribute that reads and writes the one at a dotted path from the instance."""
-
-    def __init__(self, path: str) -> None:
-        super().__init__(attrgetter(path), self._assign)
-        self._parent, _, self._name = path.rpartition(".")
-
-    def __get__(self, instance: Any, owner: type | None = None) -> Any:
-        __tracebackhide__ = True
-        if instance is None:
-            # Read from the class, a dataclass field gives its default value.
-            return self if self._parent else getattr(owner, self._name, self)
-        return super().__get__(instance, owner)
-
-    def _assign(self, instance: object, value: object) -> None:
-        """Set the attribute under its new name when code assigns to the old one."""
-        __tracebackhide__ = True
-        setattr(attrgetter(self._parent)(instance) if self._parent else instance, self._name, value)
+def set_attribute(new: str, instance: object, value: object) -> None:
+    """Assign to the attribute at a dotted path from the instance."""
+    __tracebackhide__ = True
+    if ":" in new:
+        raise AttributeError(f"this attribute of {type(instance).__name__} is read-only")
+    parent, _, name = new.rpartition(".")
+    setattr(attrgetter(parent)(instance) if parent else instance, name, value)
 
 
-class _ChangedValue:
-    """An attribute whose value goes through an adapter when code outside the package reads it."""
-
-    def __init__(self, cls: type, name: str, adapter: str, renames: Renames) -> None:
-        self._name, self._adapter, self._renames = name, adapter, renames
-        self._original: Any = inspect.getattr_static(cls, name, None)
-        self._last: tuple[object, object, bool, Any] | None = None
-
-    def __get__(self, instance: object, owner: type | None = None) -> Any:
-        if hasattr(self._original, "__get__"):
-            value = self._original.__get__(instance, owner)
-        else:
-            value = getattr(instance, "__dict__", {}).get(self._name, self._original)
-        if instance is None:
-            return value
-        reader = sys._getframe(1)
-        package = reader.f_globals.get("__name__", "").partition(".")[0]
-        if package == self._renames.package or package in sys.stdlib_module_names:
-            return value
-        for_0_1 = _imports_from_fixtures(reader.f_code.co_filename)
-        # A loop that reads the attribute for each item must not convert all items each time.
-        last = self._last
-        if not (last and last[0] is instance and last[1] is value and last[2] == for_0_1):
-            adapted = self._renames.resolve(self._adapter)(instance, value, for_0_1)
-            last = self._last = instance, value, for_0_1, adapted
-        return last[3]
-
-    def __set__(self, instance: object, value: object) -> None:
-        if hasattr(self._original, "__set__"):
-            self._original.__set__(instance, value)
-        else:
-            vars(instance)[self._name] = value
+def adapt_value(adapter: str, instance: object, value: object, filename: str) -> Any:
+    """Return an attribute's value in the form that the file which reads it expects."""
+    return resolve(adapter)(instance, value, _imports_from_fixtures(filename))
 
 
 @cache

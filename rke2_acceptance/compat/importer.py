@@ -1,141 +1,269 @@
-"""The import hook that serves moved modules and adds aliases to the modules that need them.
+"""The import hook that serves moved modules and marks the old names in current modules.
 
-Every pytest run in the environment loads this module, so it imports as little as it can.
+Every pytest run in the environment loads this module and the index, which says only where old names
+exist. The tables and `aliases.py`, which say what those names mean, load when one is first used.
 """
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Mapping
+from functools import wraps
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from importlib.util import find_spec
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.compat import aliases
-from rke2_acceptance.compat.renames import RENAMES
+from rke2_acceptance.compat.index import INDEX
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from types import ModuleType
 
-    from rke2_acceptance.compat.table import Renames
-
+_PACKAGE: Final = "rke2_acceptance"
 _CHECKOUT_FIXTURES: Final = Path(__file__).parents[2] / "fixtures" / "drills.py"
 
 
 def install() -> None:
-    """Put the import hook for old module names first in `sys.meta_path`, without duplicates."""
+    """Put the import hook first in `sys.meta_path`, and catch up on modules that bypassed it."""
     if _FINDER in sys.meta_path:
         sys.meta_path.remove(_FINDER)
     sys.meta_path.insert(0, _FINDER)
-    _FINDER.patch_imported_modules()
+    for name in INDEX:
+        if module := sys.modules.get(f"{_PACKAGE}.{name}"):
+            _add_old_names(module)
 
 
-class Finder:
+def _load(module: str) -> Any:
+    """Import a module of this package that only old names need."""
+    return import_module(f"{__package__}.{module}")
+
+
+class _Finder:
     """An import hook for modules that were moved or that contain renamed objects."""
-
-    def __init__(self, renames: Renames) -> None:
-        self._renames = renames
-        self._to_patch = renames.modules_with_aliases()
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, _target: object = None
-    ) -> ModuleSpec | None:
-        """Return an import spec for a moved module or one that needs aliases, or else None."""
+    ) -> Any:
+        """Return the import spec for a module of this package or of `fixtures`, or else None."""
         package, _, module = name.partition(".")
-        if package == "fixtures":
-            return self._find_in_fixtures(name, path)
-        if package != self._renames.package:
+        if package not in {_PACKAGE, "fixtures"}:
             return None
-        if spec := _find_moved(self._renames, module):
-            return spec
-        if module in self._to_patch and (spec := self._find_elsewhere(name, path)):
-            spec.loader = _PatchingLoader(spec.loader, self._renames)  # type: ignore[assignment]
-        return spec
-
-    def patch_imported_modules(self) -> None:
-        """Add the aliases for old names to modules that were imported before this hook existed."""
-        for name in self._to_patch:
-            if module := sys.modules.get(f"{self._renames.package}.{name}"):
-                aliases.add_all(module, self._renames)
-
-    def _find_in_fixtures(self, name: str, path: Sequence[str] | None) -> ModuleSpec | None:
-        """Return the import spec for a `fixtures.*` module of release 0.1, or None.
-
-        If an unrelated package named `fixtures` has the module, its spec is returned instead.
-        """
-        other = self._find_elsewhere(name, path)
+        others = (finder for finder in sys.meta_path if finder is not self)
+        spec = next(filter(None, (finder.find_spec(name, path) for finder in others)), None)
         if name == "fixtures":
-            return other or ModuleSpec(name, None, is_package=True)
+            return spec or ModuleSpec(name, None, is_package=True)
         # A directory without `__init__.py` has no origin. It may be a stale `__pycache__`.
-        if other and other.origin and Path(other.origin) != _CHECKOUT_FIXTURES:
-            return other
-        from rke2_acceptance.compat.release_0_1 import RELEASE_0_1  # noqa: PLC0415
-
-        module = name.removeprefix("fixtures.")
-        is_parent = any(old.startswith(f"{module}.") for old in RELEASE_0_1.modules)
-        spec = _find_moved(RELEASE_0_1, module)
-        if spec is None and is_parent:
-            spec = ModuleSpec(name, None, is_package=True)
-        if spec and other:
-            spec.submodule_search_locations = list(other.submodule_search_locations or ())
+        if not (spec and spec.origin) or Path(spec.origin) == _CHECKOUT_FIXTURES:
+            return _load("aliases").find_moved_module(name, spec) or spec
+        if package == _PACKAGE and module in INDEX:
+            spec.loader = _Loader(spec.loader)  # type: ignore[assignment]
         return spec
 
-    def _find_elsewhere(self, name: str, path: Sequence[str] | None) -> ModuleSpec | None:
-        """Return the first import spec that another finder has for the module, or None."""
-        others = (finder for finder in sys.meta_path if not isinstance(finder, Finder))
-        return next(filter(None, (finder.find_spec(name, path) for finder in others)), None)
 
+class _Loader:
+    """Loads a module with its real loader, and then adds its old names."""
 
-def _find_moved(renames: Renames, module: str) -> ModuleSpec | None:
-    """Return an import spec that forwards an old module name to its successors, or None."""
-    targets = renames.targets_of(module)
-    # A moved package has no other submodules than those of the new package.
-    if not targets or (module not in renames.modules and not _exists(targets[0])):
-        return None
-    loader = _ProxyLoader(renames, module, targets)
-    return ModuleSpec(f"{renames.old_package}.{module}", loader, is_package=True)  # type: ignore[arg-type]
-
-
-def _exists(module: str) -> bool:
-    """Return whether a module with that name can be found for import."""
-    try:
-        return find_spec(module) is not None
-    except ModuleNotFoundError:
-        return False
-
-
-class _ProxyLoader:
-    """Creates a module that looks up each name in the modules that replaced it."""
-
-    def __init__(self, renames: Renames, module: str, targets: Sequence[str]) -> None:
-        self._renames, self._module, self._targets = renames, module, targets
-
-    def create_module(self, _spec: ModuleSpec) -> None:
-        """Return None, so that Python creates the module object in the default way."""
-        return None  # noqa: RET501
-
-    def exec_module(self, module: ModuleType) -> None:
-        """Import the modules that replaced the old one, and forward its attributes to them."""
-        sources = [import_module(target) for target in reversed(self._targets)]
-        names = self._renames.names.get(self._module, {})
-        aliases.forward_names(module, sources, names, self._renames)
-
-
-class _PatchingLoader:
-    """Loads a module with its real loader, and then adds its aliases."""
-
-    def __init__(self, loader: Any, renames: Renames) -> None:
-        self._loader, self._renames = loader, renames
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._loader, name)
 
     def exec_module(self, module: ModuleType) -> None:
-        """Execute the module with its real loader, and then add the aliases for its old names."""
+        """Execute the module with its real loader, and then add its old names."""
         self._loader.exec_module(module)
-        aliases.add_all(module, self._renames)
+        _add_old_names(module)
 
 
-_FINDER: Final = Finder(RENAMES)
+class _TableEntry(Mapping[str, Any]):
+    """One entry of a table. Its keys come from the index, and reading a value loads the table."""
+
+    def __init__(self, table: str, key: str, old_names: str) -> None:
+        self._table = table
+        self._key = key
+        self._old_names = old_names.split()
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._old_names)
+
+    def __len__(self) -> int:
+        return len(self._old_names)
+
+    def __getitem__(self, old: str) -> Any:
+        return getattr(_load(f"tables.{self._table}"), self._table.upper())[self._key][old]
+
+
+def _add_old_names(module: ModuleType) -> None:
+    """Add the old names that the index lists for a module, only once."""
+    if "__old_names_added__" in vars(module):
+        return
+    vars(module)["__old_names_added__"] = True
+    name = module.__name__.removeprefix(f"{_PACKAGE}.")
+    for table, path, old_names in INDEX[name]:
+        entry = _TableEntry(table, f"{name}:{path}" if path else name, old_names)
+        try:
+            target: Any = attrgetter(path)(module) if path else module
+        except AttributeError:
+            # A stale index must not break current code. A selftest reports it.
+            continue
+        if table == "names":
+            _add_module_getattr(module, entry)
+        elif table == "keywords":
+            _replace_function(module, path, entry)
+        elif table == "methods":
+            _add_old_methods(target, entry)
+        else:
+            descriptor = _ChangedValue if table == "values" else _OldAttribute
+            for old in entry:
+                setattr(target, old, descriptor(target, old, entry))
+
+
+def _add_module_getattr(module: ModuleType, names: _TableEntry) -> None:
+    """Give a module a `__getattr__` that resolves its old names."""
+    old_names = set(names)
+
+    def get_name(name: str) -> Any:
+        __tracebackhide__ = True
+        if name not in old_names:
+            raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+        return _load("aliases").find_name(name, names, [module], module)
+
+    vars(module)["__getattr__"] = get_name
+
+
+def _replace_function(module: ModuleType, path: str, keywords: _TableEntry) -> None:
+    """Replace a function or a method with one that also accepts its old keyword arguments."""
+    class_name, _, name = path.rpartition(".")
+    owner = getattr(module, class_name) if class_name else module
+    member = _get_static(owner, name) if class_name else getattr(module, name)
+    if isinstance(member, classmethod | staticmethod):
+        setattr(owner, name, type(member)(accept_old_keywords(member.__func__, keywords)))
+    else:
+        setattr(owner, name, accept_old_keywords(member, keywords))
+
+
+def accept_old_keywords(
+    function: Callable[..., Any], keywords: Mapping[str, str | None]
+) -> Callable[..., Any]:
+    """Return a function that also accepts the old names of its keyword arguments."""
+    old_names = set(keywords)
+
+    @wraps(function)
+    def call(*args: Any, **kwargs: Any) -> Any:
+        __tracebackhide__ = True
+        if not old_names.isdisjoint(kwargs):
+            _load("aliases").rename_keywords(function, kwargs, keywords)
+        return function(*args, **kwargs)
+
+    call.__wrapped__ = _LazySignature(function, keywords)  # type: ignore[assignment]
+    return call
+
+
+class _LazySignature:
+    """A link in the chain of `__wrapped__` that shows old keywords to `inspect.signature`."""
+
+    def __init__(self, function: object, keywords: Mapping[str, str | None]) -> None:
+        self.__wrapped__ = function
+        self._keywords = keywords
+
+    @property
+    def __signature__(self) -> Any:
+        return _load("aliases").build_signature(self.__wrapped__, self._keywords)
+
+
+def _add_old_methods(cls: type, methods: _TableEntry) -> None:
+    """Add old methods to a class, and let its subclasses override them under either name."""
+
+    def add_to(subclass: type[Any]) -> None:
+        for old in methods:
+            if old in vars(subclass) and not isinstance(vars(subclass)[old], _OldMethod):
+                _load("aliases").rename_override(subclass, old, methods[old])
+            # Each class has its own descriptor, so that `super()` finds the right method.
+            if subclass is cls or isinstance(_get_static(subclass, old), _OldMethod):
+                setattr(subclass, old, _OldMethod(subclass, old, methods))
+        for child in subclass.__subclasses__():
+            add_to(child)
+
+    previous = vars(cls).get("__init_subclass__")
+
+    def init_subclass(subclass: type, /, **kwargs: Any) -> None:
+        if previous:
+            previous.__func__(subclass, **kwargs)
+        else:
+            super(cls, subclass).__init_subclass__(**kwargs)  # type: ignore[arg-type]
+        add_to(subclass)
+
+    add_to(cls)
+    cls.__init_subclass__ = classmethod(init_subclass)  # type: ignore[assignment]
+
+
+def _get_static(cls: Any, name: str) -> Any:
+    """Return a member of a class without running its descriptor, or None if there is none."""
+    # Importing `inspect` for `getattr_static` would slow down commands such as `--help`.
+    return next((vars(base)[name] for base in cls.__mro__ if name in vars(base)), None)
+
+
+class _OldMember:
+    """The base of the descriptors that stand for an old name in a class."""
+
+    def __init__(self, cls: type, name: str, entry: _TableEntry) -> None:
+        self._cls = cls
+        self._name = name
+        self._entry = entry
+
+
+class _OldMethod(_OldMember):
+    """An old name of a method, a property or a class variable."""
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        __tracebackhide__ = True
+        return _load("aliases").get_method(self._cls, self._entry[self._name], instance, owner)
+
+
+class _OldAttribute(_OldMember):
+    """An old name of an instance's attribute."""
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        __tracebackhide__ = True
+        return _load("aliases").get_attribute(self._entry[self._name], instance, owner, self)
+
+    def __set__(self, instance: object, value: object) -> None:
+        __tracebackhide__ = True
+        _load("aliases").set_attribute(self._entry[self._name], instance, value)
+
+
+class _ChangedValue(_OldMember):
+    """An attribute whose value goes through an adapter when code outside the package reads it."""
+
+    def __init__(self, cls: type, name: str, entry: _TableEntry) -> None:
+        super().__init__(cls, name, entry)
+        self._original = _get_static(cls, name)
+        self._last: tuple[object, object, str, Any] | None = None
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        if hasattr(self._original, "__get__"):
+            value = self._original.__get__(instance, owner)
+        else:
+            value = getattr(instance, "__dict__", {}).get(self._name, self._original)
+        reader = sys._getframe(1)
+        package = reader.f_globals.get("__name__", "").partition(".")[0]
+        if instance is None or package == _PACKAGE or package in sys.stdlib_module_names:
+            return value
+        file = reader.f_code.co_filename
+        # A loop that reads the attribute for each item must not convert all items each time.
+        last = self._last
+        if not (last and last[0] is instance and last[1] is value and last[2] == file):
+            adapted = _load("aliases").adapt_value(self._entry[self._name], instance, value, file)
+            last = self._last = instance, value, file, adapted
+        return last[3]
+
+    def __set__(self, instance: object, value: object) -> None:
+        if hasattr(self._original, "__set__"):
+            self._original.__set__(instance, value)
+        else:
+            vars(instance)[self._name] = value
+
+
+_FINDER: Final = _Finder()

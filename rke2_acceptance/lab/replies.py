@@ -9,10 +9,13 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from fnmatch import fnmatchcase
 
-from rke2_acceptance.compat.scenarios import is_meant_for_older_command
-
 LOCALE_WARNING = b"bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 FILLER_BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
+# Part of a command that a gate has gained, and the same part of a command that it always sent.
+_ADDED_COMMANDS = {
+    # Since release 0.2, phase F also checks the checkout. `git .* grep` matches this pipeline.
+    "ls-files -v | grep -v '^H '": "grep -h -e '^natgw_ceph_' HEAD",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,3 +102,16 @@ class CannedReply:
         self.use_count += 1
         if self.after:
             await asyncio.sleep(self.after)
+
+
+def is_meant_for_older_command(pattern: re.Pattern[str], line: str) -> bool:
+    """Return whether a scenario's pattern matches a newly added command only by accident.
+
+    That happens when the command line resembles an older command that the pattern was written for.
+    """
+    return any(
+        added in line
+        and pattern.search(line.replace(added, older))
+        and not pattern.search(line.replace(added, added.partition(" | ")[0]))
+        for added, older in _ADDED_COMMANDS.items()
+    )

@@ -7,11 +7,13 @@ from importlib import import_module
 
 import pytest
 
-from rke2_acceptance.compat.importer import Finder
-from rke2_acceptance.compat.release_0_1 import RELEASE_0_1
-from rke2_acceptance.compat.renames import RENAMES
-from rke2_acceptance.compat.scenarios import is_meant_for_older_command
-from rke2_acceptance.compat.table import Renames
+import rke2_acceptance
+from rke2_acceptance.compat import release_0_1
+from rke2_acceptance.compat.aliases import resolve
+from rke2_acceptance.compat.index import INDEX
+from rke2_acceptance.lab.replies import is_meant_for_older_command
+from selftests.compat import write_index
+from selftests.compat.write_index import read_table
 
 SOURCE = """
 from abc import ABC, abstractmethod
@@ -25,43 +27,56 @@ class Check(ABC):
     @abstractmethod
     def evaluate(self): return "base"
 
+class BuiltIn(Check):
+    def evaluate(self): return "built-in"
+
 @dataclass(frozen=True, slots=True)
 class Result:
     sizes: list
     number: complex = 2 + 3j
 """
-TABLE = Renames(
-    package="sample",
-    old_package="sample",
-    modules={"asking": "queries"},
-    names={"queries.core": {"named": "format_names"}},
-    keywords={"queries.core:format_names": {"between": "separator", "unused": None}},
-    methods={"queries.core:Check": {"see": "evaluate"}},
-    attributes={"queries.core:Result": {"real": "number.real", "all": "queries.core:read_sizes"}},
-    values={"queries.core:Result": {"sizes": "queries.core:to_tuple"}},
-)
+TABLES = {
+    "modules": {"old_sample": "sample"},
+    "names": {"sample.core": {"named": "format_names"}},
+    "keywords": {"sample.core:format_names": {"between": "separator", "unused": None}},
+    "methods": {"sample.core:Check": {"see": "evaluate"}},
+    "attributes": {
+        "sample.core:Check": {"words": "messages"},
+        "sample.core:Removed": {"old": "new"},
+        "sample.core:Result": {"real": "number.real", "all": "sample.core:read_sizes"},
+    },
+    "values": {"sample.core:Result": {"sizes": "sample.core:to_tuple"}},
+}
 
 
 @pytest.fixture
 def core(tmp_path, monkeypatch):
-    (tmp_path / "sample/queries").mkdir(parents=True)
-    (tmp_path / "sample/queries/core.py").write_text(SOURCE)
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(sys, "meta_path", [Finder(TABLE), *sys.meta_path])
-    yield import_module("sample.asking.core")
-    for name in [name for name in sys.modules if name.partition(".")[0] == "sample"]:
-        del sys.modules[name]
+    """Add the package `sample` and its renames to the suite, and import it by its old name."""
+    (tmp_path / "sample").mkdir()
+    (tmp_path / "sample/core.py").write_text(SOURCE)
+    monkeypatch.setattr(rke2_acceptance, "__path__", [*rke2_acceptance.__path__, str(tmp_path)])
+    for name, entries in TABLES.items():
+        table = getattr(import_module(f"rke2_acceptance.compat.tables.{name}"), name.upper())
+        for key, entry in entries.items():
+            monkeypatch.setitem(table, key, entry)
+    monkeypatch.setitem(INDEX, "sample.core", write_index.build_index(TABLES)["sample.core"])
+    yield import_module("rke2_acceptance.old_sample.core")
+    for package in ("sample", "old_sample"):
+        delattr(rke2_acceptance, package)
+        del sys.modules[f"rke2_acceptance.{package}"]
+        del sys.modules[f"rke2_acceptance.{package}.core"]
 
 
 def test_a_moved_package_serves_the_same_objects_and_no_other_modules(core):
-    assert core.Result is import_module("sample.queries.core").Result
+    assert core.Result is import_module("rke2_acceptance.sample.core").Result
     with pytest.raises(ModuleNotFoundError):
-        import_module("sample.asking.nonesuch")
+        import_module("rke2_acceptance.old_sample.nonesuch")
 
 
 def test_renamed_function_and_keywords(core):
     assert core.named("ab", between="-", unused=1) == core.format_names("ab", "-") == "a-b"
     inspect.signature(core.named).bind("ab", between="-")
+    assert inspect.getsource(core.named).startswith("def format_names")
     with pytest.raises(TypeError, match="both 'between' and 'separator'"):
         core.named("ab", between="-", separator="+")
 
@@ -75,7 +90,20 @@ def test_a_method_can_be_overridden_and_called_under_either_name(core):
         def evaluate(self):
             return "new"
 
+    class Mixed(Old):
+        def evaluate(self):
+            return f"mixed {super().see()}"
+
     assert (Old().evaluate(), New().see()) == ("old base", "new")
+    assert Old().see() == "old base"
+    assert Mixed().see() == Mixed().evaluate() == "mixed old base"
+    assert core.BuiltIn().see() == core.BuiltIn.see(None) == "built-in"
+
+
+def test_an_instance_may_use_the_old_name_of_a_method_for_itself(core):
+    check = core.BuiltIn()
+    check.see = "own"
+    assert (check.see, check.evaluate()) == ("own", "built-in")
 
 
 def test_renamed_attributes_and_changed_values(core):
@@ -84,21 +112,46 @@ def test_renamed_attributes_and_changed_values(core):
     assert result.all == core.read_sizes(result) == [1, 2], "the package gets today's value"
 
 
-@pytest.mark.parametrize("table", [RENAMES, RELEASE_0_1])
-def test_every_entry_of_the_tables_resolves(table):
-    for module in table.modules:
-        import_module(f"{table.old_package}.{module}")
-    for module, names in table.names.items():
-        for name in names:
-            getattr(import_module(f"{table.old_package}.{module}"), name)
-    for entries in (table.methods, table.attributes, table.values):
-        for owner, names in entries.items():
-            cls = table.resolve(owner)
-            assert cls.__module__ == f"{table.package}.{owner.partition(':')[0]}"
-            assert all(table.resolve(new) for new in names.values() if ":" in new)
-            if entries is not table.values:
-                own_members = re.findall(r"(?m)^    (?:def )?(\w+)[(:]", inspect.getsource(cls))
-                assert not names.keys() & set(own_members), f"an alias hides a member of {owner}"
+def test_assigning_to_an_old_attribute_sets_the_new_one(core):
+    check = core.BuiltIn()
+    check.words = "text"
+    assert vars(check) == {"messages": "text"}
+
+
+def test_the_index_is_current():
+    is_current = write_index.INDEX_FILE.read_text("utf-8") == write_index.format_index()
+    assert is_current, f"the tables have changed; run `{write_index.COMMAND}`"
+
+
+@pytest.mark.parametrize(
+    ("package", "modules", "names"),
+    [
+        ("rke2_acceptance", read_table("modules"), read_table("names")),
+        ("fixtures", release_0_1.MODULES, release_0_1.NAMES),
+    ],
+)
+def test_every_old_module_and_name_resolves(package, modules, names):
+    for module in modules:
+        import_module(f"{package}.{module}")
+    for module, old_names in names.items():
+        for name in old_names:
+            getattr(import_module(f"{package}.{module}"), name)
+
+
+@pytest.mark.parametrize("table", ["methods", "attributes", "values"])
+def test_every_old_member_resolves(table):
+    for owner, names in read_table(table).items():
+        cls = resolve(owner)
+        assert cls.__module__ == f"rke2_acceptance.{owner.partition(':')[0]}"
+        assert all(resolve(new) for new in names.values() if ":" in new)
+        if table != "values":
+            own_members = re.findall(r"(?m)^    (?:def )?(\w+)[(:]", inspect.getsource(cls))
+            assert not names.keys() & set(own_members), f"an alias hides a member of {owner}"
+
+
+def test_every_old_keyword_is_accepted():
+    for function, keywords in read_table("keywords").items():
+        assert keywords.keys() <= inspect.signature(resolve(function)).parameters.keys(), function
 
 
 @pytest.mark.parametrize(

@@ -39,7 +39,7 @@ BELOW = {
     "session": ["roll_checks", "discovery", "monitoring", "compat"],
     "api": ["session"],
     "cli": ["session"],
-    "lab": ["rolls", "compat"],
+    "lab": ["rolls"],
     "machines": ["inventory"],
     "fixtures": ["session"],
     "tests": ["roll_checks"],

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.compat.renames import RENAMED_FIXTURES
+from rke2_acceptance.compat import RENAMED_FIXTURES
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import Volumes

@@ -1,0 +1,113 @@
+"""Only the import hook and its index load until an old name is used, and any old name is enough."""
+
+import subprocess
+import sys
+
+import pytest
+
+from selftests.project.tree import ROOT
+from selftests.session.suite import environment
+
+ALWAYS_LOADED = {
+    "rke2_acceptance.compat",
+    "rke2_acceptance.compat.importer",
+    "rke2_acceptance.compat.index",
+}
+LIST_MODULES_AT_EXIT = """
+import atexit, sys
+atexit.register(lambda: print("\\nmodules:", *sys.modules))
+"""
+RUN_COMMAND = "from rke2_acceptance.cli import main; sys.exit(main())"
+RUN_PYTEST = "import pytest; sys.exit(pytest.main())"
+IMPORT_EVERYTHING = """
+import importlib
+from selftests.project.tree import modules
+for name in modules():
+    if name.startswith("rke2_acceptance.") and not name.startswith("rke2_acceptance.compat"):
+        importlib.import_module(name)
+"""
+CURRENT_CHECK = """
+from rke2_acceptance import api
+
+def test_nodes(health, cluster, nodes):
+    assert nodes.via_kubectl().find_node(cluster.first_control_plane.name)
+    assert api.Finding("observed", expected="expected").expected == "expected"
+"""
+OLD_USES = {
+    "module": "from rke2_acceptance.asking.answers import Unknown; assert Unknown is api.Unknown",
+    "module of 0.1": "from fixtures.core.inventory import Node; assert Node is api.Node",
+    "name": "from rke2_acceptance.inventory.verdicts import Undecided",
+    "attribute": "assert api.NoUndo('reason', after='').why == 'reason'",
+    "class attribute": "assert api.StepMode.APART is api.StepMode.BACKGROUND",
+    "keyword": "assert api.NoUndo(why='reason', after='').reason == 'reason'",
+    "override": "assert type('Own', (api.Drill,), {'proof': print}).confirm_fault is print",
+}
+
+
+def list_loaded_modules(code, *arguments, cwd=ROOT):
+    """Run the code in a new interpreter, and return the modules of `compat` that it loaded."""
+    process = subprocess.run(
+        [sys.executable, "-c", LIST_MODULES_AT_EXIT + code, *arguments],
+        cwd=cwd,
+        env=environment(),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=900,
+        check=False,
+    )
+    output, _, modules = process.stdout.rpartition("\nmodules:")
+    assert process.returncode == 0, output + process.stderr
+    return {name for name in modules.split() if name.startswith("rke2_acceptance.compat")}
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        pytest.param([RUN_COMMAND, "--help"], id="help"),
+        pytest.param([RUN_PYTEST, "--collect-only", "-q", "tests"], id="collection"),
+        pytest.param([IMPORT_EVERYTHING], id="every module"),
+    ],
+)
+def test_starting_loads_only_the_hook(arguments):
+    assert list_loaded_modules(*arguments) == ALWAYS_LOADED
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "commands",
+    [
+        pytest.param(["run 0 B --attest=0.3=reviewed --operator=Ana"], id="gates"),
+        pytest.param(["health"], id="health"),
+        pytest.param(["health test_current.py"], id="custom check"),
+        pytest.param(["upgrade before --to=v1.36.4+rke2r1", "upgrade watch"], id="roll"),
+    ],
+)
+def test_a_run_loads_only_the_hook(commands, tmp_path):
+    (tmp_path / "test_current.py").write_text(CURRENT_CHECK)
+    for command in commands:
+        loaded = list_loaded_modules(RUN_COMMAND, *command.split(), "--lab", cwd=tmp_path)
+        assert loaded == ALWAYS_LOADED, command
+
+
+@pytest.mark.parametrize("use", OLD_USES)
+def test_a_single_old_name_is_enough(use):
+    loaded = list_loaded_modules(f"from rke2_acceptance import api; {OLD_USES[use]}")
+    assert "rke2_acceptance.compat.aliases" in loaded
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "check",
+    [
+        "def test_method(nodes): assert nodes.registered().nodes",
+        "def test_attribute(cluster): assert cluster.accepted == cluster.waivers",
+        "def test_fixture(vitals, node_heartbeat): assert vitals is node_heartbeat",
+        "def test_keyword(wait): assert wait(lambda: 1, bool, within=1, every=1, what='it is 1')",
+    ],
+    ids=lambda check: check[len("def test_") : check.index("(")],
+)
+def test_a_single_old_name_is_enough_in_a_custom_check(check, tmp_path):
+    (tmp_path / "test_old.py").write_text(check)
+    loaded = list_loaded_modules(RUN_COMMAND, "health", "test_old.py", "--lab", cwd=tmp_path)
+    assert ("rke2_acceptance.compat.aliases" in loaded) == ("test_fixture" not in check)

@@ -17,21 +17,16 @@ changes their format. Never change the other files.
 
 import json
 import re
-import subprocess
-import sys
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.report.command import main as log_command
-from selftests.kept.archives import extract
+from selftests.kept.archives import extract, run_command
 from selftests.monitoring import conftest as monitoring_fixtures
-from selftests.session.suite import environment
 
-COMMAND = Path(sys.executable).with_name("rke2-acceptance")
 ROLL_LOG = "lab"
 HEALTH_LOG = "lab-load-balancer-f1464c"
 DISCOVERY_LOG = "lab-edge-server-04e34928"
@@ -67,22 +62,6 @@ def renew_lab(directory, cluster):
 
 def read_json(path):
     return json.loads(path.read_text("utf-8"))
-
-
-def run_command(directory, *arguments, status=0, **variables):
-    """Run `rke2-acceptance`, assert its exit status, and return the finished process."""
-    process = subprocess.run(
-        [COMMAND, *arguments],
-        cwd=directory,
-        env=environment(**variables),
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=900,
-        check=False,
-    )
-    assert process.returncode == status, process.stdout + process.stderr
-    return process
 
 
 def read_log(directory, cluster):

@@ -11,6 +11,7 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX
+from rke2_acceptance.inventory.text import join_abbreviated
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import get_hint_label
@@ -19,7 +20,6 @@ from rke2_acceptance.report.findings import (
     HINT_LABELS,
     format_finding_headline,
     get_record_findings,
-    join_abbreviated,
     summarize_findings,
     unique_nonempty,
 )

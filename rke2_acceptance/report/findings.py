@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from rke2_acceptance.applylog.escaping import escape_invisible, to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes, list_finding_entries
+from rke2_acceptance.inventory.text import join_abbreviated
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import HINT_TYPES, Finding, get_hint_label, mentions_all
 from rke2_acceptance.queries.polling import CONDITION_SEPARATOR
@@ -74,12 +75,6 @@ def format_finding_headline(finding: Finding) -> str:
 def unique_nonempty(texts: Iterable[str]) -> list[str]:
     """Return the texts in order, without empty ones and duplicates."""
     return list(filter(None, dict.fromkeys(texts)))
-
-
-def join_abbreviated(items: Sequence[str]) -> str:
-    """Join items as `a, b and c`. Of more than five, name four and count the rest."""
-    *first, last = [*items[:4], f"{len(items) - 4} more"] if items[5:] else items
-    return f"{', '.join(first)} and {last}" if first else last
 
 
 def summarize_findings(

@@ -11,15 +11,20 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.describe import format_duration, format_value
+from rke2_acceptance.applylog.describe import format_value
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.rolls import CONNECTIONS
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.inventory.text import format_count, format_first_names
+from rke2_acceptance.inventory.text import (
+    format_age,
+    format_count,
+    format_duration,
+    format_first_names,
+)
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import layout
-from rke2_acceptance.report.advice import Advice, format_age
+from rke2_acceptance.report.advice import Advice
 from rke2_acceptance.report.cards import (
     FAILING_VERDICTS,
     Card,
@@ -149,7 +154,7 @@ def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
 
     def describe(event: RollEvent) -> str:
         reason = f": {format_value(event.data['reason'])}" if event.data.get("reason") else ""
-        when = f"{event.at:%Y-%m-%d %H:%M}Z ({format_age(event.at, now)} ago)"
+        when = f"{event.at:%Y-%m-%d %H:%M}Z ({format_age(now - event.at)} ago)"
         return f"{when} by {event.operator}{reason}"
 
     yield "opened", describe(roll.events[0])
@@ -380,13 +385,13 @@ class RollTimeline:
         name = f"API, {_CONNECTION_NAMES[connection]}"
         if not observed:
             return Lane(name, [("unobserved", Bar(0, 100))], "not observed")
-        summary = f"no outage in the {format_span(_sum_spans(observed))} observed"
+        summary = f"no outage in the {format_duration(_sum_spans(observed))} observed"
         if outages:
-            longest = format_span(max(end - start for start, end in outages))
-            total = format_span(_sum_spans(outages))
+            longest = format_duration(max(end - start for start, end in outages))
+            total = format_duration(_sum_spans(outages))
             several = f"{len(outages)} outages, longest {longest}, {total} in total"
             summary = several if outages[1:] else f"1 outage of {longest}"
-        summary += f"; not observed for {format_span(_sum_spans(blind))}" if blind else ""
+        summary += f"; not observed for {format_duration(_sum_spans(blind))}" if blind else ""
         return Lane(name, list(dict.fromkeys(bars)), summary)
 
     def _list_outages(self, connection: str) -> list[tuple[datetime, datetime]]:
@@ -397,7 +402,7 @@ class RollTimeline:
     def list_outages(self) -> list[tuple[datetime, str, str]]:
         """Return the start, the length and the kind of connection of each outage, in order."""
         return sorted(
-            (start, format_span(end - start), _CONNECTION_NAMES[connection])
+            (start, format_duration(end - start), _CONNECTION_NAMES[connection])
             for connection in CONNECTIONS
             for start, end in self._list_outages(connection)
         )
@@ -417,7 +422,7 @@ class RollTimeline:
         summary = ""
         passes = [event for event in events if event.type is EventType.NODE_PASSED]
         if progress.reservation and passes and passes[0].at >= progress.reservation.at:
-            summary = f"in {format_span(passes[0].at - progress.reservation.at)}"
+            summary = f"in {format_duration(passes[0].at - progress.reservation.at)}"
         # The thin line of a passed node is drawn first, so that it hides no short failure.
         bars.sort(key=lambda bar: ("passed", "reserved", "failed").index(bar[0]))
         return Lane(name, bars, summary, progress.status.value, self._format_versions(name, passes))
@@ -452,12 +457,6 @@ class RollTimeline:
     def list_violations(self) -> list[RollEvent]:
         """Return the events in which a rule of the roll was found to be broken."""
         return [event for event in self._roll.events if event.type is EventType.VIOLATION]
-
-
-def format_span(span: timedelta) -> str:
-    """Return a duration such as `4.2 s`, `3 min 05 s` or `9 h 12 min`."""
-    hours, minutes = divmod(int(span.total_seconds() // 60), 60)
-    return f"{hours} h {minutes:02d} min" if hours else format_duration(span.total_seconds())
 
 
 def _describe_event(event: RollEvent) -> str:

@@ -14,7 +14,7 @@ from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterable
     from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -95,7 +95,8 @@ def explain_after_refusal(roll: Roll, format_command: FormatCommand) -> Finding 
     if in_transition := list_nodes_in_transition(roll):
         return _describe_transition(roll, in_transition[0], format_command)
     if pending := roll.list_nodes(NodeStatus.PENDING):
-        observed = f"not every node has passed yet; remaining: {_format_names(pending)}"
+        remaining = format_first_names(pending, _MAX_LISTED_NODES)
+        observed = f"not every node has passed yet; remaining: {remaining}"
         return Finding(observed, hint=format_command(f"next {shlex.quote(pending[0])}"))
     return _explain_before_is_due(roll, format_command)
 
@@ -170,8 +171,9 @@ def _explain_wrong_order(
     pending = [other for other in roll.list_nodes(NodeStatus.PENDING) if other in servers]
     if name in servers or not pending:
         return None
+    remaining = format_first_names(pending, _MAX_LISTED_NODES)
     return Finding(
-        f"{name} is an agent, and all servers go first; remaining: {_format_names(pending)}",
+        f"{name} is an agent, and all servers go first; remaining: {remaining}",
         hint=format_command(f"next {shlex.quote(pending[0])}"),
     )
 
@@ -185,8 +187,3 @@ def _list_reason(event: RollEvent) -> list[str]:
     """Return the reason that the event gives, as the details of a finding."""
     reason = event.data.get("reason")
     return [sanitize(str(reason), _MAX_TEXT_LENGTH)] if reason else []
-
-
-def _format_names(names: Sequence[str]) -> str:
-    """Return the first few names, and how many more there are."""
-    return format_first_names(names, _MAX_LISTED_NODES)

@@ -12,6 +12,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.preamble import BUNDLED_COMMAND_SUFFIX, EXIT_STATUS_MARKER
+from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
@@ -296,7 +297,7 @@ class RemoteClient:
     def list_login_noise_warnings(self) -> list[str]:
         """Return a warning that names the hosts whose login shell prints text, if any do."""
         names = sorted(self._hosts_with_login_noise)
-        hosts = ", ".join(names[:3]) + (f" and {len(names) - 3} more" if names[3:] else "")
+        hosts = format_first_names(names, 3)
         return [f"{hosts}: {LOGIN_NOISE_WARNING}"] if names else []
 
     def get_api_ssl_context(self) -> ssl.SSLContext:

@@ -91,7 +91,7 @@ def test_status_does_not_count_the_failures_of_a_replaced_cluster(identity):
         "not counted: 1 failing check of 2026-11-30 03:04Z, from a cluster that has been replaced",
         "  re-run  pytest -m health",
     ]
-    assert "H16: FAIL, 0 s ago, on a cluster that has been replaced" in status_of(
+    assert "H16: FAIL, 0 seconds ago, on a cluster that has been replaced" in status_of(
         story, show_all=True
     )
     assert status_of(health_failure(story, identity and OTHER_IDENTITY)).startswith("FAIL  H16")

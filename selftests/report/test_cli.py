@@ -2,7 +2,7 @@ import re
 import shlex
 import subprocess
 import sys
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import pytest
 
@@ -11,6 +11,7 @@ from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.command import main
@@ -133,12 +134,17 @@ def test_unparsable_command_line_is_tolerated(ledger):
 
 @pytest.mark.parametrize(
     ("seconds", "expected"),
-    [(-5, "0 s"), (59, "59 s"), (61, "1 min"), (7300, "2 h"), (200_000, "2 d")],
+    [
+        (-5, "0 seconds"),
+        (1, "1 second"),
+        (119, "119 seconds"),
+        (120, "2 minutes"),
+        (7300, "2 hours"),
+        (200_000, "2 days"),
+    ],
 )
 def test_ages(seconds, expected):
-    now = datetime(2026, 11, 30, tzinfo=UTC)
-
-    assert advice.format_age(now - timedelta(seconds=seconds), now) == expected
+    assert format_age(seconds) == format_age(timedelta(seconds=seconds)) == expected
 
 
 def test_status_prints_a_row_per_gate(ledger, decide, capsys):

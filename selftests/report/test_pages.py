@@ -6,12 +6,12 @@ from html.parser import HTMLParser
 import pytest
 
 from rke2_acceptance.applylog import anchors
-from rke2_acceptance.applylog.describe import format_duration
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import EMPTY_HEAD, LineKind, LogLine
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.inventory.text import format_duration
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import run_summary
 from rke2_acceptance.report.pages import render
@@ -228,7 +228,14 @@ def test_the_cap_keeps_all_streams_within_the_budget(budget, make_record):
 
 @pytest.mark.parametrize(
     ("seconds", "expected"),
-    [(0, "0 ms"), (0.0123, "12 ms"), (1.25, "1.2 s"), (59.94, "59.9 s"), (61, "1 min 01 s")],
+    [
+        (0, "0 ms"),
+        (0.0123, "12 ms"),
+        (1.25, "1.2 s"),
+        (59.94, "59.9 s"),
+        (61, "1 min 01 s"),
+        (33_125, "9 h 12 min"),
+    ],
 )
 def test_durations(seconds, expected):
     assert format_duration(seconds) == expected

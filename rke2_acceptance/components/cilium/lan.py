@@ -13,6 +13,7 @@ from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_jo
 from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe, query_agent_health
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
+from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
 from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
@@ -228,7 +229,7 @@ def _check_hubble_ports_open(lan: LanConnectivity) -> Iterator[Finding]:
     for (target, tcp_result), sources in sources_by_failure.items():
         message = (
             f"{target}, TCP {HUBBLE_PORT} (Hubble): {tcp_result.value} from "
-            f"{_format_node_names(sources)}"
+            f"{format_first_names(sources, _MAX_LISTED_NODES)}"
         )
         yield Finding(message, where=target, hint=_TCP_FAILURE_HINTS[tcp_result])
 
@@ -243,7 +244,7 @@ def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
         first = next(iter(sources.values()))
         message = f"the tunnel does not reach {target}'s endpoint {excerpt(first.address)}"
         details = [
-            f"from {_format_node_names(list(sources))}"
+            f"from {format_first_names(sources, _MAX_LISTED_NODES)}"
             + (f" at {first.probed_at:%H:%M:%S}Z" if first.probed_at else "")
         ]
         details += [f"{protocol}: {excerpt(error)}" for protocol, error in first.failed]
@@ -253,12 +254,6 @@ def _check_tunnels(lan: LanConnectivity) -> Iterator[Finding]:
             details=details,
             hint=f"check that UDP {_VXLAN_PORT} is open in both directions",
         )
-
-
-def _format_node_names(names: list[str]) -> str:
-    """Join the first few node names with commas and say how many are omitted."""
-    omitted = len(names) - _MAX_LISTED_NODES
-    return ", ".join(names[:_MAX_LISTED_NODES]) + (f" and {omitted} more" if omitted > 0 else "")
 
 
 def _list_inconclusive_reasons(lan: LanConnectivity, cluster: Cluster) -> Iterator[str]:

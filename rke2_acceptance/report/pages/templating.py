@@ -20,7 +20,7 @@ from rke2_acceptance.applylog.state import done_progress, drill_history, history
 from rke2_acceptance.applylog.state.excerpt import MAX_RECENT_LINES
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.inventory.text import format_count, format_duration
 from rke2_acceptance.report import advice, run_summary
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
@@ -35,7 +35,6 @@ from rke2_acceptance.report.rolls import (
     RollTimeline,
     format_progress,
     format_roll_title,
-    format_span,
     get_roll_advice,
 )
 from rke2_acceptance.report.run_summary import split_checks_by_cluster
@@ -105,7 +104,7 @@ def get_jinja_environment() -> jinja2.Environment:
         parse_timestamp,
         CardStatus,
         RollTimeline,
-        format_span,
+        format_duration,
         format_progress,
         format_roll_title,
     ):

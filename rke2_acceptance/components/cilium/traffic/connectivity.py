@@ -18,7 +18,7 @@ from rke2_acceptance.queries.requests import HostCommand, NoResponse, StreamComm
 from rke2_acceptance.queries.results import excerpt, require_executed
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.sandbox.sandbox import Sandbox
@@ -180,7 +180,8 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
     """Yield findings if tests failed, were filtered out, or ran on a single node only."""
     tests = sum(totals.tests for totals in report.totals)
     if failed := sum(totals.failed for totals in report.totals):
-        details = [_format_names(report.failed) or "the report does not name them"]
+        names = format_first_names(map(excerpt, report.failed), _MAX_LISTED_NAMES)
+        details = [names or "the report does not name them"]
         details += [f"first: {excerpt(action)}" for action in report.failed_actions[:1]]
         hint = "the whole output is in the evidence; for more: cilium sysdump"
         if report.failed and set(report.failed) <= _HISTORY_DEPENDENT_TESTS:
@@ -195,9 +196,8 @@ def _check_test_results(report: ConnectivityReport) -> Iterator[Finding]:
         message = "the connectivity test sees a single node, and tests no traffic between nodes"
         yield Finding(message, hint=Diagnose("kubectl get nodes"))
     if filtered := [name for name, reason in report.skipped.items() if "by user" in reason]:
-        yield Finding(
-            f"a filter left out tests: {_format_names(filtered)}", hint="run it without --test"
-        )
+        names = format_first_names(map(excerpt, filtered), _MAX_LISTED_NAMES)
+        yield Finding(f"a filter left out tests: {names}", hint="run it without --test")
     if _NO_POLICIES_TEST in report.skipped:
         yield _build_finding(
             f"the test {_NO_POLICIES_TEST} was skipped: "
@@ -223,10 +223,8 @@ def _check_required_scenarios_ran(report: ConnectivityReport) -> Iterator[str]:
             _build_finding(f"`{TEST_COMMAND}` does not show which pods it connected")
         )
     elif not any(_OTHER_NODE_POD in name for name in destinations):
-        yield Finding(
-            "pod-to-pod runs on one node only",
-            details=[f"to {_format_names(sorted(destinations))}"],
-        )
+        names = format_first_names(map(excerpt, sorted(destinations)), _MAX_LISTED_NAMES)
+        yield Finding("pod-to-pod runs on one node only", details=[f"to {names}"])
     if "pod-to-service" not in scenarios_run:
         yield f"the test {_NO_POLICIES_TEST} did not run pod-to-service"
     if not scenarios_run & {"pod-to-world", "pod-to-cidr"}:
@@ -237,8 +235,3 @@ def _check_required_scenarios_ran(report: ConnectivityReport) -> Iterator[str]:
 def _describe_last_line(report: ConnectivityReport) -> str:
     """Return a phrase that quotes the last output line of Cilium's connectivity test."""
     return f"its last line is {excerpt(report.last_line)}"
-
-
-def _format_names(names: Iterable[str]) -> str:
-    """Format the first few names as a list, each shortened for display."""
-    return format_first_names([*map(excerpt, names)], _MAX_LISTED_NAMES)

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.cilium.ciliumnodes import parse_ciliumnodes
+from rke2_acceptance.components.cilium.endpoints import parse_ciliumnodes
 from rke2_acceptance.components.etcd.etcd import parse_endpoint_health, parse_member_list
 from rke2_acceptance.components.nodes.api import parse_readyz
 from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
@@ -20,10 +20,10 @@ from rke2_acceptance.components.nodes.node_heartbeat import (
 )
 from rke2_acceptance.components.nodes.rke2_config import merge_rke2_configs, parse_rke2_config
 from rke2_acceptance.components.pods.dns import parse_nslookup
-from rke2_acceptance.components.vip.keepalived_config import parse_keepalived_config
-from rke2_acceptance.components.vip.keepalived_syntax import (
+from rke2_acceptance.components.vip.keepalived_config import (
     list_include_patterns,
     parse_config_statements,
+    parse_keepalived_config,
 )
 from rke2_acceptance.components.vip.vip import parse_interface_addresses
 from rke2_acceptance.gates import GATES, GateScope, Phase

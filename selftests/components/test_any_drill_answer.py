@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.components.control_plane.mounts import parse_mounts
-from rke2_acceptance.components.control_plane.ports import parse_listeners
+from rke2_acceptance.components.control_plane.outage import parse_listeners, parse_mounts
 from rke2_acceptance.components.etcd.status import parse_member_statuses
 from rke2_acceptance.components.nodes.journal import parse_journal, parse_pod_log
 from rke2_acceptance.components.restore.runtime import parse_pod_sandboxes

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.components.cilium.traffic.connectivity import (
+from rke2_acceptance.components.cilium.connectivity import (
     ConnectivityParser,
     build_connectivity_command,
     check_connectivity_passed,

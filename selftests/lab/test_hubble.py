@@ -4,10 +4,11 @@ import json
 
 import pytest
 
-from rke2_acceptance.components.cilium.traffic.hubble import parse_flows, parse_hubble_status
-from rke2_acceptance.components.cilium.traffic.hubble_relay import (
+from rke2_acceptance.components.cilium.hubble import (
     PORT_FORWARD_FAILED_STATUS,
     build_hubble_command,
+    parse_flows,
+    parse_hubble_status,
 )
 from rke2_acceptance.inventory.loader import load_inventory
 from selftests.lab.world import ask, world_at

@@ -1,10 +1,8 @@
 """Tests of the lab's qm. Its output follows Proxmox VE's source, as no capture exists."""
 
-from rke2_acceptance.components.preconditions.first_start import (
+from rke2_acceptance.components.preconditions.proxmox import (
     SERVER_DATA_DIRECTORY,
     parse_directory_birth_time,
-)
-from rke2_acceptance.components.preconditions.proxmox import (
     parse_snapshot_detail,
     parse_snapshot_names,
 )

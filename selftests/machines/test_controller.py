@@ -7,11 +7,11 @@ import pytest
 
 from machines import dirs, encryption_faults, lab, precondition_faults, topology, workstation
 from machines import inventory as lab_inventory
+from rke2_acceptance.components.preconditions import bastion
 from rke2_acceptance.components.preconditions.ansible_hosts import (
     AnsibleHosts,
     check_ansible_inventory,
 )
-from rke2_acceptance.components.preconditions.bastion import tools
 from rke2_acceptance.components.preconditions.checkouts import (
     Checkouts,
     check_infrastructure_checkout,
@@ -120,7 +120,7 @@ def test_secret_files_are_private_and_not_committed(state):
 
 def test_the_fake_ansible_only_prints_the_pinned_version(cluster):
     text = commands.run_local_command(_build_ansible_command(cluster, "--version"), 1 << 20).text
-    assert tools.parse_tool_version(text, "ansible-core") == "2.21.3"
+    assert bastion.parse_tool_version(text, "ansible-core") == "2.21.3"
     refused = commands.run_local_command(_build_ansible_command(cluster, "site.yml"), 1 << 20)
     assert refused.rc == 2
     assert "only prints its version" in refused.stderr_text

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
+from rke2_acceptance.components.cilium import connectivity
+from rke2_acceptance.components.cilium import hubble as hubble_checks
+from rke2_acceptance.components.cilium.connectivity import run_connectivity_test
 from rke2_acceptance.components.cilium.status import (
     check_agent_on_every_node,
     check_cilium_status,
     summarize_cilium_status,
 )
-from rke2_acceptance.components.cilium.traffic import connectivity
-from rke2_acceptance.components.cilium.traffic import hubble as hubble_checks
-from rke2_acceptance.components.cilium.traffic.connectivity import run_connectivity_test
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.queries.settling import cilium_start_policy
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.api import Cluster, Findings, Sandbox, Wait
+    from rke2_acceptance.components.cilium.hubble import Hubble
     from rke2_acceptance.components.cilium.status import CiliumStatus
-    from rke2_acceptance.components.cilium.traffic.hubble import Hubble
     from rke2_acceptance.queries.kube.nodes import Nodes
     from rke2_acceptance.queries.requests import StreamCommand
 

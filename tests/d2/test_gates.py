@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
-from rke2_acceptance.components.cilium.ciliumnodes import check_ciliumnodes, summarize_pod_cidrs
+from rke2_acceptance.components.cilium.endpoints import check_ciliumnodes, summarize_pod_cidrs
 from rke2_acceptance.components.nodes.readiness import (
     StableReadinessCheck,
     check_no_unexpected_nodes,
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.api import Cluster, Findings, Wait
-    from rke2_acceptance.components.cilium.ciliumnodes import CiliumNodes
+    from rke2_acceptance.components.cilium.endpoints import CiliumNodes
     from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
     from rke2_acceptance.components.pods.system_components import Component, Components
     from rke2_acceptance.queries.host.units import Units

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, require_no_findings
-from rke2_acceptance.components.cilium.traffic.network_policy import NetworkPolicyScenario
+from rke2_acceptance.components.cilium.network_policy import NetworkPolicyScenario
 from rke2_acceptance.components.pods.dns import (
     KUBERNETES_SERVICE_SHORT,
     check_resolves_to_service_cidr,

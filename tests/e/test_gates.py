@@ -6,12 +6,6 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
 from rke2_acceptance.components.cilium.agents import check_agent_taint_removed, list_joined_nodes
-from rke2_acceptance.components.cilium.cni import (
-    check_network_before_cilium,
-    check_no_other_cni,
-    describe_pre_install_evidence,
-    list_cilium_objects,
-)
 from rke2_acceptance.components.cilium.endpoints import (
     check_pods_have_endpoints,
     summarize_pod_network,
@@ -23,6 +17,10 @@ from rke2_acceptance.components.cilium.lan import (
 )
 from rke2_acceptance.components.cilium.release import (
     check_cilium_installation,
+    check_network_before_cilium,
+    check_no_other_cni,
+    describe_pre_install_evidence,
+    list_cilium_objects,
     summarize_cilium_installation,
 )
 from rke2_acceptance.components.cilium.status import check_cilium_status, summarize_cilium_status
@@ -34,7 +32,7 @@ from rke2_acceptance.components.pods.system_components import (
     check_one_ready_pod_per_node,
     map_pods_to_nodes,
 )
-from rke2_acceptance.components.preconditions.bastion.provisioning import (
+from rke2_acceptance.components.preconditions.bastion import (
     check_bastion_provisioned,
     summarize_bastion_state,
 )
@@ -48,7 +46,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.cilium.lan import CiliumLan
     from rke2_acceptance.components.cilium.release import CiliumRelease
     from rke2_acceptance.components.cilium.status import CiliumStatus
-    from rke2_acceptance.components.preconditions.bastion.provisioning import Provisioning
+    from rke2_acceptance.components.preconditions.bastion import Provisioning
     from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.verdicts import Verdict
     from rke2_acceptance.queries.kube.nodes import NodeList, Nodes

@@ -18,22 +18,22 @@ from rke2_acceptance.components.ceph.network.ceph_routing import (
     require_routing_enabled,
     summarize_gate_order,
 )
-from rke2_acceptance.components.ceph.network.forwarding import check_ceph_traffic_forwarded
-from rke2_acceptance.components.ceph.network.gateway_routes import (
-    check_gateway_routes,
-    check_no_ceph_network_overlap,
+from rke2_acceptance.components.ceph.network.firewall import (
+    check_ceph_traffic_forwarded,
+    check_nat_limited_to_wan,
 )
 from rke2_acceptance.components.ceph.network.hops import Traceroutes, check_traces_use_gateway
-from rke2_acceptance.components.ceph.network.nat import check_nat_limited_to_wan
 from rke2_acceptance.components.ceph.network.ping import (
     Pings,
-    check_monitors_reply_to_ping,
-    check_path_mtu,
-)
-from rke2_acceptance.components.ceph.network.rp_filter import (
     ReversePathFilter,
+    check_monitors_reply_to_ping,
     check_no_rp_filter_drops,
+    check_path_mtu,
     summarize_rp_filter,
+)
+from rke2_acceptance.components.ceph.network.routes import (
+    check_gateway_routes,
+    check_no_ceph_network_overlap,
 )
 from rke2_acceptance.components.ceph.network.tcp_probe import TcpProbes, check_monitor_ports_open
 from rke2_acceptance.components.ceph.tofu.changes import (
@@ -41,7 +41,7 @@ from rke2_acceptance.components.ceph.tofu.changes import (
     summarize_tofu_plan,
 )
 from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
-from rke2_acceptance.components.preconditions.checkout import check_checkout_on_clean_main
+from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.queries.results import value_or_unknown
 
 if TYPE_CHECKING:

@@ -10,11 +10,9 @@ from rke2_acceptance.components.ceph.csi.settings import (
     check_csi_config_complete,
     check_csi_monitors_match,
     check_dedicated_ceph_user,
+    check_rbd_storage_class,
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
-)
-from rke2_acceptance.components.ceph.csi.storage_class import (
-    check_rbd_storage_class,
     summarize_storage_class,
 )
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
@@ -23,7 +21,7 @@ from rke2_acceptance.components.pods.system_components import (
     check_csi_pods_running,
     map_pods_to_nodes,
 )
-from rke2_acceptance.components.preconditions.checkout import check_checkout_on_clean_main
+from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,
     get_ceph_secret_ref,
@@ -41,8 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from rke2_acceptance.api import Cluster, Wait
-    from rke2_acceptance.components.ceph.csi.settings import CephSettings
-    from rke2_acceptance.components.ceph.csi.storage_class import StorageClasses
+    from rke2_acceptance.components.ceph.csi.settings import CephSettings, StorageClasses
     from rke2_acceptance.components.pods.system_components import Components
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest

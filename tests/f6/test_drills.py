@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import gate, run_drill
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
-from rke2_acceptance.components.restore.cleanup import clean_up_after_restore
+from rke2_acceptance.components.restore.reset import clean_up_after_restore
 from rke2_acceptance.components.restore.restore import RestoreDrill
-from rke2_acceptance.components.restore.snapshot import quorum
+from rke2_acceptance.components.restore.snapshot import take
 from rke2_acceptance.components.restore.snapshot.take import (
     reverify_copies_if_stale,
     take_snapshot,
@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.api import AvailabilityMonitor, Cluster, DrillContext
-    from rke2_acceptance.components.restore.snapshot.shared_state import RestoreState
-    from rke2_acceptance.components.restore.snapshot.take import Copier, Snapshot
+    from rke2_acceptance.components.restore.snapshot.take import Copier, RestoreState, Snapshot
 
     Record = Callable[[str, object], None]
 
@@ -70,7 +69,7 @@ def test_one_control_plane_fails_and_the_api_survives(
     """
     drill_context.require_only_control_planes()
     reverify_copies_if_stale(drill_context, snapshot)
-    quorum.reverify_quorum_if_stale(drill_context, memory)
+    take.reverify_quorum_if_stale(drill_context, memory)
     run_drill(ControlPlaneOutage(drill_context, cluster.control_planes[1].name), watch)
 
 
@@ -83,7 +82,7 @@ def test_the_snapshot_is_really_restored(
     STOP: reset/restore failure is an immediate STOP-and-escalate condition; never retried.
     """
     drill_context.require_only_control_planes()
-    quorum.reverify_quorum_if_stale(drill_context, memory)
+    take.reverify_quorum_if_stale(drill_context, memory)
     RestoreDrill(drill_context, snapshot).run()
 
 

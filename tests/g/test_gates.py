@@ -23,7 +23,7 @@ from rke2_acceptance.components.argocd.argocd import (
 from rke2_acceptance.components.argocd.cli import check_argocd_versions, summarize_argocd_versions
 from rke2_acceptance.components.argocd.manifest import check_argocd_manifest
 from rke2_acceptance.components.argocd.repository import check_repository_connected
-from rke2_acceptance.components.preconditions.checkout import check_checkout_on_clean_main
+from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,
     require_encryption_checked_first,

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.components.preconditions.ansible_hosts import check_ansible_inventory
-from rke2_acceptance.components.preconditions.checkout import summarize_checkout
 from rke2_acceptance.components.preconditions.checkouts import (
     check_infrastructure_checkout,
     check_required_adrs_merged,
+    summarize_checkout,
 )
 from rke2_acceptance.components.preconditions.group_variables import (
     check_group_vars_match_inventory,

@@ -7,14 +7,13 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.compat.adapters.containers import as_rows
-from rke2_acceptance.components.preconditions.bastion.admin_kubeconfig import KubeconfigSummary
+from rke2_acceptance.components.preconditions.bastion import KubeconfigSummary
 from rke2_acceptance.queries.findings import Finding
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rke2_acceptance.components.preconditions.bastion.copied_files import HostsJsonCopy
-    from rke2_acceptance.components.preconditions.bastion.provisioning import BastionState
+    from rke2_acceptance.components.preconditions.bastion import BastionState, HostsJsonCopy
     from rke2_acceptance.queries.results import Unknown
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.compat.adapters.containers import as_rows
 from rke2_acceptance.components.cilium import status as cilium_status
-from rke2_acceptance.components.cilium.status_report import iter_error_messages
+from rke2_acceptance.components.cilium.status import iter_error_messages
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.cilium.endpoints import Endpoint, PodNetwork
     from rke2_acceptance.components.cilium.health import AgentHealth, EndpointProbe
     from rke2_acceptance.components.cilium.lan import LanConnectivity
-    from rke2_acceptance.components.cilium.status_report import CiliumStatusReport, PodCounts
+    from rke2_acceptance.components.cilium.status import CiliumStatusReport, PodCounts
 
 
 @dataclass(frozen=True, slots=True)

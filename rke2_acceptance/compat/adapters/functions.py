@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
-from rke2_acceptance.components.cilium import cni
+from rke2_acceptance.components.cilium import release
 from rke2_acceptance.components.workers import agents
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class Installed(list[str]):
 
 def installed(daemonsets: Sequence[DaemonSet], pods: PodList) -> Installed:
     """Return the DaemonSet and the pods of Cilium's agent that exist."""
-    return Installed(cni.list_cilium_objects(daemonsets, pods))
+    return Installed(release.list_cilium_objects(daemonsets, pods))
 
 
 def forbid_touched(drill: WorkerDrill) -> None:

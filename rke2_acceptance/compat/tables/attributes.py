@@ -36,7 +36,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "password": "has_password",
         "username": "has_username",
     },
-    "components.argocd.self_heal:SelfHealTracker": {
+    "components.argocd.drift:SelfHealTracker": {
         "before": "original_application",
         "out_of_sync": "saw_out_of_sync",
         "recorded": "original_config_map",
@@ -65,7 +65,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "maps": "compat.adapters.ceph:maps",
         "sets": "compat.adapters.ceph:sets",
     },
-    "components.ceph.network.nftables_matches:Packet": {
+    "components.ceph.network.nftables:Packet": {
         "answer": "is_reply",
         "comes_in": "input_interface",
         "goes_out": "output_interface",
@@ -74,7 +74,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     },
     "components.ceph.network.ping:MtuProbe": {"fitting": "at_mtu", "too_long": "above_mtu"},
     "components.ceph.network.routes:HostRoutes": {"ways": "lookups"},
-    "components.ceph.network.rp_filter:RpFilterDrops": {"at_rest": "idle_drops", "echoes": "pings"},
+    "components.ceph.network.ping:RpFilterDrops": {"at_rest": "idle_drops", "echoes": "pings"},
     "components.ceph.network.tcp_probe:PortProbe": {"met": "result"},
     "components.ceph.tofu.plan:Change": {"unknown": "compat.adapters.ceph:unknown_values"},
     "components.ceph.tofu.plan:Resource": {
@@ -100,25 +100,25 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "knocks": "compat.adapters.cilium:port_results",
         "members": "compat.adapters.cilium:node_names",
     },
-    "components.cilium.status_report:CiliumStatusReport": {
+    "components.cilium.status:CiliumStatusReport": {
         "disabled": "compat.adapters.cilium:disabled_components",
         "known": "compat.adapters.cilium:known_components",
         "uncollected": "compat.adapters.cilium:collection_error_count",
     },
-    "components.cilium.traffic.connectivity_report:ConnectivityParser": {"now": "progress"},
-    "components.cilium.traffic.connectivity_report:ConnectivityReport": {
+    "components.cilium.connectivity:ConnectivityParser": {"now": "progress"},
+    "components.cilium.connectivity:ConnectivityReport": {
         "last": "last_line",
         "unread": "unparsed_failures",
         "warned": "warnings",
     },
-    "components.cilium.traffic.connectivity_report:Totals": {"less": "skipped_scenarios"},
-    "components.cilium.traffic.flows:Flows": {"lost": "lost_events", "missing": "missing_nodes"},
-    "components.cilium.traffic.hubble:HubbleStatus": {
+    "components.cilium.connectivity:Totals": {"less": "skipped_scenarios"},
+    "components.cilium.hubble:Flows": {"lost": "lost_events", "missing": "missing_nodes"},
+    "components.cilium.hubble:HubbleStatus": {
         "names": "unavailable_names",
         "seen": "seen_flows",
     },
-    "components.cilium.traffic.web_probe:WgetAttempt": {"reach": "reachability", "said": "message"},
-    "components.control_plane.mounts:NodeMounts": {"all": "mounts"},
+    "components.cilium.network_policy:WgetAttempt": {"reach": "reachability", "said": "message"},
+    "components.control_plane.outage:NodeMounts": {"all": "mounts"},
     "components.control_plane.outage:ControlPlaneOutage": {
         "named": "target_name",
         "status": "etcd_status",
@@ -143,45 +143,45 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     },
     "components.pods.rollouts:Rollout": {"sets": "daemonsets"},
     "components.pods.system_components:Component": {"least": "min_pods", "remedy": "hint"},
-    "components.preconditions.ansible_inventory:AnsibleHost": {
+    "components.preconditions.ansible_hosts:AnsibleHost": {
         "hidden_by": "same_name_group_hosts",
         "unknown": "templated_variables",
     },
-    "components.preconditions.ansible_inventory:_InventoryBuilder": {
+    "components.preconditions.ansible_hosts:_InventoryBuilder": {
         "groups": "host_groups",
         "own": "host_variables",
         "parents": "group_parents",
         "variables": "group_variables",
     },
-    "components.preconditions.bastion.admin_kubeconfig:KubeconfigSummary": {
+    "components.preconditions.bastion:KubeconfigSummary": {
         "where": "location",
         "authority": "compat.adapters.bastion:ca_digest",
         "certificate": "compat.adapters.bastion:certificate_digest",
     },
-    "components.preconditions.bastion.copied_files:HostsJsonCopy": {
+    "components.preconditions.bastion:HostsJsonCopy": {
         "changed": "compat.adapters.bastion:changed_at",
         "controllers": "workstation_sha256",
         "mode": "compat.adapters.bastion:file_mode",
         "owner": "compat.adapters.bastion:file_owner",
     },
-    "components.preconditions.bastion.provisioning:BastionState": {
+    "components.preconditions.bastion:BastionState": {
         "original": "server_kubeconfig",
         "rendered": "hosts_json",
     },
-    "components.preconditions.checkout:Checkout": {
+    "components.preconditions.checkouts:Checkout": {
         "contains": "contains_commit",
         "place": "location",
     },
-    "components.preconditions.checkout:NoCheckout": {"place": "location"},
+    "components.preconditions.checkouts:NoCheckout": {"place": "location"},
     "components.preconditions.checkouts:CheckoutWithPaths": {"files": "paths", "fix": "paths"},
-    "components.preconditions.first_start:FirstStart": {
+    "components.preconditions.proxmox:FirstStart": {
         "cluster": "cluster_created",
         "folder": "directory_created",
     },
     "components.preconditions.group_variables:GroupVariablesFile": {"stated": "values"},
     "components.preconditions.token_file:TokenFile": {"begins": "starts_with_hex"},
     "components.preconditions.workstation:WorkstationState": {"way": "reachable_server"},
-    "components.restore.freeze:FreezeOnError": {"remaining": "remaining_steps"},
+    "components.restore.restore:FreezeOnError": {"remaining": "remaining_steps"},
     "components.restore.reset:ResetVerdict": {"ending": "state", "why": "reason"},
     "components.restore.restore:RestoreDrill": {
         "first": "first_server",
@@ -190,7 +190,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     },
     "components.restore.server_setup:ServerSetup": {"token": "token_sha256"},
     "components.restore.snapshot.files:CopyPermissions": {"folder": "directory"},
-    "components.restore.snapshot.shared_state:RestoreState": {"quorum": "quorum_verified_at"},
+    "components.restore.snapshot.take:RestoreState": {"quorum": "quorum_verified_at"},
     "components.restore.snapshot.snapshots:SaveResult": {"said": "error_message"},
     "components.restore.snapshot.snapshots:SnapshotName": {"seconds": "timestamp"},
     "components.restore.snapshot.take:Snapshot": {
@@ -219,11 +219,11 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "stated": "get_statement",
         "tell": "notify",
     },
-    "components.secrets.dry_run:DryRunCredentialCleanup": {"paper": "dry_run_client"},
+    "components.secrets.credential:DryRunCredentialCleanup": {"paper": "dry_run_client"},
     "components.secrets.probe_secret:ProbeSecret": {"asker": "client"},
     "components.vip.failover:VipFailover": {"heir": "successor", "words": "messages"},
     "components.vip.keepalived:KeepalivedNodeConfig": {"objections": "config_errors"},
-    "components.vip.keepalived_syntax:ConfigStatement": {"words": "tokens"},
+    "components.vip.keepalived_config:ConfigStatement": {"words": "tokens"},
     "components.vip.vip:VipStatus": {"standings": "nodes"},
     "components.workers.drain_drill:WorkerDrain": {
         "before": "pods_to_evict",

@@ -11,11 +11,11 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "components.argocd.drift:DriftDrill.__init__": {"scene": "context"},
     "components.ceph.csi.volume_lifecycle:VolumeLifecycle.__init__": {"trial": "sandbox"},
     "components.cilium.health:AgentHealth.__init__": {"local": "local_node"},
-    "components.cilium.traffic.hubble:HubbleStatus.__init__": {
+    "components.cilium.hubble:HubbleStatus.__init__": {
         "names": "unavailable_names",
         "seen": "seen_flows",
     },
-    "components.cilium.traffic.network_policy:NetworkPolicyScenario.__init__": {"trial": "sandbox"},
+    "components.cilium.network_policy:NetworkPolicyScenario.__init__": {"trial": "sandbox"},
     "components.control_plane.outage:ControlPlaneOutage.__init__": {"scene": "context"},
     "components.etcd.etcd:NodeEtcdView.__init__": {"listing": "member_list"},
     "components.etcd.etcdctl:build_etcd_finding": {"right": "expected", "rows": "details"},
@@ -23,12 +23,10 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "components.nodes.network:check_no_packet_loss": {"expected": "packet_count"},
     "components.pods.system_components:Component.__init__": {"least": "min_pods", "remedy": "hint"},
     "components.pods.system_components:check_component_running": {"least": "min_pods"},
-    "components.restore.cleanup:clean_up_after_restore": {"scene": "context"},
+    "components.restore.reset:clean_up_after_restore": {"scene": "context"},
     "components.restore.restore:RestoreDrill.__init__": {"scene": "context"},
     "components.restore.seal:ServerSeal.start_on_old_database": {"sent": "reset_sent"},
-    "components.restore.snapshot.shared_state:RestoreState.__init__": {
-        "quorum": "quorum_verified_at"
-    },
+    "components.restore.snapshot.take:RestoreState.__init__": {"quorum": "quorum_verified_at"},
     "components.restore.snapshot.take:Snapshot.__init__": {
         "cluster": "cluster_identity",
         "copy": "copy_path",
@@ -54,7 +52,7 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
         "asker": "client",
     },
     "components.vip.failover:VipFailover.__init__": {"scene": "context"},
-    "components.vip.keepalived_syntax:ConfigStatement.__init__": {"words": "tokens"},
+    "components.vip.keepalived_config:ConfigStatement.__init__": {"words": "tokens"},
     "components.vip.vip:VipStatus.__init__": {"standings": "nodes"},
     "components.workers.agents:build_node_finding": {"look": "hint", "right": "expected"},
     "components.workers.agents:check_node_untainted": {"counts": "is_relevant"},

@@ -17,20 +17,20 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "told": "from_log_fields",
     },
     "components.argocd.repository:ArgoCdRepository": {"registrations": "secrets"},
-    "components.argocd.self_heal:SelfHealTracker": {
+    "components.argocd.drift:SelfHealTracker": {
         "proved": "require_drift_detected",
         "see": "check_healed",
     },
-    "components.ceph.csi.mounted_volume:MountedDevice": {"foreign": "is_not_rbd"},
-    "components.ceph.csi.mounted_volume:MountedVolume": {
+    "components.ceph.csi.volume_lifecycle:MountedDevice": {"foreign": "is_not_rbd"},
+    "components.ceph.csi.volume_lifecycle:MountedVolume": {
         "read": "read_marker",
         "written": "write_marker",
     },
-    "components.ceph.csi.rbd:PoolContents": {"lacks": "lacks_image"},
-    "components.ceph.csi.rbd:Rbd": {"held": "pool_contents"},
+    "components.ceph.csi.volumes:PoolContents": {"lacks": "lacks_image"},
+    "components.ceph.csi.volumes:Rbd": {"held": "pool_contents"},
     "components.ceph.csi.settings:CephSettings": {"at_head": "committed_config"},
     "components.ceph.csi.settings:CsiConfig": {"read": "readable_files"},
-    "components.ceph.csi.storage_class:StorageClasses": {"seen": "rbd_class"},
+    "components.ceph.csi.settings:StorageClasses": {"seen": "rbd_class"},
     "components.ceph.csi.volume_lifecycle:VolumeLifecycle": {
         "begin": "provision",
         "end": "delete_claim",
@@ -48,10 +48,10 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "of_address": "replies",
     },
     "components.ceph.network.ceph_routing:CephRouting": {"seen": "config"},
-    "components.ceph.network.forwarding:PacketVerdict": {"LEFT": "RETURNED"},
-    "components.ceph.network.forwarding:_PacketEvaluator": {"follow": "evaluate_chain"},
+    "components.ceph.network.firewall:PacketVerdict": {"LEFT": "RETURNED"},
+    "components.ceph.network.firewall:_PacketEvaluator": {"follow": "evaluate_chain"},
     "components.ceph.network.hops:Traceroutes": {"traced": "to_monitors"},
-    "components.ceph.network.nat:_WanRuleAnalyzer": {"of": "classify_rule"},
+    "components.ceph.network.firewall:_WanRuleAnalyzer": {"of": "classify_rule"},
     "components.ceph.network.nftables:Ruleset": {"chain": "compat.adapters.ceph:get_chain"},
     "components.ceph.network.nftables:Rulesets": {"of_gateway": "on_gateway"},
     "components.ceph.network.nftables:Table": {
@@ -62,12 +62,12 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     "components.ceph.network.ping:Pings": {"plain": "to_monitors", "sized": "mtu_probes"},
     "components.ceph.network.routes:Route": {"connected": "is_connected", "default": "is_default"},
     "components.ceph.network.routes:Routes": {"of_gateway": "on_gateway", "of_nodes": "on_nodes"},
-    "components.ceph.network.rp_filter:ReversePathFilter": {"filters": "settings"},
-    "components.ceph.network.rp_filter:RpFilterSettings": {"effective": "get_effective_value"},
+    "components.ceph.network.ping:ReversePathFilter": {"filters": "settings"},
+    "components.ceph.network.ping:RpFilterSettings": {"effective": "get_effective_value"},
     "components.ceph.tofu.plan:Change": {"idle": "is_noop"},
     "components.ceph.tofu.plan:TofuPlan": {"of": "get_changes"},
     "components.ceph.tofu.plan:TofuPlans": {"saved": "saved_plan"},
-    "components.cilium.ciliumnodes:CiliumNodes": {"listed": "by_name"},
+    "components.cilium.endpoints:CiliumNodes": {"listed": "by_name"},
     "components.cilium.endpoints:CiliumEndpoints": {"network": "pod_network"},
     "components.cilium.endpoints:PodNetwork": {"shares": "pod_cidrs_by_node"},
     "components.cilium.health:AgentHealth": {"of": "compat.adapters.cilium:get_probe"},
@@ -75,31 +75,31 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     "components.cilium.lan:LanConnectivity": {"probes": "iter_probes"},
     "components.cilium.release:CiliumRelease": {"installed": "installation"},
     "components.cilium.status:CiliumStatus": {"told": "report"},
-    "components.cilium.status_report:CiliumStatusReport": {
+    "components.cilium.status:CiliumStatusReport": {
         "complete": "is_complete",
         "counts": "pod_counts",
         "troubles": "problems",
         "of": "compat.adapters.cilium:get_counts",
     },
-    "components.cilium.traffic.connectivity_report:ConnectivityParser": {
+    "components.cilium.connectivity:ConnectivityParser": {
         "line": "feed_line",
         "report": "build_report",
     },
-    "components.cilium.traffic.flows:Flow": {
+    "components.cilium.hubble:Flow": {
         "dropped": "is_dropped",
         "identified": "has_identities",
     },
-    "components.cilium.traffic.hubble:Hubble": {
+    "components.cilium.hubble:Hubble": {
         "recent": "recent_flows",
         "within": "namespace_flows",
     },
-    "components.cilium.traffic.network_policy:NetworkPolicyScenario": {
+    "components.cilium.network_policy:NetworkPolicyScenario": {
         "begin": "set_up",
         "deny": "apply_policy_and_check",
         "drop": "wait_for_dropped_flows",
     },
-    "components.control_plane.mounts:Mounts": {"on": "for_node"},
-    "components.control_plane.ports:Ports": {"of": "for_node"},
+    "components.control_plane.outage:Mounts": {"on": "for_node"},
+    "components.control_plane.outage:Ports": {"of": "for_node"},
     "components.etcd.status:EtcdStatus": {"everywhere": "via_all_servers", "seen_from": "via_node"},
     "components.etcd.status:MemberStatus": {"leads": "is_leader"},
     "components.nodes.api:Readyz": {"failing": "failing_checks"},
@@ -125,12 +125,12 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     },
     "components.pods.dns:Dns": {"asked": "lookups"},
     "components.preconditions.ansible_hosts:AnsibleHosts": {"rendered": "rendered_inventory"},
-    "components.preconditions.ansible_inventory:_InventoryBuilder": {
+    "components.preconditions.ansible_hosts:_InventoryBuilder": {
         "add": "add_group",
         "host": "build_host",
     },
-    "components.preconditions.bastion.provisioning:Provisioning": {"seen": "bastion_state"},
-    "components.preconditions.checkout:CheckoutLocation": {
+    "components.preconditions.bastion:Provisioning": {"seen": "bastion_state"},
+    "components.preconditions.checkouts:CheckoutLocation": {
         "finding": "build_finding",
         "git": "build_git_command",
     },
@@ -184,7 +184,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "kept": "check_credential_protected",
         "password_kept": "check_password_encrypted",
     },
-    "components.secrets.dry_run:DryRunCredentialCleanup": {"kept": "check_credential_protected"},
+    "components.secrets.credential:DryRunCredentialCleanup": {"kept": "check_credential_protected"},
     "components.secrets.encryption:ClusterEncryption": {
         "annotation": "get_config_hash",
         "unannotated": "compat.adapters.nodes:is_unannotated",
@@ -203,7 +203,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     "components.vip.vip:Vip": {"holding": "status", "on_workers": "worker_addresses"},
     "components.workers.drain:Drains": {"of": "for_unit"},
     "components.workers.drain_drill:WorkerDrain": {"place": "worker_index"},
-    "components.workers.reboot:Reboots": {"of": "for_unit"},
+    "components.workers.reboot_drill:Reboots": {"of": "for_unit"},
     "components.workers.reboot_drill:WorkerReboot": {"place": "worker_index"},
     "components.workers.worker_drill:WorkerDrill": {
         "begin_only_if": "require_preconditions",

@@ -11,11 +11,11 @@ VALUES: Final[dict[str, dict[str, str]]] = {
     },
     "components.cilium.health:AgentHealth": {"nodes": "compat.adapters.containers:as_pairs"},
     "components.cilium.lan:LanConnectivity": {"agents": "compat.adapters.containers:as_pairs"},
-    "components.cilium.status_report:CiliumStatusReport": {
+    "components.cilium.status:CiliumStatusReport": {
         "counts": "compat.adapters.containers:as_tuple",
         "troubles": "compat.adapters.cilium:troubles",
     },
-    "components.preconditions.bastion.provisioning:BastionState": {
+    "components.preconditions.bastion:BastionState": {
         "kubeconfig": "compat.adapters.bastion:kubeconfig",
         "leftovers": "compat.adapters.bastion:leftovers",
     },

@@ -1,4 +1,4 @@
-"""Run `cilium status` on the bastion and check its JSON report.
+"""Runs `cilium status` on the bastion, and parses and checks its JSON report.
 
 The CLI exits 0 whatever it finds, and 1 only if it could not collect everything. With an agent in
 CrashLoopBackOff, v0.19 sometimes cancels its own requests or deadlocks. Each call therefore has a
@@ -7,18 +7,14 @@ short timeout and is retried, and the errors in an incomplete report still count
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec import structs
+
 from rke2_acceptance.components.cilium.agents import list_joined_nodes
-from rke2_acceptance.components.cilium.status_report import (
-    CiliumStatusReport,
-    ReportedProblems,
-    iter_error_messages,
-    parse_cilium_status,
-    separate_collection_errors,
-)
 from rke2_acceptance.components.pods.placement import check_node_names_registered
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
@@ -32,6 +28,7 @@ from rke2_acceptance.queries.findings import (
     combine_findings,
 )
 from rke2_acceptance.queries.host import bastion_tools
+from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.query import Observer, Query, Uncached, query
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
@@ -46,11 +43,17 @@ from rke2_acceptance.queries.results import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.kube.nodes import NodeList
     from rke2_acceptance.queries.requests import Result
+
+_REQUEST_FAILED: Final = re.compile(
+    r'context canceled|deadline exceeded|(?:Get|Post) "http|dial tcp|Unauthorized|forbidden'
+    r"|provide credentials|rate limiter|etcdserver:|the server (?:is|was|has)|\bEOF\b"
+)
+"""Errors that are about the CLI's own requests to the API, and say nothing about Cilium."""
 
 AGENT_DAEMONSET: Final = "cilium"
 OPERATOR_DEPLOYMENT: Final = "cilium-operator"
@@ -61,6 +64,79 @@ _AGENT_SUBSYSTEMS: Final[tuple[str, ...]] = ("cilium", "kubernetes", "kvstore", 
 _MAX_DETAIL_LINES: Final = 3
 _MAX_ATTEMPTS: Final = 3
 _TIMEOUT_STATUS: Final = 124  # the exit status of timeout(1)
+
+
+class PodCounts(JsonModel, frozen=True, rename="pascal"):
+    """The pod counts that a DaemonSet or Deployment reports."""
+
+    desired: int
+    ready: int
+    available: int
+
+
+class ReportedProblems(JsonModel, frozen=True, rename="pascal"):
+    """The errors and warnings that the CLI reports for one pod or for a whole component."""
+
+    errors: list[Any] | None = None
+    warnings: list[Any] | None = None
+    disabled: bool = False
+
+
+class CiliumStatusReport(JsonModel, frozen=True, rename="lower"):
+    """The report by component, with `errors` also by pod. Empty maps are null or missing."""
+
+    errors: dict[str, dict[str, ReportedProblems] | None] | None
+    pod_state: dict[str, PodCounts] | None = None
+    cilium_status: dict[str, Any] | None = None
+    cilium_endpoints: dict[str, Any] | None = None
+    collection_errors: list[Any] | None = None
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether the CLI collected everything that it requested."""
+        return not self.collection_errors
+
+    @property
+    def problems(self) -> list[tuple[str, str, ReportedProblems]]:
+        """Return each entry of `errors` as (component, pod, problems).
+
+        An entry for a whole component has the component's name in place of the pod's.
+        """
+        by_component = (self.errors or {}).items()
+        return [(name, *entry) for name, pods in by_component for entry in (pods or {}).items()]
+
+    @property
+    def pod_counts(self) -> list[tuple[str, PodCounts]]:
+        """Return each component's name with its pod counts."""
+        return list((self.pod_state or {}).items())
+
+
+parse_cilium_status = as_json(CiliumStatusReport)
+"""Parse the output of `cilium status -o json` (cilium-cli v0.19)."""
+
+
+def _separate_collection_errors(status: CiliumStatusReport, *, failed: bool) -> CiliumStatusReport:
+    """Move the CLI's own failed requests from `errors` to `collection_errors`."""
+    uncollected = list(status.collection_errors or ([{}] if failed else []))
+    incomplete, errors = bool(uncollected), dict[str, Any]()
+    for component, pod, problems in status.problems:
+        cilium_errors: list[Any] = []
+        for error in problems.errors or ():
+            # Further lines are the agent's own log.
+            text = "".join(iter_error_messages([error])).partition("\n")[0]
+            if incomplete and (not text or _REQUEST_FAILED.search(text)):
+                continue
+            (uncollected if "context canceled" in text else cilium_errors).append(error)
+        errors.setdefault(component, {})[pod] = structs.replace(problems, errors=cilium_errors)
+    return structs.replace(status, errors=errors, collection_errors=uncollected)
+
+
+def iter_error_messages(errors: Iterable[Any]) -> Iterator[str]:
+    """Yield the text of each error. Older CLIs print most errors as `{}`, without one."""
+    for error in errors:
+        match error:
+            case str(text) | {"ErrStatus": {"message": str(text)}}:
+                yield text
 
 
 class CiliumStatus(Observer):
@@ -123,7 +199,7 @@ class CiliumStatus(Observer):
         output = require_executed(result)
         message = f"`cilium status` exited {output.rc}"
         if not output.rc or output.stdout.strip():
-            status = separate_collection_errors(
+            status = _separate_collection_errors(
                 parse_stdout(output, parse_cilium_status), failed=bool(output.rc)
             )
             if status.is_complete or any(problems.errors for _, _, problems in status.problems):

@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
+import re
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.components.control_plane.mounts import Mounts, check_no_volumes_mounted
-from rke2_acceptance.components.control_plane.ports import (
-    KILL_MODE_EXPLANATION,
-    Ports,
-    check_server_ports_closed,
-    check_server_ports_open,
-    describe_server_roles,
-)
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
     check_etcd_tolerates_member_loss,
@@ -40,9 +34,29 @@ from rke2_acceptance.inventory.drills.targets import (
     list_stoppable_servers,
 )
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import Finding, check_all, format_findings
+from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    check_all,
+    combine_findings,
+    format_findings,
+)
+from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
+from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.results import require_known
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import ConnectionRejected, NoResponse, TcpConnected, TcpProbe
+from rke2_acceptance.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    parse_stdout,
+    require_known,
+    require_success,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -50,10 +64,206 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.undo import Undo
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.requests import Client
 
+_OCTAL_ESCAPE = re.compile(r"\\([0-7]{3})")
+_VOLUME_DEVICE_PATTERN = re.compile(r"/dev/(?:rbd|nbd)\d")
+_VOLUME_MOUNT_POINT_PATTERN = re.compile(
+    r"/(?:kubernetes\.io~(?:csi|rbd)|plugins/kubernetes\.io/(?:csi|rbd))/"
+)
+_CEPH_FILESYSTEM_TYPES = frozenset({"ceph", "fuse.ceph", "fuse.ceph-fuse"})
+
+ETCD_CLIENT_PORT = 2379
+ETCD_PEER_PORT = 2380
+_KILL_MODE_EXPLANATION = (
+    "RKE2's unit has KillMode=process: stopping it alone leaves etcd and kube-apiserver running, "
+    "and `systemctl is-active` says nothing about them; `stop_method: killall` stops them"
+)
+_LISTENER_LINE = re.compile(r"LISTEN\s+\d+\s+\d+\s+(?P<socket>\S+:\d{1,5})\s+\S+(?:\s.*)?")
+
 _KILLALL_SCRIPT = "/usr/local/bin/rke2-killall.sh"
+
+
+@dataclass(frozen=True, slots=True)
+class Mount:
+    """One mounted file system."""
+
+    source: str
+    target: str
+    kind: str
+
+
+@dataclass(frozen=True, slots=True)
+class NodeMounts:
+    """The mounts of one node, in the order in which the kernel lists them."""
+
+    node: str
+    mounts: tuple[Mount, ...]
+
+
+class Mounts(Observer):
+    """Queries of the file systems that are mounted on nodes."""
+
+    @query
+    def for_node(self, node: Node) -> Query[NodeMounts]:
+        """Return every file system that is mounted on the node."""
+        result = yield self.command_on(node.name, "cat /proc/mounts")
+        return NodeMounts(node.name, parse_stdout(require_success(result), parse_mounts))
+
+
+def parse_mounts(text: str) -> tuple[Mount, ...]:
+    """Parse the contents of `/proc/mounts`."""
+    mounts = tuple(_parse_mount_line(line) for line in text.splitlines())
+    if not any(mount.target == "/" for mount in mounts):
+        raise ParseError("no root file system")
+    return mounts
+
+
+def _parse_mount_line(line: str) -> Mount:
+    """Parse the source, mount point and file system type from a line of the mount table."""
+    parts = line.split(" ")
+    if len(parts) != 6 or not all(parts):
+        raise ParseError("a line does not have six fields")
+    return Mount(
+        *(_OCTAL_ESCAPE.sub(lambda octal: chr(int(octal[1], 8)), part) for part in parts[:3])
+    )
+
+
+def check_no_volumes_mounted(node_mounts: NodeMounts) -> Findings:
+    """Return a finding if a CSI, RBD or CephFS volume is mounted on the node.
+
+    `rke2-killall.sh` would unmount such a volume from under its pod.
+    """
+    volumes = [
+        excerpt(f"{mount.source} on {mount.target}")
+        for mount in node_mounts.mounts
+        if _VOLUME_DEVICE_PATTERN.match(mount.source)
+        or _VOLUME_MOUNT_POINT_PATTERN.search(mount.target)
+        or mount.kind in _CEPH_FILESYSTEM_TYPES
+    ]
+    observed = (
+        f"refusing to run rke2-killall.sh on a node with {format_count(len(volumes), 'volume')} "
+        f"mounted"
+    )
+    hint = Fix(f"move the pods that use them off {node_mounts.node}")
+    return (
+        (Finding(observed, where=node_mounts.node, details=volumes[:5], hint=hint),)
+        if volumes
+        else ()
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class PortStatus:
+    """The state of one server's ports at one moment.
+
+    Attributes:
+        probes: The results of connecting from the bastion to the etcd client port and the API port.
+        listeners: The sockets that listen on those ports, the etcd peer port and the supervisor
+            port.
+    """
+
+    node: str
+    probes: dict[int, TcpConnected | ConnectionRejected | Unknown]
+    listeners: tuple[str, ...] | Unknown
+
+
+class Ports(Observer):
+    """Queries of the ports of control-plane nodes."""
+
+    @query
+    def for_node(self, node: Node) -> Query[PortStatus]:
+        """Probe the node's etcd and API ports, if it has them, and list its listening sockets."""
+        network = self.cluster.network
+        ports = (ETCD_CLIENT_PORT, ETCD_PEER_PORT, network.api_port, network.supervisor_port)
+        port_filter = " or ".join(f"sport = :{port}" for port in ports)
+        roles = {ETCD_CLIENT_PORT: node.runs_etcd, network.api_port: node.runs_api_server}
+        probes, sockets = yield (
+            {port: self._probe_port(node, port) for port in roles if roles[port]},
+            self.command_on(node.name, f"sudo -n ss -Hltn '( {port_filter} )'"),
+        )
+        return PortStatus(node.name, probes, parse_or_unknown(sockets, parse_listeners))
+
+    def _probe_port(
+        self, node: Node, port: int
+    ) -> Query[TcpConnected | ConnectionRejected | Unknown]:
+        """Test whether a node's TCP port accepts or refuses a connection."""
+        result = yield TcpProbe(str(node.address), port, self.cluster.limits.connect)
+        if isinstance(result, TcpConnected | ConnectionRejected):
+            return result
+        finding = _build_port_finding(
+            node.name, f"port {port} neither accepts nor refuses a connection"
+        )
+        return Unknown(result.reason if isinstance(result, NoResponse) else finding)
+
+
+def _describe_server_roles(node: Node) -> tuple[str, str]:
+    """Return what a server runs, such as `etcd`, and the ports of that, such as `2379`."""
+    if not node.runs_api_server:
+        return "etcd", str(ETCD_CLIENT_PORT)
+    if not node.runs_etcd:
+        return "the API server", "6443"
+    return "etcd and the API server", f"{ETCD_CLIENT_PORT} and 6443"
+
+
+def parse_listeners(text: str) -> tuple[str, ...]:
+    """Parse `ss -Hltn` into `address:port` strings. Empty output means that nothing listens."""
+    lines = [_LISTENER_LINE.fullmatch(line.strip()) for line in text.splitlines() if line.strip()]
+    if not all(lines):
+        raise ParseError("a line is not a listening TCP socket")
+    return tuple(line["socket"] for line in lines if line)
+
+
+def check_server_ports_open(ports: PortStatus) -> Findings:
+    """Return a finding for each etcd or API port that rejects a connection from the bastion.
+
+    A refused connection during the drill proves something only if the port was open before.
+    """
+    findings = [
+        _build_port_finding(ports.node, f"port {port} is closed", excerpt(probe.reason))
+        for port, probe in ports.probes.items()
+        if isinstance(probe, ConnectionRejected)
+    ]
+    return combine_findings(findings, list_unknown_reasons(*ports.probes.values()))
+
+
+def check_server_ports_closed(ports: PortStatus) -> Findings:
+    """Return a finding for each server port that accepts connections or is still listening.
+
+    While a port is open, the drill's measurements do not show an outage.
+    """
+    findings, unknown = [], list_unknown_reasons(*ports.probes.values(), ports.listeners)
+    for port, probe in ports.probes.items():
+        if isinstance(probe, TcpConnected):
+            findings.append(
+                _build_port_finding(
+                    ports.node, f"port {port} still accepts connections", _KILL_MODE_EXPLANATION
+                )
+            )
+        elif (
+            isinstance(probe, ConnectionRejected)
+            and classify_connect_error(probe.reason) is not TcpResult.REFUSED
+        ):
+            observed = f"port {port} is unreachable: more than the server may be down"
+            detail = f"{excerpt(probe.reason)} is not a refusal by the node itself"
+            unknown.append(_build_port_finding(ports.node, observed, detail))
+    if isinstance(ports.listeners, tuple) and (sockets := ", ".join(ports.listeners)):
+        findings.append(
+            _build_port_finding(
+                ports.node,
+                "RKE2's ports are still listening",
+                excerpt(sockets),
+                _KILL_MODE_EXPLANATION,
+            )
+        )
+    return combine_findings(findings, unknown)
+
+
+def _build_port_finding(node: str, observed: str, *details: str) -> Finding:
+    """Return a finding about a node's port, with a hint to list its listening sockets."""
+    return Finding(
+        observed, where=node, details=details, hint=Diagnose(f"on {node}: sudo ss -ltnp")
+    )
 
 
 def build_server_stop_steps(node: Node, cluster: Cluster) -> list[Step]:
@@ -174,7 +384,7 @@ class ControlPlaneOutage(Drill):
         """Return how `stop_method: killall` deviates from the runbook, or None without it."""
         cluster = self.context.cluster
         if cluster.stop_method is StopMethod.KILLALL and cluster.has(Part.RUNBOOK_SITE):
-            return f"{KILL_MODE_EXPLANATION}; so {_KILLALL_SCRIPT} is run after it"
+            return f"{_KILL_MODE_EXPLANATION}; so {_KILLALL_SCRIPT} is run after it"
         return None
 
     def undo(self) -> Undo:
@@ -194,7 +404,7 @@ class ControlPlaneOutage(Drill):
     def confirm_fault(self) -> str:
         """Wait until the target's etcd and API ports are closed, and return a summary."""
         name, has_both = self.target.name, self.target.runs_etcd and self.target.runs_api_server
-        roles, ports = describe_server_roles(self.target)
+        roles, ports = _describe_server_roles(self.target)
         self.context.wait_until_passes(
             lambda: check_server_ports_closed(self.ports.for_node(self.target)),
             f"{roles} on {name} {'are' if has_both else 'is'} down",

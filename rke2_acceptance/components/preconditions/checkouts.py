@@ -1,28 +1,350 @@
-"""Checks of the checkouts from which the runbook is applied (gates 0.1 and 0.2)."""
+"""Checks that Git checkouts are clean, on origin/main and have their commits (0.1, 0.2, E.0).
+
+Plain `git status` is not enough, because it hides changes to files marked "assume unchanged".
+"""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Final
+import re
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.preconditions.checkout import (
-    Checkout,
-    CheckoutLocation,
-    NoCheckout,
-    check_checkout_clean_and_reviewed,
-    get_bastion_checkout_location,
-    query_checkout,
+from rke2_acceptance.components.preconditions.finding_helpers import (
+    build_missing_setting_finding,
+    truncate_detail_lines,
 )
-from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Findings, Fix, check_all, combine_findings
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    check_all,
+    combine_findings,
+)
+from rke2_acceptance.queries.host.files import quote_path
+from rke2_acceptance.queries.host.git import (
+    build_git_command,
+    parse_commit_id,
+    parse_git_boolean,
+    parse_git_status,
+    parse_hidden_paths,
+    parse_work_tree_prefix,
+)
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import WORKSTATION
-from rke2_acceptance.queries.results import ParseError, Unknown, require_known
+from rke2_acceptance.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    format_exit_status,
+    format_request,
+    parse_stdout,
+    require_executed,
+    require_known,
+    require_success,
+    value_or_unknown,
+)
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
+
+# The reviewed branch as last fetched. The full name keeps a branch or tag from shadowing it.
+REVIEWED_REF = "refs/remotes/origin/main"
+# `not a git repository: PATH` is a damaged checkout, not the absence of one.
+_NO_CHECKOUT_LINE = re.compile(
+    r"fatal: (?:cannot change to '.*': (?:No such file or directory|Not a directory)"
+    r"|not a git repository \(or any .*)"
+)
+_AMBIGUOUS_ID_LINE = re.compile(r"error: short object ID \S+ is ambiguous")
+_GIT_ERROR_LINE = re.compile(r"(?:fatal|error): .*")
+_GIT_EXIT_FATAL = 128
+_UNKNOWN_COMMIT_LINE = re.compile(r"fatal: Not a valid (?:object|commit) name (?P<name>\S+)")
+# These options override the checkout's configuration. Git examines the files themselves with all
+# of their stat data, quotes names, shows untracked files and submodule changes, and writes nothing.
+_STRICT_GIT_OPTIONS = (
+    "--no-optional-locks -c core.fsmonitor=false -c core.trustctime=true -c core.checkStat=default "
+    "-c core.quotePath=true "
+)
+_STATUS_ARGUMENTS = "status --porcelain --untracked-files=normal --ignore-submodules=none"
+_UNSHALLOW_ARGUMENTS = Fix("fetch --unshallow origin")
 
 REQUIRED_ADR_FILES: Final = ("ADR-0004-rke2-api-endpoint.md", "ADR-0005-cilium-first-addon.md")
 RKE2_ANSIBLE_ROLES: Final = ("rke2-server", "rke2-agent")
+
+
+@dataclass(frozen=True, slots=True)
+class CheckoutLocation:
+    """The host and path of a checkout, and the commit that must be HEAD or an ancestor of it."""
+
+    host: str
+    path: str
+    commit: str
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.path}"
+
+    def build_git_command(
+        self, observer: Observer, arguments: str, options: str = ""
+    ) -> HostCommand:
+        """Build a request that runs Git with these arguments in the checkout."""
+        return observer.command_on(self.host, build_git_command(self.path, arguments, options))
+
+    def build_finding(self, observed: str, git_hint: str, *details: str) -> Finding:
+        """Build a finding whose hint runs Git with the arguments `git_hint` in the checkout.
+
+        The hint is a `Fix` if `git_hint` is one, and a `Diagnose` otherwise.
+        """
+        command = f"on {self.host}: git -C {quote_path(self.path)} {git_hint}"
+        hint = Fix(command) if isinstance(git_hint, Fix) else Diagnose(command)
+        return Finding(observed, where=self.host, hint=hint, details=details)
+
+
+@dataclass(frozen=True, slots=True)
+class NoCheckout:
+    """The result of querying a location where Git finds no checkout."""
+
+    finding: Finding
+    location: CheckoutLocation
+
+
+@dataclass(frozen=True, slots=True)
+class Checkout:
+    """The state of a checkout. Each attribute can be `Unknown` independently of the others.
+
+    Attributes:
+        head: the ID of the checked-out commit.
+        contains_commit: whether the required commit is HEAD or an ancestor of it.
+        reviewed: whether HEAD is `REVIEWED_REF` or an ancestor of it.
+        changes: the lines of `git status --porcelain`; unknown if Git is set to skip some files.
+    """
+
+    location: CheckoutLocation
+    head: str | Unknown
+    contains_commit: bool | Unknown
+    reviewed: bool | Unknown
+    changes: tuple[str, ...] | Unknown
+
+
+def get_bastion_checkout_location(cluster: Cluster) -> CheckoutLocation:
+    """Return the location of the bastion's infrastructure checkout (runbook 0 item 9)."""
+    return CheckoutLocation(
+        cluster.admin_host,
+        cluster.operations.get("infrastructure", "~/wetopi-infrastructure"),
+        cluster.commits.get("infrastructure", "HEAD"),
+    )
+
+
+def query_checkout(observer: Observer, location: CheckoutLocation) -> Query[Checkout | NoCheckout]:
+    """Return the state of the checkout, or `NoCheckout` if there is none.
+
+    Raises:
+        InconclusiveError: it cannot even be determined whether there is a checkout.
+    """
+    git = partial(location.build_git_command, observer)
+    head, shallow, resolved, contains, reviewed, inside, status, hidden = yield (
+        git("rev-parse HEAD"),
+        git("rev-parse --is-shallow-repository"),
+        git(f"rev-parse --verify {location.commit}^{{commit}}"),
+        git(f"merge-base --is-ancestor {location.commit} HEAD"),
+        git(f"merge-base --is-ancestor HEAD {REVIEWED_REF}"),
+        git("rev-parse --is-inside-work-tree --show-prefix"),
+        git(_STATUS_ARGUMENTS, _STRICT_GIT_OPTIONS),
+        git("ls-files -v | grep -v '^H '", _STRICT_GIT_OPTIONS),
+    )
+    if require_executed(head).rc == _GIT_EXIT_FATAL and (
+        match := _match_stderr_line(head, _NO_CHECKOUT_LINE)
+    ):
+        hint = Fix(f"clone it to {location.path} (runbook 0 item 9)")
+        finding = Finding(
+            "there is no checkout", where=location.host, hint=hint, details=[excerpt(match[0])]
+        )
+        return NoCheckout(finding, location)
+    if head.rc == _GIT_EXIT_FATAL and (match := _match_stderr_line(head, _GIT_ERROR_LINE)):
+        raise InconclusiveError(
+            location.build_finding("Git cannot read the checkout", "status", excerpt(match[0]))
+        )
+    missing_setting = build_missing_setting_finding(
+        observer.cluster, "what the checkout must contain", "`commits: {infrastructure: COMMIT}`"
+    )
+    read_contains = partial(_contains_commit, location, contains, resolved, shallow)
+    return Checkout(
+        location,
+        head=parse_or_unknown(head, parse_commit_id),
+        contains_commit=Unknown(missing_setting)
+        if location.commit == "HEAD"
+        else value_or_unknown(read_contains),
+        reviewed=value_or_unknown(lambda: _is_reviewed(location, reviewed, shallow)),
+        changes=value_or_unknown(
+            lambda: _list_uncommitted_changes(location, inside, status, hidden)
+        ),
+    )
+
+
+def _contains_commit(
+    location: CheckoutLocation, ancestry: Result, resolved_commit: Result, shallow: Result
+) -> bool:
+    """Return whether Git's results show the required commit as HEAD or an ancestor of it."""
+    missing = _find_unknown_revision(require_executed(ancestry))
+    if missing == location.commit and not parse_stdout(require_success(shallow), parse_git_boolean):
+        # If the complete history lacks the commit, HEAD cannot descend from it.
+        return False
+    if missing:
+        reason = "this is inconclusive: the clone is shallow, or nothing is checked out"
+        raise InconclusiveError(
+            location.build_finding(
+                f"the checkout lacks {excerpt(missing)}", _UNSHALLOW_ARGUMENTS, reason
+            )
+        )
+    commit_id = parse_stdout(require_success(resolved_commit), parse_commit_id)
+    if not commit_id.startswith(location.commit):
+        message = (
+            f"{location.commit} is also a branch or tag at {commit_id[:12]}, which must be removed"
+        )
+        raise InconclusiveError(location.build_finding(message, f"show-ref {location.commit}"))
+    return _is_ancestor(location, ancestry, shallow)
+
+
+def _is_reviewed(location: CheckoutLocation, ancestry: Result, shallow: Result) -> bool:
+    """Return whether Git's results show that HEAD is in the history of origin/main."""
+    if missing := _find_unknown_revision(require_executed(ancestry)):
+        raise InconclusiveError(
+            location.build_finding(f"the checkout has no {excerpt(missing)}", Fix("fetch origin"))
+        )
+    return _is_ancestor(location, ancestry, shallow)
+
+
+def _is_ancestor(location: CheckoutLocation, ancestry: Result, shallow: Result) -> bool:
+    """Return the result of `git merge-base --is-ancestor`. A shallow "no" is inconclusive."""
+    descends = _require_exit_0_or_1(location, ancestry).rc == 0
+    if not descends and parse_stdout(require_success(shallow), parse_git_boolean):
+        raise InconclusiveError(
+            location.build_finding("the checkout is a shallow clone", _UNSHALLOW_ARGUMENTS)
+        )
+    return descends
+
+
+def _list_uncommitted_changes(
+    location: CheckoutLocation, work_tree: Result, status: Result, hidden_files: Result
+) -> tuple[str, ...]:
+    """Return the lines of `git status`, or raise `InconclusiveError` if it may hide changes."""
+    subdirectory = parse_stdout(require_success(work_tree), parse_work_tree_prefix)
+    if subdirectory is None:
+        message = "Git's work tree is not the checkout's directory"
+        raise InconclusiveError(
+            location.build_finding(message, Fix("config --unset core.worktree"))
+        )
+    if changes := parse_stdout(require_success(status), parse_git_status):
+        return changes
+    if subdirectory:
+        # From a subdirectory, Git does not list the skipped files in the rest of the checkout.
+        message = (
+            f"the inventory names subdirectory {excerpt(subdirectory)} of a checkout, must be "
+            f"its root"
+        )
+        raise InconclusiveError(location.build_finding(message, "rev-parse --show-toplevel"))
+    if paths := parse_stdout(_require_exit_0_or_1(location, hidden_files), parse_hidden_paths):
+        message = "Git is set to skip some files, which may have changed"
+        hint = Fix("update-index --no-assume-unchanged --no-skip-worktree FILE")
+        raise InconclusiveError(
+            location.build_finding(message, hint, *truncate_detail_lines(paths))
+        )
+    return ()
+
+
+def _require_exit_0_or_1(location: CheckoutLocation, result: Result) -> CommandResult:
+    """Return the result if Git exited 0 or 1 without an error, or raise `InconclusiveError`."""
+    output = require_executed(result)
+    if output.rc not in {0, 1} or _match_stderr_line(output, _GIT_ERROR_LINE):
+        message = f"Git failed with {format_exit_status(output)}"
+        raise InconclusiveError(
+            location.build_finding(message, "status", format_request(output.request))
+        )
+    return output
+
+
+def _find_unknown_revision(result: CommandResult) -> str | None:
+    """Return the revision that Git rejected as unknown, or None if it rejected none."""
+    match = _match_stderr_line(result, _UNKNOWN_COMMIT_LINE)
+    return (
+        match["name"]
+        if match
+        and result.rc == _GIT_EXIT_FATAL
+        and not _match_stderr_line(result, _AMBIGUOUS_ID_LINE)
+        else None
+    )
+
+
+def _match_stderr_line(result: CommandResult, pattern: re.Pattern[str]) -> re.Match[str] | None:
+    """Return the match of the first stderr line that fits the pattern, ignoring shell noise."""
+    return next(filter(None, map(pattern.fullmatch, result.stderr_text.splitlines())), None)
+
+
+def check_checkout_clean_and_reviewed(checkout: Checkout | NoCheckout | Unknown) -> Findings:
+    """Return findings unless the checkout is clean, on origin/main and has the commit."""
+    if isinstance(checkout, Unknown):
+        raise InconclusiveError(checkout.reason)
+    if isinstance(checkout, NoCheckout):
+        return (checkout.finding,)
+    location, findings = checkout.location, []
+    prefix = (
+        f"the checkout is at {checkout.head[:12] if isinstance(checkout.head, str) else 'HEAD'}"
+    )
+    if checkout.contains_commit is False:
+        message = f"{prefix}, neither {location.commit} nor a descendant"
+        pull = f"checkout main &&\ngit -C {quote_path(location.path)} pull --ff-only"
+        findings.append(
+            location.build_finding(message, Fix(pull), "review what was applied from it")
+        )
+    if checkout.reviewed is False:
+        findings.append(
+            location.build_finding(
+                f"{prefix}, not on origin/main as last fetched", Fix("fetch origin")
+            )
+        )
+    if not isinstance(checkout.changes, Unknown) and checkout.changes:
+        message = "the checkout has uncommitted changes"
+        findings.append(
+            location.build_finding(message, "status", *truncate_detail_lines(checkout.changes))
+        )
+    return combine_findings(
+        findings,
+        list_unknown_reasons(
+            checkout.head, checkout.contains_commit, checkout.reviewed, checkout.changes
+        ),
+    )
+
+
+def check_checkout_on_clean_main(checkout: Checkout | NoCheckout, cluster: Cluster) -> Findings:
+    """Return findings unless the checkout is clean and on origin/main.
+
+    This shows that the files that a gate reads there are reviewed. Gates 0.2 and E.0 check for the
+    required commit.
+    """
+    if isinstance(checkout, NoCheckout):
+        return check_checkout_clean_and_reviewed(checkout)
+    changes = checkout.changes
+    if cluster.tofu and not isinstance(changes, Unknown):
+        # The saved plan is expected to be an untracked file in the checkout.
+        plan = f"/{cluster.tofu.plan}"
+        changes = tuple(
+            change for change in changes if not (change.startswith("?? ") and change.endswith(plan))
+        )
+    return check_checkout_clean_and_reviewed(
+        replace(checkout, contains_commit=True, changes=changes)
+    )
+
+
+def summarize_checkout(checkout: Checkout | NoCheckout) -> dict[str, Any]:
+    """Return the location and HEAD of the checkout, which the runbook says to record."""
+    head = "no checkout" if isinstance(checkout, NoCheckout) else checkout.head
+    return {
+        "checkout": str(checkout.location),
+        "head": "not known" if isinstance(head, Unknown) else head,
+    }
 
 
 @dataclass(frozen=True, slots=True)

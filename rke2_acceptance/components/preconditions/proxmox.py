@@ -1,4 +1,8 @@
-"""Check that each VM can be rolled back to its state before RKE2 (gate 0.6).
+"""Checks that each VM can be rolled back to its state before RKE2 first started (gate 0.6).
+
+The journal does not go back far enough to show the first start. The server creates its directory on
+first start, and the file system records that time. A rebuilt machine that hosts an older cluster
+has a newer directory, so the creation time of the kube-system namespace is read too.
 
 `qm listsnapshot` prints a tree with one snapshot per line. Its times are in the host's time zone
 and are therefore not used, and an interrupted snapshot looks like any other. The snapshot's section
@@ -13,16 +17,16 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.components.nodes import identity
 from rke2_acceptance.components.preconditions.finding_helpers import truncate_detail_lines
-from rke2_acceptance.components.preconditions.first_start import (
-    FirstStart,
-    query_first_server_start,
-)
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, check_all
-from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.host import clocks, units
+from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.host.partial_results import parse_or_unknown
+from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -42,7 +46,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster, Limits, ProxmoxNode, Vm
     from rke2_acceptance.queries.clock import Skew
-    from rke2_acceptance.queries.requests import CommandResult
+    from rke2_acceptance.queries.requests import CommandResult, Result
+
+SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"
+_BIRTH_TIME_LINE = re.compile(r"(?P<seconds>[1-9]\d{8,10}) directory\n?")
 
 _SNAPSHOT_LINE = re.compile(
     r" *`-> (?P<name>[A-Za-z][A-Za-z0-9_-]*) +"
@@ -53,6 +60,72 @@ _VM_NOT_FOUND_PATTERN = re.compile(r"Configuration file '[^']*' does not exist")
 _SNAPSHOT_DETAIL_LINE = re.compile(r"(?P<key>snapstate|snaptime): (?P<value>\S+)")
 _EPOCH_PATTERN = re.compile(r"[1-9]\d{8,10}", re.ASCII)
 _NO_ROLLBACK_HINT = "the VM cannot be rolled back; tell the lead before you continue"
+
+
+@dataclass(frozen=True, slots=True)
+class FirstStart:
+    """The evidence of the server's first start, with times by that host's clock.
+
+    Attributes:
+        node: the name of the host.
+        directory_created: when the server's directory was created, or None if it has never started.
+        cluster_created: when the kube-system namespace was created.
+        clock: how far the host's clock is ahead of this machine's.
+    """
+
+    node: str
+    directory_created: datetime | Unknown | None
+    cluster_created: datetime | Unknown
+    clock: Skew | Unknown
+
+
+def query_first_server_start(observer: Observer) -> Query[FirstStart]:
+    """Return the evidence of when rke2-server first started on the first control-plane node."""
+    cluster, node = observer.cluster, observer.cluster.first_control_plane
+    directory, unit, namespace, clock = yield (
+        observer.command_on(node.name, f"sudo -n stat -c '%W %F' {SERVER_DATA_DIRECTORY}"),
+        units.build_systemctl_show(
+            cluster, node.name, units.SERVICE_PROPERTIES, "rke2-server.service"
+        ),
+        identity.build_kube_system_command(cluster, node),
+        clocks.build_clock_request(cluster, node.name),
+    )
+    return FirstStart(
+        node.name,
+        value_or_unknown(lambda: _read_directory_birth_time(node.name, directory, unit)),
+        parse_or_unknown(namespace, parse_namespace_creation_time),
+        value_or_unknown(lambda: clocks.read_clock_skew(clock)),
+    )
+
+
+def parse_directory_birth_time(text: str) -> datetime:
+    """Parse a directory's creation time from the output of `stat -c '%W %F'`."""
+    if (match := _BIRTH_TIME_LINE.fullmatch(text)) is None:
+        raise ParseError("not a directory with a creation time")
+    return datetime.fromtimestamp(int(match["seconds"]), UTC)
+
+
+def parse_namespace_creation_time(text: str) -> datetime:
+    """Parse the creation time from the JSON of the kube-system namespace."""
+    identity.parse_kube_system_uid(text)
+    return parse_object(text, NamespaceObject).metadata.require_created()
+
+
+def _read_directory_birth_time(
+    host: str, stat_result: Result, unit_result: Result
+) -> datetime | None:
+    """Return when the directory was created, or None if it is missing and RKE2 never ran."""
+    if not is_file_missing(require_executed(stat_result)):
+        return parse_stdout(require_success(stat_result), parse_directory_birth_time)
+    server = units.read_unit(unit_result)
+    if server.started or server.active not in {"inactive", "failed"}:
+        message = f"rke2-server has run (now {server.active}), but its directory is missing"
+        raise InconclusiveError(
+            Finding(
+                message, where=host, details=[SERVER_DATA_DIRECTORY], hint="find out who removed it"
+            )
+        )
+    return None
 
 
 @dataclass(frozen=True, slots=True)

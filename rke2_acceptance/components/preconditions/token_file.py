@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from rke2_acceptance.components.preconditions.checkout import CheckoutLocation
+from rke2_acceptance.components.preconditions.checkouts import CheckoutLocation
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings

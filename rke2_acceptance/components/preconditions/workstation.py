@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.preconditions.bastion.tools import (
+from rke2_acceptance.components.preconditions.bastion import (
     ToolVersion,
     check_tool_version,
     query_tool_version,

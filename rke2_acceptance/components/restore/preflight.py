@@ -5,8 +5,11 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.components.control_plane.mounts import Mounts, NodeMounts
-from rke2_acceptance.components.control_plane.outage import check_killall_is_safe
+from rke2_acceptance.components.control_plane.outage import (
+    Mounts,
+    NodeMounts,
+    check_killall_is_safe,
+)
 from rke2_acceptance.components.etcd.status import EtcdStatus, NodeStatusView
 from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.preconditions.proxmox import (

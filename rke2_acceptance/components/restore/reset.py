@@ -1,4 +1,4 @@
-"""Queries and evaluation of `rke2 server --cluster-reset` (gate F6-3).
+"""Queries and evaluation of `rke2 server --cluster-reset`, and removal of what it leaves.
 
 A reset has succeeded if it exits 0 *and* logs its success message. The level of that message does
 not matter, because current versions log it as an error. Earlier errors are ignored, and so is the
@@ -12,23 +12,30 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.restore.snapshot.take import remove_markers
+from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import DrillUnits, UnitProgress
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.files import is_file_missing
+from rke2_acceptance.queries.host.machine import SERVER_DB_DIR
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import excerpt, format_exit_status, require_executed
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.units import TransientUnit
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.log_lines import LogLine
 
 NODE_STATE_DIR: Final = "/var/lib/rancher/rke2-acceptance"
 MAX_OUTPUT_BYTES: Final = 2_000_000
+
+_OLD_DATABASE_PATH = re.compile(rf"{re.escape(SERVER_DB_DIR)}\.before-[A-Za-z0-9-]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,3 +262,30 @@ def _rank_failure_lines(run: ResetRun) -> Iterator[LogLine]:
     yield from fatal
     yield from (line for line in newest_first if line.level is LogLevel.ERROR)
     yield from (line for line in newest_first if line.level is None)
+
+
+def clean_up_after_restore(context: DrillContext) -> None:
+    """Remove the peers' old databases, both markers and the reset's systemd unit.
+
+    Raises:
+        InconclusiveError: Something may not have been removed. The restore itself is already
+            verified.
+    """
+    for peer in context.cluster.control_planes[1:]:
+        context.change_all(list(_build_removal_steps(context, peer)))
+    remove_markers(context)
+    first = context.cluster.first_control_plane
+    stop = f"sudo -n systemctl stop {get_reset_unit_name(context.run)}.service"
+    context.client.send([HostCommand(first.name, stop, context.cluster.limits.command)])
+
+
+def _build_removal_steps(context: DrillContext, peer: Node) -> Iterator[Step]:
+    """Yield a step that deletes each old database directory that is found on the peer."""
+    limit = context.cluster.limits.command
+    directory, _, name = SERVER_DB_DIR.rpartition("/")
+    request = HostCommand(
+        peer.name, f"sudo -n find {directory} -maxdepth 1 -name '{name}.before-*'", limit
+    )
+    listing = context.read_stdout(request, placeholder=f"{SERVER_DB_DIR}.before-{context.run}")
+    for path in filter(_OLD_DATABASE_PATH.fullmatch, listing.split("\n")):
+        yield Step("remove the old database", peer, f"rm -rf {path}", limit, display_text="")

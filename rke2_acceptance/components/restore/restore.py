@@ -1,43 +1,50 @@
-"""The etcd restore drill (F6-3).
+"""The etcd restore drill (F6-3), and FREEZE, its response to any error after the reset began.
 
-An error before the cluster reset is undone. Any error after it leads to a FREEZE.
+An error before the cluster reset is undone. Any error after it leads to a FREEZE: nothing is
+started or killed, the latch blocks other drills, and the operator is told the state.
 """
 
 from __future__ import annotations
 
+import fnmatch
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
-from rke2_acceptance.components.control_plane.outage import build_server_stop_steps
-from rke2_acceptance.components.control_plane.ports import Ports, check_server_ports_closed
-from rke2_acceptance.components.etcd.etcd import Etcd
+from rke2_acceptance.components.control_plane.outage import (
+    Ports,
+    build_server_stop_steps,
+    check_server_ports_closed,
+)
+from rke2_acceptance.components.etcd.etcd import Etcd, get_member_list
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.components.nodes.journal import build_timestamp_command, parse_epoch_timestamp
 from rke2_acceptance.components.restore import verification
-from rke2_acceptance.components.restore.freeze import FreezeOnError
 from rke2_acceptance.components.restore.preflight import require_restore_preconditions
 from rke2_acceptance.components.restore.reset_step import ResetStep
 from rke2_acceptance.components.restore.runtime import ContainerRuntime, check_runtime_matches_api
-from rke2_acceptance.components.restore.seal import ServerSeal, format_manual_unseal_hint
+from rke2_acceptance.components.restore.seal import SEAL_DIR, ServerSeal, format_manual_unseal_hint
 from rke2_acceptance.components.restore.snapshot.markers import Markers
 from rke2_acceptance.components.restore.snapshot.take import verify_snapshot_copies
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
 from rke2_acceptance.drills.health import require_healthy
 from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER
-from rke2_acceptance.drills.recovery import Recovery
+from rke2_acceptance.drills.recovery import Recovery, get_error_message
 from rke2_acceptance.drills.run_drill import prove_fault
 from rke2_acceptance.drills.step import build_display_fields
-from rke2_acceptance.queries.findings import Finding, check_all
-from rke2_acceptance.queries.host.machine import Machines
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, is_check_failure
+from rke2_acceptance.queries.findings import Finding, check_all, format_findings
+from rke2_acceptance.queries.host.machine import SERVER_DB_DIR, Machines
 from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.milestones import RESTORED
-from rke2_acceptance.queries.results import parse_stdout, require_success
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import excerpt, parse_stdout, require_success, value_or_unknown
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from typing import Self
 
     from rke2_acceptance.components.restore.snapshot.take import Snapshot
     from rke2_acceptance.drills.context import DrillContext
@@ -46,8 +53,119 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.host.machine import MachineIdentity
 
+_FROZEN_HEADING = "FROZEN, touch nothing, do NOT retry"
+_RECOVERY_HINT = (
+    "the runbook's recovery options (F6-3, 'Only documented, version-supported recovery', 1 to 4) "
+    "are the lead's decision; a normal start can bring up an empty cluster that reports ok"
+)
+
 BEGIN_RESTORE_STEP = "begin the restore"
 """The step whose log line records each node's clock and restart count before the stop."""
+
+
+class FreezeOnError:
+    """A context manager that leaves the cluster untouched (FROZEN) if its block raises.
+
+    The latch on the bastion is set beforehand, so that it exists even if this process is killed.
+    The mark on the server is set by the reset's own systemd unit.
+
+    Attributes:
+        remaining_steps: The steps of the procedure that have not been done, for the error message.
+        latched: Whether the latch on the bastion was set.
+    """
+
+    def __init__(self, context: DrillContext, node: Node) -> None:
+        self._context = context
+        self._node = node
+        self.remaining_steps = ""
+        self.latched = False
+
+    def latch(self) -> None:
+        """Set the latch on the bastion, which blocks all other drills, before the reset begins.
+
+        Raises:
+            InconclusiveError: The latch could not be set or logged. The reset must not run then.
+        """
+        context, host = self._context, self._context.cluster.admin_host
+        reason = f"{context.gate} of run {context.run} has not ended"
+        context.announce("latch", host, why=reason)
+        self.latched = True
+        context.locks.set_latch(reason)
+        context.log("latch", state="done", host=host)
+
+    def unlatch(self) -> None:
+        """Clear the latch if it was set. Call this once the cluster has recovered."""
+        if self.latched:
+            self._context.locks.clear_latch()
+            self._context.log("latch", host=self._context.cluster.admin_host, state="cleared")
+
+    def __enter__(self) -> Self:
+        """Enter the part of the restore in which nothing is undone."""
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        """After an error, log the FREEZE and raise with the state and the remaining steps.
+
+        Raises:
+            CheckFailedError: The error was a failed check.
+            InconclusiveError: The error was anything else.
+        """
+        if error is None:
+            return
+        context, cluster = self._context, self._context.cluster
+        reason = get_error_message(error) or type(error).__name__
+        remaining = Finding(
+            f"not done: {self.remaining_steps}",
+            where=", ".join(node.name for node in cluster.control_planes),
+            details=[
+                "nothing was started or killed since",
+                f"servers not yet restarted refuse to start (marks in {SEAL_DIR})",
+                f"latched on {cluster.admin_host}",
+            ],
+            hint=_RECOVERY_HINT,
+        )
+        context.log("freeze", state="frozen", why=reason, remaining=self.remaining_steps)
+        with context.recovering(cluster.limits.command, "the record of what is FROZEN"):
+            context.latch(format_findings([reason, remaining], _FROZEN_HEADING))
+            observations = self._collect_observed_state()
+        context.log("the observed state", state="done", host=self._node.name, output=observations)
+        observed = Finding(
+            f"observed on {self._node.name}", where=self._node.name, details=observations
+        )
+        error_type = CheckFailedError if is_check_failure(error) else InconclusiveError
+        raise error_type(format_findings([reason, remaining, observed], _FROZEN_HEADING)) from error
+
+    def _collect_observed_state(self) -> list[str]:
+        """Read the state that the runbook wants recorded before anybody touches the cluster."""
+        cluster, client, node = self._context.cluster, self._context.client, self._node
+        request = HostCommand(node.name, f"sudo -n ls -1 {SERVER_DB_DIR}", cluster.limits.command)
+
+        def describe_presence(pattern: str) -> str:
+            names = require_success(client.send([request])[request]).text.split()
+            matches = fnmatch.filter(names, pattern)
+            return f"present, {excerpt(' '.join(matches))}" if matches else "absent"
+
+        def describe_members() -> str:
+            listing = get_member_list(Etcd(cluster, client).membership(), node)
+            return excerpt(", ".join(member.name or "unstarted" for member in listing.members))
+
+        self._context.clear_cache()
+        observations = {
+            "db/reset-flag": value_or_unknown(lambda: describe_presence("reset-flag")),
+            "db/etcd-old-*": value_or_unknown(lambda: describe_presence("etcd-old-*")),
+            "member list": value_or_unknown(describe_members),
+            "/readyz": value_or_unknown(
+                lambda: (
+                    format_findings(check_api_ready(Api(cluster, client).readyz_through_vip()))
+                    or "ok"
+                )
+            ),
+        }
+        # Hints are cut off, because advice meant for a gate is wrong on a FROZEN cluster.
+        texts = {
+            label: getattr(value, "reason", str(value)) for label, value in observations.items()
+        }
+        return [f"{label}: {text.partition('; ')[0]}" for label, text in texts.items()]
 
 
 class RestoreDrill:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.components.vip.check_script import find_check_script_defects
 from rke2_acceptance.components.vip.keepalived import (
     InstalledCheckScript,
     KeepalivedClusterConfig,
@@ -26,10 +26,75 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.components.nodes.api import Readyz
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.inventory.cluster import Cluster, Network, Node
+
+_LOCALHOST_PATTERN = r"(?:127\.0\.0\.1|localhost)"
+_VARIABLE_ASSIGNMENT = re.compile(
+    r"^[ \t]*(?:(?:export|readonly|declare|local)[ \t]+(?:-\w+[ \t]+)?)?"
+    r"(?P<name>[A-Za-z_]\w*)=(?P<quote>[\"']?)(?P<value>[^\"'`\s;]*)(?P=quote)[ \t]*$",
+    re.MULTILINE,
+)
+_VARIABLE_REFERENCE = re.compile(r"\$(?:(?P<bare>[A-Za-z_]\w*)|\{(?P<braced>[A-Za-z_]\w*)\})")
+_UNRESOLVED_EXPANSION = re.compile(r"\$[A-Za-z_0-9{(@*]|`")
+_MAX_VALUE_LENGTH = 200
+_MAX_SCRIPT_LENGTH = 64 * 1024
 
 _DESIGN_HINT = Fix("compare with the runbook's keepalived design facts, re-run the keepalived role")
 _GENERAL_HINT = Fix("correct keepalived.conf or the inventory, so that they agree")
+
+
+def _find_check_script_defects(text: str, network: Network) -> tuple[list[str], bool]:
+    """Return a phrase for each defect of the script, and whether that result is certain.
+
+    It is certain only if every variable in the script could be resolved.
+    """
+    if len(text) > _MAX_SCRIPT_LENGTH:
+        return ["is too long to be a check script"], False
+    code = _normalize_script(text)
+    return list(_list_defects(code, network)), not _UNRESOLVED_EXPANSION.search(code)
+
+
+def _list_defects(code: str, network: Network) -> Iterator[str]:
+    """Yield a phrase for each required probe that the script omits or runs insecurely."""
+    if not re.search(rf"https://{_LOCALHOST_PATTERN}:{network.api_port}/readyz(?![\w/?])", code):
+        yield f"does not probe https://127.0.0.1:{network.api_port}/readyz"
+    options = ("--cacert", "--cert", "--key")
+    if missing := [option for option in options if not re.search(rf"{option}[\s=]", code)]:
+        yield f"probes without {', '.join(missing)}"
+    if any(_is_insecure_curl(line) for line in code.splitlines()):
+        yield "probes without verifying the certificate"
+    port = network.supervisor_port
+    if not re.search(rf"\b{_LOCALHOST_PATTERN}[\"', :/]+{port}\b", code):
+        yield f"does not probe TCP {port} of the node itself"
+
+
+def _is_insecure_curl(line: str) -> bool:
+    """Return whether the line runs curl with `--insecure` or with `k` among its short options."""
+    arguments = line.partition("curl")[2].split()
+    return any(
+        argument == "--insecure"
+        or (argument[:1] == "-" and argument[1:].isalpha() and "k" in argument)
+        for argument in arguments
+    )
+
+
+def _normalize_script(text: str) -> str:
+    """Return the script with comments removed, lines joined and simple variables expanded."""
+    joined = text.replace("\\\n", " ")
+    code = "\n".join(line for line in joined.splitlines() if not line.lstrip().startswith("#"))
+    values: dict[str, str] = {}
+    for match in _VARIABLE_ASSIGNMENT.finditer(code):
+        value = _expand_variables(match["value"], values)
+        if len(value) <= _MAX_VALUE_LENGTH:
+            values[match["name"]] = value
+    return _expand_variables(code, values)
+
+
+def _expand_variables(text: str, values: dict[str, str]) -> str:
+    """Replace the known shell variables in the text, and leave the others unchanged."""
+    return _VARIABLE_REFERENCE.sub(
+        lambda name: values.get(name["bare"] or name["braced"], name[0]), text
+    )
 
 
 def check_keepalived_config(configuration: KeepalivedClusterConfig, cluster: Cluster) -> Findings:
@@ -129,7 +194,7 @@ def _check_installed_script(
         details = [f"{path} must be an executable that only root can write"]
         yield Finding(f"the check script is {_format_value(script.file)}", details=details)
     if isinstance(script.text, str):
-        defects, certain = find_check_script_defects(script.text, cluster.network)
+        defects, certain = _find_check_script_defects(script.text, cluster.network)
         yield from (f"{path} {defect}" for defect in defects if certain)
     if not isinstance(run, CommandResult) or isinstance(readyz, Unknown):
         return
@@ -156,7 +221,7 @@ def _list_inconclusive_reasons(
     if script := node_config.script:
         yield from list_unknown_reasons(script.user, script.file, script.text, script.run)
     if script and isinstance(script.text, str):
-        for defect in find_check_script_defects(script.text, cluster.network)[0]:
+        for defect in _find_check_script_defects(script.text, cluster.network)[0]:
             observed, details = f"the check {defect}", ["as far as its variables can be resolved"]
             yield Finding(
                 observed, where=node, details=details, hint=Diagnose(f"on {node}: sudo cat {path}")

@@ -17,11 +17,9 @@ from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.vip.keepalived_config import (
     KeepalivedConfig,
-    parse_keepalived_config,
-)
-from rke2_acceptance.components.vip.keepalived_syntax import (
     list_include_patterns,
     parse_config_statements,
+    parse_keepalived_config,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KEEPALIVED_CONF

@@ -13,8 +13,10 @@ from rke2_acceptance.components.workers.cordon import (
     check_node_cordoned,
     check_node_schedulable,
 )
-from rke2_acceptance.components.workers.drain import DrainRun, Drains, check_drain_succeeded
-from rke2_acceptance.components.workers.evicted_pods import (
+from rke2_acceptance.components.workers.drain import (
+    DrainRun,
+    Drains,
+    check_drain_succeeded,
     check_node_emptied,
     check_pods_have_controllers,
     check_replicas_rescheduled,

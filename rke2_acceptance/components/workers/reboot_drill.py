@@ -1,41 +1,208 @@
-"""The drill that reboots one worker and waits for it to come back (W-2)."""
+"""The drill that reboots one worker, and checks that the same machine comes back (W-2)."""
 
 from __future__ import annotations
 
 import time
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from math import ceil
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from msgspec import structs
 
-from rke2_acceptance.components.nodes.readiness import check_nodes_ready
+from rke2_acceptance.components.nodes.readiness import (
+    NOT_READY_TAINTS,
+    build_unregistered_finding,
+    check_nodes_ready,
+)
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
     check_one_ready_pod_per_node,
 )
-from rke2_acceptance.components.workers import reboot
-from rke2_acceptance.components.workers.agents import build_node_finding
+from rke2_acceptance.components.workers.agents import (
+    build_node_finding,
+    check_node_untainted,
+    check_worker_label,
+    format_agent_journal_hint,
+)
 from rke2_acceptance.components.workers.worker_drill import WorkerDrill
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step, StepMode
 from rke2_acceptance.drills.undo import NoUndo
+from rke2_acceptance.drills.units import (
+    TransientUnit,
+    UnitProgress,
+    build_transient_unit_request,
+    read_transient_unit,
+)
 from rke2_acceptance.inventory.drills.targets import find_reboot_refusal, list_rebootable_agents
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Findings, check_all
-from rke2_acceptance.queries.host.machine import Machines
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, check_all
+from rke2_acceptance.queries.host.machine import (
+    MachineIdentity,
+    Machines,
+    build_boot_id_request,
+    parse_boot_id,
+)
 from rke2_acceptance.queries.polling import Deadline
-from rke2_acceptance.queries.results import Unknown, value_or_unknown
+from rke2_acceptance.queries.query import Observer, Query, by_request, query
+from rke2_acceptance.queries.results import Unknown, parse_stdout, require_success, value_or_unknown
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
     from datetime import datetime
 
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.host.units import Unit
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.kube.pod import Pod
+
+
+@dataclass(frozen=True, slots=True)
+class BootIdentity:
+    """The boot ID, the machine ID and the Node object's UID of a machine before its reboot."""
+
+    id: str
+    machine_id: str
+    uid: str
+
+
+@dataclass(frozen=True, slots=True)
+class RebootRun:
+    """A machine's current boot ID and the unit that requests the reboot, which a reboot removes."""
+
+    boot_id: str
+    unit: TransientUnit
+
+
+class Reboots(Observer):
+    """Queries of the reboots that this suite requested."""
+
+    @query
+    def for_unit(self, node: Node, unit_name: str) -> Query[RebootRun]:
+        """Return the node's boot ID and the state of the unit, named without its suffix."""
+        show = build_transient_unit_request(self.cluster, node.name, unit_name)
+        boot, units = yield build_boot_id_request(self.cluster, node), by_request([show])
+        boot_id = parse_stdout(require_success(boot), parse_boot_id)
+        return RebootRun(boot_id, read_transient_unit(units, show, unit_name))
+
+
+def check_unit_enabled_at_boot(unit: Unit, node: Node) -> Findings:
+    """Return a finding unless the unit is enabled, so that it starts at boot."""
+    observed = f"would not start {unit.name} after a reboot: it is {unit.file_state or unit.load}"
+    hint = Fix(f"on {node.name}: sudo systemctl enable {unit.name}")
+    return () if unit.enabled else (build_node_finding(node, observed, hint=hint),)
+
+
+def check_node_reports_boot_id(
+    registered_node: RegisteredNode | None, boot_id: str, node: Node
+) -> Findings:
+    """Return a finding unless the Node object has the machine's current boot ID."""
+    if registered_node is None:
+        return (build_unregistered_finding(node),)
+    finding = build_node_finding(node, "has not reported this boot, or another machine answers")
+    detail = (
+        f"the API has boot id {sanitize(registered_node.boot_id, 80) or 'none'}, the machine "
+        f"{boot_id}"
+    )
+    return (
+        ()
+        if registered_node.boot_id == boot_id
+        else (Finding(finding, hint=format_agent_journal_hint(node), details=[detail]),)
+    )
+
+
+def check_node_reports_new_boot(
+    registered_node: RegisteredNode | None, previous_boot: BootIdentity, node: Node
+) -> Findings:
+    """Return a finding unless the kubelet has reported a new boot ID to the API.
+
+    Raises:
+        InconclusiveError: The boot ID is unchanged but the node is still Ready.
+    """
+    if registered_node is None:
+        return (build_unregistered_finding(node),)
+    if registered_node.boot_id and registered_node.boot_id != previous_boot.id:
+        return ()
+    if registered_node.ready_status == "True":
+        # The API may lag behind, so only the machine itself can show whether it rebooted.
+        raise InconclusiveError(
+            build_node_finding(node, "has reported no new boot, and still counts as Ready")
+        )
+    observed = f"has reported no new boot, and is not Ready ({registered_node.ready_status})"
+    return (build_node_finding(node, observed, hint=format_agent_journal_hint(node)),)
+
+
+def was_reboot_never_requested(run: RebootRun, previous_boot: BootIdentity) -> bool:
+    """Return whether the boot ID is unchanged and the reboot's unit was never created."""
+    return run.boot_id == previous_boot.id and run.unit.progress is UnitProgress.ABSENT
+
+
+def check_machine_rebooted(run: RebootRun, previous_boot: BootIdentity, node: Node) -> Findings:
+    """Return a finding if the machine still has its previous boot ID.
+
+    Raises:
+        InconclusiveError: The reboot was never requested.
+    """
+    if was_reboot_never_requested(run, previous_boot):
+        raise InconclusiveError(build_node_finding(node, "was never told to reboot"))
+    hint = Diagnose(f"on {node.name}: systemctl list-jobs; systemd-inhibit --list")
+    finding = build_node_finding(
+        node, f"was not rebooted: its boot id is still {previous_boot.id}", hint=hint
+    )
+    return (finding,) if run.boot_id == previous_boot.id else ()
+
+
+def check_node_identity_preserved(
+    registered_node: RegisteredNode | None,
+    machine: MachineIdentity,
+    previous_boot: BootIdentity,
+    node: Node,
+    cluster: Cluster,
+) -> Findings:
+    """Return findings unless the machine ID, Node UID and worker label survived the reboot."""
+    findings = []
+    if machine.machine_id != previous_boot.machine_id:
+        findings.append(Finding("the machine ID changed during the reboot", where=node.name))
+    if registered_node and registered_node.uid != previous_boot.uid:
+        findings.append(
+            build_node_finding(node, "was registered again: its Node object has a new UID")
+        )
+    return (*findings, *_check_label_if_required(registered_node, node, cluster))
+
+
+def _check_label_if_required(
+    registered_node: RegisteredNode | None, node: Node, cluster: Cluster
+) -> Findings:
+    """Return a finding if the inventory requires a worker label and the node lacks it."""
+    return check_worker_label(registered_node, node, cluster) if cluster.worker_label else ()
+
+
+def _list_ready_daemonsets(pods: Iterable[Pod]) -> frozenset[str]:
+    """Return the DaemonSets that have a Ready pod among these, as `namespace/name`."""
+    return frozenset(
+        f"{pod.namespace}/{pod.controller.name}"
+        for pod in pods
+        if pod.healthy and pod.controller and pod.controller.kind == "DaemonSet"
+    )
+
+
+def _check_daemonsets_ready(pods: Iterable[Pod], expected: frozenset[str], node: Node) -> Findings:
+    """Return a finding for each expected DaemonSet, such as the CNI's, without a Ready pod."""
+    hint = Diagnose(f"kubectl get pods -A --field-selector spec.nodeName={node.name}")
+    return tuple(
+        build_node_finding(node, f"has no Ready pod of DaemonSet {sanitize(name, 160)}", hint=hint)
+        for name in sorted(expected - _list_ready_daemonsets(pods))
+    )
+
+
+def check_no_not_ready_taints(registered_node: RegisteredNode | None, node: Node) -> Findings:
+    """Return a finding if the node still has a taint that marks it as not Ready."""
+    return check_node_untainted(registered_node, node, lambda taint: taint.key in NOT_READY_TAINTS)
 
 
 class WorkerReboot(WorkerDrill):
@@ -52,8 +219,8 @@ class WorkerReboot(WorkerDrill):
     def __init__(self, context: DrillContext, record: Callable[[str, Any], None]) -> None:
         super().__init__(context, record)
         cluster, client = context.cluster, context.client
-        self.machines, self.reboots = Machines(cluster, client), reboot.Reboots(cluster, client)
-        self.previous_boot = reboot.BootIdentity("", "", "")
+        self.machines, self.reboots = Machines(cluster, client), Reboots(cluster, client)
+        self.previous_boot = BootIdentity("", "", "")
         self.reboot_step: Step | None = None
         self.deadline = Deadline.after(cluster.limits.reboot)
         self._ready_period: tuple[float, datetime | None] | None = None
@@ -70,11 +237,11 @@ class WorkerReboot(WorkerDrill):
         target = self.target
         self.require_preconditions(
             lambda: check_unit_running(self.units.rke2(target), target.name),
-            lambda: reboot.check_unit_enabled_at_boot(self.units.rke2(target), target),
-            lambda: reboot.check_node_reports_boot_id(
+            lambda: check_unit_enabled_at_boot(self.units.rke2(target), target),
+            lambda: check_node_reports_boot_id(
                 self.nodes.node_object(target), self.machines.boot_id(target), target
             ),
-            lambda: reboot.check_label_if_required(
+            lambda: _check_label_if_required(
                 self.nodes.node_object(target), target, self.context.cluster
             ),
         )
@@ -83,12 +250,12 @@ class WorkerReboot(WorkerDrill):
         )
         if not self._has_cilium:
             self._ready_daemonsets = self.context.or_placeholder(
-                lambda: reboot.list_ready_daemonsets(self.pods.on_node(target)), frozenset[str]()
+                lambda: _list_ready_daemonsets(self.pods.on_node(target)), frozenset[str]()
             )
         self.record("boot id before", self.previous_boot.id)
         return target
 
-    def _read_boot_identity(self) -> reboot.BootIdentity:
+    def _read_boot_identity(self) -> BootIdentity:
         """Read the worker's boot ID, machine ID and Kubernetes Node UID."""
         registered_node, machine = (
             self.nodes.node_object(self.target),
@@ -96,7 +263,7 @@ class WorkerReboot(WorkerDrill):
         )
         if registered_node is None:
             raise InconclusiveError(build_node_finding(self.target, "is not registered any more"))
-        return reboot.BootIdentity(
+        return BootIdentity(
             self.machines.boot_id(self.target), machine.machine_id, registered_node.uid
         )
 
@@ -116,7 +283,7 @@ class WorkerReboot(WorkerDrill):
         )
         return [self.reboot_step]
 
-    def _get_reboot_run(self) -> reboot.RebootRun:
+    def _get_reboot_run(self) -> RebootRun:
         """Return the state of the reboot command that this drill started on the worker."""
         assert self.reboot_step is not None
         return self.reboots.for_unit(self.target, self.context.get_step_unit(self.reboot_step))
@@ -130,9 +297,7 @@ class WorkerReboot(WorkerDrill):
         # Skip the wait only if the reboot was certainly never requested. An unreachable machine may
         # be rebooting.
         run = value_or_unknown(lambda: context.retry_once(self._get_reboot_run))
-        if not isinstance(run, Unknown) and reboot.was_reboot_never_requested(
-            run, self.previous_boot
-        ):
+        if not isinstance(run, Unknown) and was_reboot_never_requested(run, self.previous_boot):
             raise InconclusiveError(build_node_finding(self.target, "was never told to reboot"))
         description = f"{name} is up again with a new boot id"
         context.wait_until_passes(
@@ -144,11 +309,11 @@ class WorkerReboot(WorkerDrill):
         self.record("boot id after", boot)
         return f"{name} is up again: node and API have a new boot id"
 
-    def _check_rebooted(self, get_run: Callable[[], reboot.RebootRun]) -> Findings:
+    def _check_rebooted(self, get_run: Callable[[], RebootRun]) -> Findings:
         """Return findings unless both the machine and its Node object report a new boot."""
         return check_all(
-            lambda: reboot.check_machine_rebooted(get_run(), self.previous_boot, self.target),
-            lambda: reboot.check_node_reports_new_boot(
+            lambda: check_machine_rebooted(get_run(), self.previous_boot, self.target),
+            lambda: check_node_reports_new_boot(
                 self.nodes.node_object(self.target), self.previous_boot, self.target
             ),
         )
@@ -157,7 +322,7 @@ class WorkerReboot(WorkerDrill):
         """Return findings unless the rebooted worker has its Cilium agent or DaemonSet pods."""
         if not self._has_cilium:
             pods = self.pods.on_node(self.target)
-            return reboot.check_daemonsets_ready(pods, self._ready_daemonsets, self.target)
+            return _check_daemonsets_ready(pods, self._ready_daemonsets, self.target)
         return check_one_ready_pod_per_node(self.pods.via_api(), CILIUM_AGENT, [self.target])
 
     def check_during_fault(self) -> Findings:
@@ -178,7 +343,7 @@ class WorkerReboot(WorkerDrill):
         )
         context.wait_and_report(
             lambda: check_all(
-                lambda: reboot.check_no_not_ready_taints(self.nodes.node_object(node), node),
+                lambda: check_no_not_ready_taints(self.nodes.node_object(node), node),
                 self._check_node_agents_ready,
             ),
             f"{node.name} has no NotReady taints and its {agents} Ready",
@@ -188,7 +353,7 @@ class WorkerReboot(WorkerDrill):
         heartbeat, machine = self.heartbeats.for_node(node), self.machines.identity(node)
         return check_all(
             lambda: check_nodes_ready([heartbeat], limits),
-            lambda: reboot.check_node_identity_preserved(
+            lambda: check_node_identity_preserved(
                 heartbeat.node, machine, self.previous_boot, node, context.cluster
             ),
         )
@@ -254,6 +419,6 @@ class WorkerReboot(WorkerDrill):
         run = self._get_reboot_run()
         return (
             ()
-            if reboot.was_reboot_never_requested(run, self.previous_boot)
+            if was_reboot_never_requested(run, self.previous_boot)
             else self._check_rebooted(lambda: run)
         )

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.samples import SampleFile
-from rke2_acceptance.components.restore.snapshot.shared_state import RestoreState
+from rke2_acceptance.components.restore.snapshot.take import RestoreState
 from rke2_acceptance.drills.advice import adapt_log_fields
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor

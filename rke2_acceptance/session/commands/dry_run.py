@@ -13,13 +13,14 @@ from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdi
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import Volumes
 from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.components.restore.snapshot.shared_state import RestoreBaseline, RestoreState
 from rke2_acceptance.components.restore.snapshot.take import (
     DEFAULT_SNAPSHOT_DIR,
+    RestoreBaseline,
+    RestoreState,
     Snapshot,
     get_bastion_snapshot_dir,
 )
-from rke2_acceptance.components.secrets.dry_run import DryRunCredentialCleanup
+from rke2_acceptance.components.secrets.credential import DryRunCredentialCleanup
 from rke2_acceptance.components.secrets.probe_secret import ProbeSecret
 from rke2_acceptance.drills.dry_run import (
     RUN_PLACEHOLDER,

@@ -15,7 +15,7 @@ from rke2_acceptance.components.argocd.application import (
     summarize_application,
     summarize_last_sync,
 )
-from rke2_acceptance.components.argocd.self_heal import get_deferral_reason
+from rke2_acceptance.components.argocd.drift import get_deferral_reason
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.clock import Skew
 from rke2_acceptance.queries.findings import PermanentFinding

@@ -14,13 +14,13 @@ from rke2_acceptance.components.argocd.application import (
     summarize_last_sync,
 )
 from rke2_acceptance.components.argocd.cli import ArgoCdCli, check_argocd_versions
+from rke2_acceptance.components.argocd.drift import list_drift_candidates
 from rke2_acceptance.components.argocd.messages import (
     build_argocd_command,
     find_fatal_message,
     quote_error,
 )
 from rke2_acceptance.components.argocd.repository import check_repository_connected
-from rke2_acceptance.components.argocd.self_heal import list_drift_candidates
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult
 from rke2_acceptance.queries.results import ReadInterval

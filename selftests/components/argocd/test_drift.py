@@ -6,13 +6,13 @@ from itertools import product
 
 import pytest
 
-from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
-from rke2_acceptance.components.argocd.self_heal import (
+from rke2_acceptance.components.argocd.drift import (
     SelfHealTracker,
     get_deferral_reason,
     get_uneditable_reason,
     list_drift_candidates,
 )
+from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.json_models import convert_json
 from rke2_acceptance.queries.kube.argocd import ApplicationStatus, ManagedResource

@@ -8,19 +8,17 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.components.ceph.network.address_conflicts import parse_arping
 from rke2_acceptance.components.ceph.network.ceph_routing import parse_routing_variables
-from rke2_acceptance.components.ceph.network.gateway_routes import (
-    check_gateway_routes,
-    check_no_ceph_network_overlap,
+from rke2_acceptance.components.ceph.network.ping import (
+    parse_drop_counter,
+    parse_rp_filter_settings,
 )
 from rke2_acceptance.components.ceph.network.routes import (
     HostRoutes,
+    check_gateway_routes,
+    check_no_ceph_network_overlap,
     parse_interfaces,
     parse_routes,
     parse_single_route,
-)
-from rke2_acceptance.components.ceph.network.rp_filter import (
-    parse_drop_counter,
-    parse_rp_filter_settings,
 )
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.ceph.test_network_verdicts import (

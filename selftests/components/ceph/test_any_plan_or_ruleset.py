@@ -6,8 +6,10 @@ from contextlib import suppress
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.ceph.network.forwarding import check_ceph_traffic_forwarded
-from rke2_acceptance.components.ceph.network.nat import check_nat_limited_to_wan
+from rke2_acceptance.components.ceph.network.firewall import (
+    check_ceph_traffic_forwarded,
+    check_nat_limited_to_wan,
+)
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
 from rke2_acceptance.components.ceph.tofu.changes import summarize_tofu_plan

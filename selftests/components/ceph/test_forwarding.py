@@ -5,7 +5,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rke2_acceptance.components.ceph.network.forwarding import check_ceph_traffic_forwarded
+from rke2_acceptance.components.ceph.network.firewall import check_ceph_traffic_forwarded
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import Interface
 from selftests.components.gate_runner import get_check_verdict

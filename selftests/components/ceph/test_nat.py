@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from rke2_acceptance.components.ceph.network.nat import check_nat_limited_to_wan
+from rke2_acceptance.components.ceph.network.firewall import check_nat_limited_to_wan
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
 from rke2_acceptance.inventory.verdicts import InconclusiveError

@@ -15,14 +15,14 @@ from rke2_acceptance.components.ceph.network.ceph_routing import (
 )
 from rke2_acceptance.components.ceph.network.hops import parse_tracepath, parse_traceroute
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
+from rke2_acceptance.components.ceph.network.ping import (
+    parse_drop_counter,
+    parse_rp_filter_settings,
+)
 from rke2_acceptance.components.ceph.network.routes import (
     parse_interfaces,
     parse_routes,
     parse_single_route,
-)
-from rke2_acceptance.components.ceph.network.rp_filter import (
-    parse_drop_counter,
-    parse_rp_filter_settings,
 )
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
 from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan

@@ -11,7 +11,6 @@ from rke2_acceptance.components.ceph.network.address_conflicts import (
     require_carrier,
 )
 from rke2_acceptance.components.ceph.network.ceph_routing import RoutingConfig, RoutingVariables
-from rke2_acceptance.components.ceph.network.gateway_routes import check_gateway_routes
 from rke2_acceptance.components.ceph.network.hops import (
     Trace,
     check_traces_use_gateway,
@@ -20,20 +19,19 @@ from rke2_acceptance.components.ceph.network.hops import (
 from rke2_acceptance.components.ceph.network.ping import (
     MonitorPing,
     MtuProbe,
+    RpFilterDrops,
+    RpFilterSettings,
     check_monitors_reply_to_ping,
+    check_no_rp_filter_drops,
     check_path_mtu,
 )
 from rke2_acceptance.components.ceph.network.routes import (
     HostRoutes,
     Interface,
     NoRoute,
+    check_gateway_routes,
     parse_interfaces,
     parse_routes,
-)
-from rke2_acceptance.components.ceph.network.rp_filter import (
-    RpFilterDrops,
-    RpFilterSettings,
-    check_no_rp_filter_drops,
 )
 from rke2_acceptance.components.nodes.network import PingResult
 from rke2_acceptance.inventory.attestations import Attestation

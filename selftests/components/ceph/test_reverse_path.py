@@ -4,8 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.components.ceph.network.ping import Pings
-from rke2_acceptance.components.ceph.network.rp_filter import ReversePathFilter
+from rke2_acceptance.components.ceph.network.ping import Pings, ReversePathFilter
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown
 from selftests.components.capture_client import CaptureClient

@@ -9,14 +9,21 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
-from rke2_acceptance.components.ceph.csi.mounted_volume import MountedDevice, find_mounted_device
-from rke2_acceptance.components.ceph.csi.rbd import Rbd, parse_rbd_images, parse_rbd_trash
-from rke2_acceptance.components.ceph.csi.settings import parse_ceph_user, parse_csi_config_file
-from rke2_acceptance.components.ceph.csi.storage_class import (
+from rke2_acceptance.components.ceph.csi.settings import (
     check_rbd_storage_class,
+    parse_ceph_user,
+    parse_csi_config_file,
     summarize_storage_class,
 )
-from rke2_acceptance.components.ceph.csi.volumes import parse_claim, parse_volume, parse_volumes
+from rke2_acceptance.components.ceph.csi.volume_lifecycle import MountedDevice, find_mounted_device
+from rke2_acceptance.components.ceph.csi.volumes import (
+    Rbd,
+    parse_claim,
+    parse_rbd_images,
+    parse_rbd_trash,
+    parse_volume,
+    parse_volumes,
+)
 from rke2_acceptance.inventory.cluster import ProxmoxNode
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import format_findings

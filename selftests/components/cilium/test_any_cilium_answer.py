@@ -11,8 +11,10 @@ from rke2_acceptance.components.cilium.health import parse_agent_health
 from rke2_acceptance.components.cilium.lan import parse_port_probes
 from rke2_acceptance.components.cilium.release import parse_cilium_config, parse_helm_releases
 from rke2_acceptance.components.cilium.status import parse_cilium_status
-from rke2_acceptance.components.preconditions.bastion.copied_files import parse_hosts_json_stat
-from rke2_acceptance.components.preconditions.bastion.tools import parse_tool_version
+from rke2_acceptance.components.preconditions.bastion import (
+    parse_hosts_json_stat,
+    parse_tool_version,
+)
 from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
 from rke2_acceptance.queries.host.tcp import TcpResult
 from rke2_acceptance.queries.kube.model import parse_unique_list

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
+from rke2_acceptance.components.cilium import hubble
+from rke2_acceptance.components.cilium.hubble import parse_flows
 from rke2_acceptance.components.cilium.status import CiliumStatus
-from rke2_acceptance.components.cilium.traffic import hubble
-from rke2_acceptance.components.cilium.traffic.flows import parse_flows
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult, NoResponse
 from selftests.components.captured import ReplayClient, find_capture_by_title

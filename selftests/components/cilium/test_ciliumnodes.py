@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.cilium.ciliumnodes import CiliumNode, check_ciliumnodes
+from rke2_acceptance.components.cilium.endpoints import CiliumNode, check_ciliumnodes
 from selftests.components.cilium.verdicts import expect
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import LIST_CILIUMNODES, NODES, build_joined_world

@@ -4,11 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.cilium.traffic.connectivity_report import (
-    Action,
-    ConnectivityParser,
-    Totals,
-)
+from rke2_acceptance.components.cilium.connectivity import Action, ConnectivityParser, Totals
 from selftests.components.cilium.connectivities import (
     FAILED,
     OLD_FAILED,

@@ -4,14 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.components.cilium.traffic.connectivity import (
-    check_connectivity_passed,
-    summarize_connectivity_test,
-)
-from rke2_acceptance.components.cilium.traffic.connectivity_report import (
+from rke2_acceptance.components.cilium.connectivity import (
     Action,
     ConnectivityReport,
     Totals,
+    check_connectivity_passed,
+    summarize_connectivity_test,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from selftests.components.cilium.connectivities import FAILED, OLD_FAILED, OLD_PASSED, PASSED

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.cilium.traffic.flows import FlowEndpoint
-from rke2_acceptance.components.cilium.traffic.hubble import (
+from rke2_acceptance.components.cilium.hubble import (
+    FlowEndpoint,
     Flows,
     HubbleStatus,
     parse_flows,

@@ -7,8 +7,10 @@ from functools import partial
 import pytest
 from msgspec import structs
 
-from rke2_acceptance.components.cilium.traffic.flows import Flow, FlowEndpoint
-from rke2_acceptance.components.cilium.traffic.hubble import (
+from rke2_acceptance.components.cilium.hubble import (
+    PORT_FORWARD_FAILED_STATUS,
+    Flow,
+    FlowEndpoint,
     Flows,
     Hubble,
     HubbleStatus,
@@ -18,7 +20,6 @@ from rke2_acceptance.components.cilium.traffic.hubble import (
     check_relay_reaches_all_nodes,
     summarize_flows,
 )
-from rke2_acceptance.components.cilium.traffic.hubble_relay import PORT_FORWARD_FAILED_STATUS
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.nodes import parse_nodes
 from rke2_acceptance.queries.polling import poll_until

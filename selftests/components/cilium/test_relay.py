@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rke2_acceptance.components.cilium.traffic.hubble_relay import (
+from rke2_acceptance.components.cilium.hubble import (
     PORT_FORWARD_FAILED_STATUS,
     build_hubble_command,
 )

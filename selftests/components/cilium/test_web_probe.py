@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.cilium.traffic.web_probe import Reachability, parse_wget_attempt
+from rke2_acceptance.components.cilium.network_policy import Reachability, parse_wget_attempt
 from rke2_acceptance.queries.kube.pod_exec import ExecOutput
 
 TIMED_OUT = "wget: download timed out\n"

@@ -2,16 +2,14 @@
 
 import pytest
 
-from rke2_acceptance.components.control_plane.mounts import (
+from rke2_acceptance.components.control_plane.outage import (
     Mounts,
-    check_no_volumes_mounted,
-    parse_mounts,
-)
-from rke2_acceptance.components.control_plane.ports import (
     Ports,
+    check_no_volumes_mounted,
     check_server_ports_closed,
     check_server_ports_open,
     parse_listeners,
+    parse_mounts,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import ParseError

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from rke2_acceptance.components.preconditions.ansible_hosts import (
     RenderedInventory,
     check_ansible_inventory,
+    parse_ansible_hosts,
 )
-from rke2_acceptance.components.preconditions.ansible_inventory import parse_ansible_hosts
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.files import FileStat
 from rke2_acceptance.queries.results import ParseError

@@ -5,7 +5,7 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from rke2_acceptance.components.preconditions.bastion.tools import ToolVersion
+from rke2_acceptance.components.preconditions.bastion import ToolVersion
 from rke2_acceptance.components.preconditions.group_variables import (
     check_network_settings_consistent,
 )

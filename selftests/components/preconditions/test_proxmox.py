@@ -9,14 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.preconditions.first_start import (
-    SERVER_DATA_DIRECTORY,
-    parse_directory_birth_time,
-    parse_namespace_creation_time,
-)
 from rke2_acceptance.components.preconditions.proxmox import (
+    SERVER_DATA_DIRECTORY,
     Proxmox,
     SnapshotDetail,
+    parse_directory_birth_time,
+    parse_namespace_creation_time,
     parse_snapshot_detail,
     parse_snapshot_names,
 )

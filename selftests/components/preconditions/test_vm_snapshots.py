@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from rke2_acceptance.components.preconditions.first_start import FirstStart
 from rke2_acceptance.components.preconditions.proxmox import (
+    FirstStart,
     ProxmoxSnapshots,
     SnapshotDetail,
     VmSnapshots,

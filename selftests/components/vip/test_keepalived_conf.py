@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.vip.keepalived_config import parse_keepalived_config
-from rke2_acceptance.components.vip.keepalived_syntax import (
+from rke2_acceptance.components.vip.keepalived_config import (
     ConfigStatement,
     list_include_patterns,
     parse_config_statements,
+    parse_keepalived_config,
     tokenize_line,
 )
 from rke2_acceptance.queries.results import ParseError

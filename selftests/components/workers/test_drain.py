@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 from msgspec import convert
 
 from rke2_acceptance.components.workers.cordon import check_node_cordoned, check_node_schedulable
-from rke2_acceptance.components.workers.drain import DrainRun, check_drain_succeeded
-from rke2_acceptance.components.workers.evicted_pods import (
+from rke2_acceptance.components.workers.drain import (
+    DrainRun,
+    check_drain_succeeded,
     check_node_emptied,
     check_pods_have_controllers,
     check_replicas_rescheduled,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rke2_acceptance.components.workers.reboot import (
+from rke2_acceptance.components.workers.reboot_drill import (
     BootIdentity,
     RebootRun,
     Reboots,

@@ -1,4 +1,4 @@
-"""The lifecycle of a test volume: claim, mount, write, read from a new pod, delete (runbook, F2).
+"""The lifecycle of a test volume: claim, mount, write, read from a new pod, delete (F2).
 
 These gates run in order within one run, and each continues where the previous one stopped. A step
 is inconclusive if something other than the volume prevents it from finishing.
@@ -6,56 +6,56 @@ is inconclusive if something other than the volume prevents it from finishing.
 
 from __future__ import annotations
 
+import re
 import time
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rke2_acceptance.components.ceph.csi.logs import require_no_lost_logs, require_no_restarts
-from rke2_acceptance.components.ceph.csi.mounted_volume import (
-    MOUNT_PATH,
-    MountedVolume,
-    check_device_is_rbd,
-    check_marker_content,
-    check_no_mount_failure,
-)
-from rke2_acceptance.components.ceph.csi.rbd import (
-    PoolContents,
-    Rbd,
-    check_image_deleted,
-    require_image_listed,
-)
 from rke2_acceptance.components.ceph.csi.volumes import (
     CLAIM_STEP,
+    PoolContents,
+    Rbd,
     Volume,
     Volumes,
     are_all_retained,
     build_claim_path,
     check_claim_bound,
+    check_image_deleted,
     filter_volumes_by_namespace,
     format_leftover_volumes,
+    require_image_listed,
     require_provisioned_volume,
 )
 from rke2_acceptance.components.ceph.inventory_keys import require_ceph
 from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.inventory.ownership import format_run_scoped_name
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
 from rke2_acceptance.queries.kube.pod_logs import PodLogs
+from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import KUBERNETES, KubeGet, format_kube_request
+from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.sandbox import manifests
 from rke2_acceptance.sandbox.manifests import build_delete_request, parse_uid
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.kube.pod_exec import ExecTarget
     from rke2_acceptance.queries.kube.pod_logs import PodLog
     from rke2_acceptance.queries.kube.pods import PodList
     from rke2_acceptance.queries.kube.storage import Claim
     from rke2_acceptance.sandbox.sandbox import Sandbox
+
+_MOUNT_PATH: Final = "/mnt/data"
+_MARKER_PATH: Final = f"{_MOUNT_PATH}/marker.txt"
+_RBD_DEVICE: Final = re.compile(r"/dev/(?:rbd|nbd)\d+")
+_MOUNT_FAILURE_EVENTS: Final = ("FailedMount:", "FailedAttachVolume:", "FailedMapVolume:")
+# These failures can only occur after the kubelet has mounted all volumes of a pod.
+_POST_MOUNT_EVENTS: Final = ("Failed:", "BackOff:", "InspectFailed:", "FailedCreatePodSandBox:")
 
 _RUN_TOGETHER_HINT: Final = "select F2.bound to F2.e together"
 LOG_LOOKBACK: Final = timedelta(minutes=10)
@@ -64,6 +64,100 @@ LOG_LOOKBACK: Final = timedelta(minutes=10)
 A node whose clock lags behind the API server's writes earlier timestamps. Reading older lines is
 harmless, because the names that are searched for are unique to the run.
 """
+
+
+@dataclass(frozen=True, slots=True)
+class MountedDevice:
+    """The device that is mounted at a path. The name is empty if nothing is mounted."""
+
+    name: str
+
+    @property
+    def is_not_rbd(self) -> bool:
+        """Return whether the device is anything other than an RBD block device."""
+        return not _RBD_DEVICE.fullmatch(self.name)
+
+
+class MountedVolume(Observer):
+    """Commands that run in a pod that mounts the test volume."""
+
+    @query
+    def device(self, pod: ExecTarget) -> Query[MountedDevice]:
+        """Return the device that the pod has mounted at `_MOUNT_PATH`."""
+        output = read_exec_output(
+            (yield pod.build_request("cat", "/proc/mounts", timeout=self.cluster.limits.kubectl))
+        )
+        if output.rc or not output.stdout.strip():
+            details = [f"{pod} exited with status {output.rc}: {excerpt(output.stderr)}"]
+            raise InconclusiveError(Finding("cannot read the pod's mounts", details=details))
+        return MountedDevice(find_mounted_device(output.stdout, _MOUNT_PATH))
+
+    @query
+    def write_marker(self, pod: ExecTarget, marker: str) -> Query[ExecOutput]:
+        """Write the marker file in the pod, and return the output of reading it back."""
+        argv = (
+            "sh",
+            "-c",
+            f'printf "%s" "$1" > {_MARKER_PATH} && sync && cat {_MARKER_PATH}',
+            "sh",
+            marker,
+        )
+        return read_exec_output(
+            (yield pod.build_request(*argv, timeout=self.cluster.limits.kubectl))
+        )
+
+    @query
+    def read_marker(self, pod: ExecTarget) -> Query[ExecOutput]:
+        """Return the output of reading the marker file in the pod."""
+        return read_exec_output(
+            (yield pod.build_request("cat", _MARKER_PATH, timeout=self.cluster.limits.kubectl))
+        )
+
+
+def find_mounted_device(text: str, mount_path: str) -> str:
+    """Return the last device that `/proc/mounts` lists for the path, or an empty string."""
+    mounts = [mount.split(" ") for mount in text.splitlines()]
+    devices = [mount[0] for mount in mounts if len(mount) >= 3 and mount[1] == mount_path]
+    return devices[-1] if devices else ""
+
+
+def _check_no_mount_failure(pod: ExecTarget, warnings: Sequence[str]) -> Findings:
+    """Return a finding if the pod's warning events show that its volume failed to mount.
+
+    A mount failure is ignored if another event shows that the mount succeeded later.
+    """
+    failures = [
+        f"{pod}: {excerpt(warning)}"
+        for warning in warnings
+        if warning.startswith(_MOUNT_FAILURE_EVENTS)
+    ]
+    if not failures or any(warning.startswith(_POST_MOUNT_EVENTS) for warning in warnings):
+        return ()
+    hint = "kubectl -n kube-system logs -l component=nodeplugin -c csi-rbdplugin"
+    return (
+        Finding(
+            "the pod is not running because its volume is not mounted",
+            details=failures[-1:],
+            hint=Diagnose(hint),
+        ),
+    )
+
+
+def _check_device_is_rbd(device: MountedDevice, pod: ExecTarget) -> Findings:
+    """Return a finding unless the mount is an RBD device, not the container's file system."""
+    if not device.is_not_rbd:
+        return ()
+    message = f"the pod has {excerpt(device.name)} mounted at {_MOUNT_PATH}"
+    return (Finding(message, expected="must be an RBD device", details=[str(pod)]),)
+
+
+def _check_marker_content(result: ExecOutput, marker: str, pod: ExecTarget) -> Findings:
+    """Return a finding unless the file that was read from the volume equals the marker."""
+    if (result.rc, result.stdout) == (0, marker):
+        return ()
+    observed = f"{pod} read {excerpt(result.stdout)} (rc {result.rc}, {excerpt(result.stderr)})"
+    details = [observed, f"expected {excerpt(marker)}"]
+    return (Finding("the volume does not contain what was written to it", details=details),)
 
 
 class ProvisionedVolume(NamedTuple):
@@ -134,8 +228,8 @@ class VolumeLifecycle:
             f"{sandbox.run} {sandbox.value_or_placeholder(self._require_volume().claim.uid, 'uid')}"
         )
         mounted = MountedVolume(sandbox.cluster, sandbox.client)
-        findings = check_device_is_rbd(mounted.device.refresh(pod), pod)
-        return findings or check_marker_content(
+        findings = _check_device_is_rbd(mounted.device.refresh(pod), pod)
+        return findings or _check_marker_content(
             mounted.write_marker.refresh(pod, self._marker), self._marker, pod
         )
 
@@ -147,7 +241,7 @@ class VolumeLifecycle:
         if findings := self._check_pod_starts(self._writer):
             return findings
         result = MountedVolume(sandbox.cluster, sandbox.client).read_marker.refresh(self._writer)
-        return check_marker_content(result, self._marker, self._writer)
+        return _check_marker_content(result, self._marker, self._writer)
 
     def delete_claim(self) -> Findings:
         """Delete the pod and claim. Return a finding if the image stays in the pool or trash."""
@@ -235,7 +329,7 @@ class VolumeLifecycle:
     def _build_pod_spec(self, name: str) -> manifests.PodSpec:
         """Build the spec of an idle pod that mounts the test claim."""
         pod = self._sandbox.build_idle_pod_spec(name, "ceph_writer")
-        return replace(pod, claim=self._name, mount=MOUNT_PATH)
+        return replace(pod, claim=self._name, mount=_MOUNT_PATH)
 
     def _check_pod_starts(self, pod: ExecTarget) -> Findings:
         """Wait for the pod, and return a finding if a mount failure keeps it from starting."""
@@ -243,7 +337,7 @@ class VolumeLifecycle:
         try:
             sandbox.wait_until_ready(pod, within=sandbox.cluster.limits.pod_ready)
         except InconclusiveError:
-            if findings := check_no_mount_failure(pod, sandbox.get_warning_events(pod.pod)):
+            if findings := _check_no_mount_failure(pod, sandbox.get_warning_events(pod.pod)):
                 return findings
             raise
         return ()

@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv4Interface
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from rke2_acceptance.components.ceph.problems import build_inconclusive_error
-from rke2_acceptance.components.preconditions import checkout
+from rke2_acceptance.components.preconditions import checkouts
 from rke2_acceptance.components.secrets.at_rest import FAILED_AT_KEY
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.host.git import build_git_command, parse_commit_id
@@ -67,7 +67,7 @@ class CephRouting(Observer):
     @query
     def config(self) -> Query[RoutingConfig]:
         """Return the routing configuration at HEAD of the bastion's infrastructure checkout."""
-        location = checkout.get_bastion_checkout_location(self.cluster)
+        location = checkouts.get_bastion_checkout_location(self.cluster)
         git_commands = (
             "rev-parse HEAD",
             f"grep -h -e '^natgw_ceph_' HEAD -- {GROUP_VARS_PATH}",

@@ -1,4 +1,4 @@
-"""Gates P2 and P3: take a snapshot between two markers and copy it off the first server."""
+"""Gates P1 to P3: check the quorum, take a snapshot between two markers, and copy it off-node."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Literal, Protocol
 
+from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.components.restore.snapshot import files, markers, snapshots
 from rke2_acceptance.components.restore.snapshot.files import SnapshotFiles
@@ -18,7 +20,13 @@ from rke2_acceptance.components.secrets.encryption import Encryption
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.read_only_context import INTERRUPT_WITHOUT_UNDO
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix, format_findings, require_no_findings
+from rke2_acceptance.queries.findings import (
+    Finding,
+    Fix,
+    check_all,
+    format_findings,
+    require_no_findings,
+)
 
 if TYPE_CHECKING:
     from rke2_acceptance.components.secrets.encryption import ClusterEncryption
@@ -266,3 +274,48 @@ def _announce_change(context: DrillContext, title: str, request: HostCommand) ->
     """Check that changes are still allowed, and log the command before it is sent."""
     context.require_change_allowed()
     context.announce(title, request.host, command=request.command)
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreBaseline:
+    """A node's clock, in epoch seconds, and its server's restart count when the restore began."""
+
+    clock: int
+    restarts: int
+
+
+@dataclass
+class RestoreState:
+    """The results that earlier gates of this run pass on to later ones.
+
+    Attributes:
+        quorum_verified_at: The monotonic time at which the last passing check of quorum and API
+            began, or None before P1.
+        snapshot: The snapshot that P2 saved and copied, or None before P2.
+    """
+
+    quorum_verified_at: float | None = None
+    snapshot: Snapshot | None = None
+
+
+def verify_quorum(etcd: Etcd, api: Api, state: RestoreState) -> None:
+    """Check quorum and API readiness without the cache, and record the time in `state`."""
+    # The age of a result counts from when the query was sent.
+    now = time.monotonic()
+    findings = check_all(
+        lambda: check_etcd_voter_on_every_server(etcd.membership.refresh(), etcd.cluster),
+        lambda: check_api_ready(api.readyz_through_vip.refresh()),
+    )
+    require_no_findings(findings)
+    state.quorum_verified_at = now
+
+
+def reverify_quorum_if_stale(context: DrillContext, state: RestoreState) -> None:
+    """Repeat the check of P1 if its result is too old to justify stopping a server."""
+    etcd, api = Etcd(context.cluster, context.client), Api(context.cluster, context.client)
+    context.reverify_if_stale(
+        "quorum and API (P1)",
+        lambda: verify_quorum(etcd, api, state),
+        last_verified=state.quorum_verified_at,
+        max_age=context.cluster.limits.p1_max_age,
+    )

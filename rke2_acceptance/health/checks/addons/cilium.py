@@ -7,8 +7,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
-from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, CiliumStatus
-from rke2_acceptance.components.cilium.status_report import iter_error_messages
+from rke2_acceptance.components.cilium.status import (
+    AGENT_DAEMONSET,
+    CiliumStatus,
+    iter_error_messages,
+)
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks import workloads
 from rke2_acceptance.health.checks.addons import cilium_network
@@ -31,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from rke2_acceptance.components.cilium.health import EndpointProbe
-    from rke2_acceptance.components.cilium.status_report import CiliumStatusReport, ReportedProblems
+    from rke2_acceptance.components.cilium.status import CiliumStatusReport, ReportedProblems
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.queries.kube.model import Reference
     from rke2_acceptance.queries.kube.pod import Pod

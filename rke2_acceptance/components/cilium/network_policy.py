@@ -1,32 +1,97 @@
-"""Check that a default-deny policy drops a probe that succeeded before (gate D2.netpol)."""
+"""Checks that a default-deny policy drops a probe that succeeded before (gate D2.netpol).
+
+Only a timeout shows that packets were dropped. `wget` also fails if the name does not resolve, or
+if it was built without timeout support and rejects the option or crashes.
+"""
 
 from __future__ import annotations
 
-from dataclasses import replace
+import math
+import re
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
-from rke2_acceptance.components.cilium.traffic.hubble import Hubble
-from rke2_acceptance.components.cilium.traffic.web_probe import Reachability, WebProbe, WgetAttempt
+from rke2_acceptance.components.cilium.hubble import Hubble
 from rke2_acceptance.inventory.ownership import format_run_scoped_name
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.queries.kube.pod_exec import ExecOutput, ExecTarget, read_exec_output
+from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.sandbox import manifests
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.components.cilium.traffic.flows import Flow, Flows
-    from rke2_acceptance.queries.kube.pod_exec import ExecTarget
+    from rke2_acceptance.components.cilium.hubble import Flow, Flows
     from rke2_acceptance.sandbox.sandbox import Sandbox
+
+_TIMED_OUT = re.compile(
+    r"wget: (?:download timed out|can't connect to remote host(?: \([^)]*\))?: "
+    r"(?:Connection|Operation) timed out)"
+)
+_EXIT_CODE_LINE = re.compile(r"command terminated with exit code \d{1,3}")
+_HTTP_ERROR = re.compile(r"wget: server returned error: HTTP/1\.[01] \d{3}.*")
 
 _HTTP_PORT: Final = 80
 """The port on which nginx listens."""
 _NGINX_PATHS: Final = ("/var/cache/nginx", "/run")
 """The directories in which nginx keeps its temporary files and its process ID."""
 _POLICY_DROP_REASONS: Final = frozenset({"", "POLICY_DENIED", "POLICY_DENY"})
+
+
+class _WebProbe(Observer):
+    """Queries that probe a web server from a pod."""
+
+    @query
+    def attempt(self, pod: ExecTarget, server: str) -> Query[WgetAttempt]:
+        """Fetch `http://SERVER` once from the pod and return the outcome."""
+        seconds = math.ceil(self.cluster.limits.netpol_probe)  # busybox needs an integer
+        argv = "wget", "-qO-", f"--timeout={seconds}", f"http://{server}"
+        return parse_wget_attempt(
+            read_exec_output(
+                (yield pod.build_request(*argv, timeout=self.cluster.limits.kubectl + seconds))
+            )
+        )
+
+
+class Reachability(StrEnum):
+    """The outcome of one attempt to reach the server."""
+
+    REACHED = "reached"
+    TIMED_OUT = "timed out"
+    OTHER = "neither reached nor timed out"
+
+
+@dataclass(frozen=True, slots=True)
+class WgetAttempt:
+    """One run of wget. `message` quotes its exit status and last line, for use in findings."""
+
+    reachability: Reachability
+    rc: int
+    message: str
+
+
+def parse_wget_attempt(output: ExecOutput) -> WgetAttempt:
+    """Parse the result of `wget -qO- --timeout=N URL`."""
+    lines = (output.stderr or output.stdout).splitlines()
+    wget_lines = [line for line in lines if line.strip() and not _EXIT_CODE_LINE.fullmatch(line)]
+    last_line = wget_lines[-1] if wget_lines else ""
+    return WgetAttempt(
+        _classify_attempt(output.rc, last_line), output.rc, f"rc {output.rc}, {excerpt(last_line)}"
+    )
+
+
+def _classify_attempt(rc: int, last_line: str) -> Reachability:
+    """Classify a run of wget. An HTTP error response counts as having reached the server."""
+    if rc == 0 or (rc == 1 and _HTTP_ERROR.fullmatch(last_line)):
+        return Reachability.REACHED
+    if rc == 1 and _TIMED_OUT.fullmatch(last_line):
+        return Reachability.TIMED_OUT
+    return Reachability.OTHER
 
 
 class NetworkPolicyScenario:
@@ -89,7 +154,7 @@ class NetworkPolicyScenario:
     ) -> WgetAttempt:
         """Repeat the probe until `condition` is true or time runs out, and return the last try."""
         sandbox = self._sandbox
-        probe = WebProbe(sandbox.cluster, sandbox.client)
+        probe = _WebProbe(sandbox.cluster, sandbox.client)
         return sandbox.poll_last_result(
             lambda: probe.attempt.refresh(self._probe, self._web.pod),
             condition,

@@ -1,22 +1,36 @@
-"""Checks that Hubble reaches every node and observes real flows (D2.hubble and D2.flows)."""
+"""Checks that Hubble reaches every node and observes real flows (D2.hubble and D2.flows).
+
+`hubble` v0.13 cannot forward a port by itself (cilium/hubble, cmd/common/conn), so `cilium hubble
+port-forward` runs for the duration of the command. It picks a free port, so that another user's
+port-forward can neither block it nor be mistaken for it.
+"""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+from msgspec import Meta, field
 
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, SHOW_CILIUM_CONFIG
-from rke2_acceptance.components.cilium.traffic.flows import Flow, Flows, ProtoCount, parse_flows
-from rke2_acceptance.components.cilium.traffic.hubble_relay import run_hubble
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.fields import JsonObject
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
-from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.queries.host import bastion_tools
+from rke2_acceptance.queries.json_models import Count, JsonModel, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import ParseError, excerpt, parse_stdout, require_success
+from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.queries.results import (
+    ParseError,
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_success,
+    stderr_reason,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -24,10 +38,158 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Limits
     from rke2_acceptance.queries.kube.nodes import NodeList
 
+PORT_FORWARD_FAILED_STATUS: Final = 69
+"""The script's exit status when the port-forward fails (EX_UNAVAILABLE)."""
+
+# The trap stops the port-forward when the shell exits. If the shell is killed, `timeout` does.
+_PORT_FORWARD_SCRIPT: Final = (
+    "f=$(mktemp) || exit 1; trap 'kill $! 2>/dev/null; rm -f \"$f\"' EXIT; "
+    'KUBECONFIG={kubeconfig} timeout {limit:g} {cilium} hubble port-forward --port-forward 0 >"$f" '
+    "2>&1 & "
+    "until p=$(sed -n 's/.*127\\.0\\.0\\.1:\\([0-9]*\\).*/\\1/p' \"$f\"); "
+    '[ -n "$p" ] || ! kill -0 $! 2>/dev/null; do sleep 0.2; done; '
+    '[ -n "$p" ] || {{ cat "$f" >&2; exit {no_forward}; }}; '
+    "{hubble} {arguments} --server 127.0.0.1:$p"
+)
+
+ProtoCount = Count | Annotated[str, Meta(pattern=r"\A[0-9]{1,20}\Z")]
+"""A count in protojson, which writes 64-bit integers as strings."""
+
 _NANOSECONDS_PER_SECOND: Final = 1_000_000_000
 _UNHEALTHY = re.compile(r"(?:Error: )?not healthy", re.MULTILINE)
 _RELAY_LOGS = "kubectl -n kube-system logs -l k8s-app=hubble-relay"
 _MAX_EXAMPLE_FLOWS = 5
+
+
+def build_hubble_command(cluster: Cluster, arguments: str) -> HostCommand:
+    """Build the command that runs `hubble` with these arguments through a port-forward."""
+    command = _PORT_FORWARD_SCRIPT.format(
+        kubeconfig=bastion_tools.get_kubeconfig_path(cluster),
+        limit=cluster.limits.hubble,
+        cilium=bastion_tools.get_tool_path(cluster, "cilium"),
+        no_forward=PORT_FORWARD_FAILED_STATUS,
+        hubble=bastion_tools.get_tool_path(cluster, "hubble"),
+        arguments=arguments,
+    )
+    return HostCommand(cluster.admin_host, command, cluster.limits.hubble)
+
+
+def run_hubble(cluster: Cluster, arguments: str) -> Query[CommandResult]:
+    """Run `hubble` with these arguments and return its result, whatever the exit status.
+
+    Raises:
+        InconclusiveError: The port-forward failed, which says nothing about Hubble.
+    """
+    request = build_hubble_command(cluster, arguments)
+    output = require_executed((yield request))
+    if output.rc == PORT_FORWARD_FAILED_STATUS:
+        message = "`cilium hubble port-forward` cannot reach hubble-relay"
+        hint = "kubectl -n kube-system get pods -l k8s-app=hubble-relay"
+        finding = Finding(
+            message,
+            where=request.host,
+            details=[stderr_reason(output)],
+            hint=Diagnose(hint),
+            cause=message,
+        )
+        raise InconclusiveError(finding)
+    # Messages show only the `hubble` command. The whole script is in the evidence.
+    return replace(output, request=replace(request, command=f"hubble {arguments}"))
+
+
+class FlowEndpoint(JsonModel, frozen=True):
+    """One end of a flow, with its security identity. Only pods have a namespace and a name."""
+
+    identity: ProtoCount = 0
+    namespace: str = ""
+    pod: str = field(name="pod_name", default="")
+    labels: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        if self.pod:
+            return f"{self.namespace}/{self.pod}"
+        return next((label for label in self.labels if label.startswith("reserved:")), "unnamed")
+
+
+class Flow(JsonModel, frozen=True, rename="lower"):
+    """One flow. `node` is where it was observed, as `rke-cp01` or `default/rke-cp01`."""
+
+    verdict: str = ""
+    drop_reason: str = ""
+    source: FlowEndpoint = FlowEndpoint()
+    destination: FlowEndpoint = FlowEndpoint()
+    time: str = ""
+    node: str = field(name="node_name", default="")
+
+    @property
+    def is_dropped(self) -> bool:
+        """Return whether the packet was dropped."""
+        return self.verdict == "DROPPED"
+
+    @property
+    def has_identities(self) -> bool:
+        """Return whether the flow has a verdict and both of its ends have an identity."""
+        return bool(self.verdict and int(self.source.identity) and int(self.destination.identity))
+
+
+@dataclass(frozen=True, slots=True)
+class Flows:
+    """The parsed output of `hubble observe`.
+
+    Attributes:
+        lost_events: The number of events that a ring buffer or the kernel dropped unread.
+        missing_nodes: The names of the nodes whose flows are missing.
+    """
+
+    flows: tuple[Flow, ...] = ()
+    lost_events: int = 0
+    missing_nodes: tuple[str, ...] = ()
+
+    @property
+    def gaps(self) -> list[str]:
+        """Return detail lines for a finding that describe lost events and missing nodes."""
+        lost = [f"{self.lost_events:,} events were lost"] if self.lost_events else []
+        return lost + [
+            f"no flows were received from {excerpt(name)}" for name in self.missing_nodes
+        ]
+
+
+class _LostEvents(JsonModel, frozen=True, rename="lower"):
+    num_events_lost: ProtoCount = 0
+
+
+def parse_flows(stdout: str, stderr: str = "") -> Flows:
+    """Parse one JSON event per line of stdout, and the node status events on stderr."""
+    events = [as_json(JsonObject)(line) for line in stdout.split("\n") if line.strip()]
+    for line in stderr.splitlines():
+        with suppress(ParseError):
+            if "node_status" in (stderr_event := as_json(JsonObject)(line)):
+                events.append(stderr_event)
+    flows, lost, missing = [], 0, []
+    for event in events:
+        if "flow" in event:
+            flows.append(_parse_flow(event))
+        elif "lost_events" in event:
+            lost += int(convert_json(event["lost_events"], _LostEvents).num_events_lost)
+        elif "node_status" in event:
+            status = convert_json(event["node_status"], JsonObject)
+            if status.get("state_change") in {"NODE_UNAVAILABLE", "NODE_ERROR"}:
+                missing += convert_json(status.get("node_names", []), list[str])
+        else:
+            raise ParseError("a line is neither flow, lost_events nor node_status")
+    return Flows(tuple(flows), lost, tuple(dict.fromkeys(missing)))
+
+
+def _parse_flow(event: JsonObject) -> Flow:
+    """Parse a flow event.
+
+    The time and the node may be outside the `flow` object. The drop reason is its name if there is
+    one, or else its number.
+    """
+    outer_fields = {key: event.get(key, "") for key in ("time", "node_name")}
+    flow = outer_fields | convert_json(event["flow"], JsonObject)
+    reason = flow.get("drop_reason_desc") or flow.get("drop_reason") or ""
+    return convert_json(flow | {"drop_reason": str(reason)}, Flow)
 
 
 class Hubble(Observer):

@@ -1,0 +1,513 @@
+"""Checks the bastion's tools, kubeconfig and copied files before phase E (gate E.0).
+
+Only the public parts of a kubeconfig are kept: the URL and the certificate digests. The content is
+never saved as evidence.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.components.preconditions import checkouts
+from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    check_all,
+    combine_findings,
+)
+from rke2_acceptance.queries.host import bastion_tools, files
+from rke2_acceptance.queries.host.files import parse_sha256sum, quote_path
+from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.queries.host.units import format_unit_hint
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.nodes import NodeList, build_node_list_request, parse_nodes
+from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.queries.requests import WORKSTATION, CommandResult, HostCommand, Result
+from rke2_acceptance.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    format_exit_status,
+    format_request,
+    parse_stdout,
+    require_executed,
+    require_known,
+    require_success,
+    value_or_unknown,
+)
+from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.kube import bastion_kubeconfig, kubeconfig
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rke2_acceptance.components.preconditions.checkouts import Checkout, NoCheckout
+    from rke2_acceptance.inventory.cluster import Cluster
+
+# Each pattern matches the first line of a tool's output, and leaves out the build metadata.
+_VERSION_PATTERNS: Final = {
+    "ansible-core": re.compile(r"ansible-playbook \[core (?P<version>[0-9][\w.]*)\].*"),
+    "helm": re.compile(r"(?P<version>v[0-9]+\.[0-9]+\.[0-9]+[\w.-]*)(?:\+\S+)?"),
+    "kubectl": re.compile(r"Client Version: (?P<version>v[0-9]+\.[0-9]+\.[0-9]+[\w.-]*)(?:\+\S+)?"),
+    "cilium-cli": re.compile(r"cilium-cli: (?P<version>v?[0-9]\S*)(?: compiled with .*)?"),
+    "hubble-cli": re.compile(r"hubble (?P<version>v?[0-9][^\s@]*)(?:@\S+)?(?: compiled with .*)?"),
+}
+_COMMAND_NOT_FOUND_LINE = re.compile(
+    r".*(?:: No such file or directory|: command not found|: not found)"
+)
+_EXIT_NOT_FOUND, _EXIT_TIMED_OUT = 127, 124
+
+_FILE_NOT_FOUND_LINE = re.compile(r"stat: cannot .*: No such file or directory")
+_STAT_HEADER_LINE = re.compile(rb"[0-7]{1,4} \S+ [a-z ]+\n")
+_COPY_AGAIN_HINT = Fix("copy it from cp01 again (runbook 0 item 9)")
+
+_TMP_DIRECTORY: Final = "/tmp"  # noqa: S108
+_STAT_LINE = re.compile(
+    r"(?P<mode>[0-7]{1,4}) (?P<owner>\S+) (?P<changed>\d{1,12}) (?P<kind>[a-z ]+)\n?"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ToolVersion:
+    """A tool, named as in `versions:`, and its version, which is None if it is not installed."""
+
+    name: str
+    request: HostCommand
+    version: str | Unknown | None
+
+
+def _query_bastion_tool_versions(cluster: Cluster) -> tuple[Query[ToolVersion], ...]:
+    """Return a version query for each tool that phases E to G need (runbook 0 item 9)."""
+    query_version, tool_path = (
+        partial(query_tool_version, cluster, cluster.admin_host),
+        partial(bastion_tools.get_tool_path, cluster),
+    )
+    default_playbook = "~/wetopi-infrastructure/.venv/bin/ansible-playbook"
+    return (
+        query_version(
+            "ansible-core",
+            f"{cluster.operations.get('ansible_playbook', default_playbook)} --version",
+        ),
+        query_version("helm", f"{tool_path('helm')} version --short"),
+        query_version("kubectl", f"{tool_path('kubectl')} version --client"),
+        # cilium looks up the latest release on the Internet before it exits, with no timeout.
+        query_version(
+            "cilium-cli",
+            f"timeout {cluster.limits.connect:g} {tool_path('cilium')} version --client",
+        ),
+        query_version("hubble-cli", f"{tool_path('hubble')} version"),
+    )
+
+
+def query_tool_version(cluster: Cluster, host: str, name: str, command: str) -> Query[ToolVersion]:
+    """Run a tool's version command on the host, and return the version that it reports."""
+    # The first run of a tool is slow, especially in a virtual environment.
+    request = HostCommand(host, command, cluster.limits.connect + cluster.limits.command)
+    result = yield request
+    return ToolVersion(name, request, value_or_unknown(lambda: _read_version(result, name)))
+
+
+def _read_version(result: Result, name: str) -> str | None:
+    """Return the version in a command's result, or None if the command was not found."""
+    # A missing tool is a definite result here, not an inconclusive one.
+    stderr = (
+        result.stderr_text
+        if isinstance(result, CommandResult) and result.rc == _EXIT_NOT_FOUND
+        else ""
+    )
+    if any(map(_COMMAND_NOT_FOUND_LINE.fullmatch, stderr.splitlines())):
+        return None
+    output = require_executed(result)
+    output = output if output.rc == _EXIT_TIMED_OUT else require_success(output)
+    return parse_stdout(output, lambda text: parse_tool_version(text, name))
+
+
+def parse_tool_version(text: str, name: str) -> str:
+    """Return the tool's version from the first matching line, without build metadata."""
+    for line in text.splitlines():
+        if match := _VERSION_PATTERNS[name].fullmatch(line.strip()):
+            return match["version"]
+    raise ParseError(f"the output contains no version of {name}")
+
+
+def check_tool_version(tool_version: ToolVersion, cluster: Cluster) -> Findings:
+    """Return a finding if the tool is missing, is not the pinned version, or is not Helm v3.
+
+    The last condition applies only to Helm.
+    """
+    name, version, pinned = (
+        tool_version.name,
+        require_known(tool_version.version),
+        cluster.versions.get(tool_version.name, ""),
+    )
+    hint = f"install {name} {pinned}".rstrip()
+    finding = partial(
+        Finding,
+        where=tool_version.request.host,
+        hint=Fix(hint),
+        details=[format_request(tool_version.request)],
+    )
+    if version is None:
+        return (finding(f"{name} is not installed"),)
+    if pinned and version.removeprefix("v") != pinned.removeprefix("v"):
+        return (finding(f"{name} is {excerpt(version)}", expected=f"the inventory pins {pinned}"),)
+    if name == "helm" and not version.startswith("v3."):
+        expected = "the runbook needs Helm v3"
+        return (
+            finding(f"helm is {excerpt(version)}", expected=expected, hint=Fix("install helm v3")),
+        )
+    return ()
+
+
+@dataclass(frozen=True, slots=True)
+class KubeconfigSummary:
+    """The public parts of a kubeconfig: the API URL, each certificate's SHA-256 and its mode."""
+
+    server: str
+    digests: dict[str, str]
+    mode: str
+    owner: str = ""
+    location: str = ""  # `host:path`
+
+
+def query_bastion_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary | Finding]:
+    """Return a summary of the bastion's kubeconfig, or a finding if it is missing or invalid."""
+    host, path = (
+        cluster.admin_host,
+        cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY),
+    )
+    if (request := bastion_kubeconfig.build_kubeconfig_request(cluster)) is None:
+        keys = f"`operations: {{{bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY}: PATH}}`"
+        raise InconclusiveError(
+            build_missing_setting_finding(cluster, f"where the kubeconfig is on {host}", keys)
+        )
+    output = require_executed((yield request))
+    if output.rc == 1 and any(map(_FILE_NOT_FOUND_LINE.fullmatch, output.stderr_text.splitlines())):
+        return Finding(f"{path} does not exist", where=host, hint=_COPY_AGAIN_HINT)
+    if output.rc or output.cut or not _STAT_HEADER_LINE.match(output.stdout):
+        message, reason = f"cannot read the mode and content of {path}", format_exit_status(output)
+        raise InconclusiveError(
+            Finding(
+                message, where=host, hint=Diagnose(f"on {host}: ls -l {path}"), details=[reason]
+            )
+        )
+    try:
+        parsed = bastion_kubeconfig.Kubeconfig.from_result(output)
+    except TransportError as error:
+        return Finding(
+            "the kubeconfig is unusable", where=host, details=[str(error)], hint=_COPY_AGAIN_HINT
+        )
+    return _summarize_kubeconfig(parsed.admin, parsed.mode, parsed.owner)
+
+
+def query_server_kubeconfig(cluster: Cluster) -> Query[KubeconfigSummary]:
+    """Return a summary of the current kubeconfig on the first control-plane node."""
+    host = cluster.first_control_plane.name
+    result = yield HostCommand(
+        host, kubeconfig.READ_RKE2_YAML_COMMAND, cluster.limits.command, secret=True
+    )
+    try:
+        return _summarize_kubeconfig(
+            kubeconfig.AdminCertificate.from_rke2_yaml(require_success(result).stdout, host)
+        )
+    except TransportError as error:
+        message, hint = "RKE2's own kubeconfig is unusable", format_unit_hint(host, "rke2-server")
+        raise InconclusiveError(
+            Finding(message, where=host, details=[str(error)], hint=hint)
+        ) from None
+
+
+def _summarize_kubeconfig(
+    admin: kubeconfig.AdminCertificate, mode: str = "", owner: str = ""
+) -> KubeconfigSummary:
+    """Return a kubeconfig's server, certificate digests, mode and owner, without its key."""
+    digests = {"CA": admin.authority_digest, "client certificate": admin.certificate_digest}
+    return KubeconfigSummary(admin.server, digests, mode, owner, admin.where)
+
+
+def _check_bastion_kubeconfig(
+    bastion_copy: KubeconfigSummary | Finding | Unknown,
+    server_copy: KubeconfigSummary | Unknown,
+    cluster: Cluster,
+) -> Findings:
+    """Return findings unless the bastion's kubeconfig is private, current and uses the VIP.
+
+    It is current if its certificates match those on the first control-plane node.
+    """
+    if isinstance(bastion_copy, Finding):
+        return (bastion_copy,)
+    problems = (
+        ()
+        if isinstance(bastion_copy, Unknown)
+        else _check_kubeconfig_copy(bastion_copy, server_copy, cluster)
+    )
+    return combine_findings(
+        (Finding(problem, where=cluster.admin_host) for problem in problems),
+        list_unknown_reasons(bastion_copy, server_copy),
+    )
+
+
+def _check_kubeconfig_copy(
+    bastion_copy: KubeconfigSummary, server_copy: KubeconfigSummary | Unknown, cluster: Cluster
+) -> Iterator[str]:
+    """Yield a finding for a wrong mode, a wrong server URL and each outdated certificate."""
+    path, vip = (
+        cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY),
+        bastion_kubeconfig.get_api_server_url(cluster),
+    )
+    if bastion_copy.mode != "600":
+        hint = Fix(f"renew it if others could read it; on {cluster.admin_host}: chmod 600 {path}")
+        yield Finding(
+            f"{path} has mode {excerpt(bastion_copy.mode)}", expected="must be 600", hint=hint
+        )
+    if bastion_copy.server != vip:
+        message = f"the kubeconfig points to {excerpt(bastion_copy.server)}"
+        yield Finding(
+            message, expected="must be the VIP", hint=Fix(f"set `server: {vip}` in {path}")
+        )
+    for certificate, digest in bastion_copy.digests.items():
+        if not isinstance(server_copy, Unknown) and digest != server_copy.digests[certificate]:
+            message = (
+                f"the kubeconfig has a different {certificate} than "
+                f"{cluster.first_control_plane.name}"
+            )
+            digests = f"SHA-256 {digest[:12]}…, now {server_copy.digests[certificate][:12]}…"
+            reason = f"{path} was copied before the restore or a renewal"
+            yield Finding(message, hint=_COPY_AGAIN_HINT, details=[digests, reason])
+
+
+@dataclass(frozen=True, slots=True)
+class HostsJsonCopy:
+    """The bastion's rendered Ansible inventory: its file type, origin and digests."""
+
+    kind: str
+    provenance: dict[str, str]
+    sha256: str | Unknown
+    workstation_sha256: str | Unknown | None  # None if the workstation has no copy
+
+
+def get_bastion_hosts_json_path(cluster: Cluster) -> str:
+    """Return the path of the rendered inventory on the bastion, without expanding `~`."""
+    return cluster.operations.get(
+        "hosts_json", "~/wetopi-infrastructure/ansible/inventories/prod/hosts.json"
+    )
+
+
+def query_bastion_hosts_json(observer: Observer) -> Query[HostsJsonCopy | None]:
+    """Return details of the bastion's rendered inventory, or None if it does not exist."""
+    cluster = observer.cluster
+    path, workstation_path = (
+        quote_path(get_bastion_hosts_json_path(cluster)),
+        cluster.controller.get("hosts_json"),
+    )
+    stat, bastion_result, workstation_result = yield (
+        observer.command_on(cluster.admin_host, f"stat -L -c '%a %U %Y %F' {path}"),
+        observer.command_on(cluster.admin_host, f"sha256sum {path}"),
+        observer.command_on(WORKSTATION, f"sha256sum {shlex.quote(str(workstation_path))}")
+        if workstation_path
+        else None,
+    )
+    if files.is_file_missing(require_executed(stat)):
+        return None
+    mode, owner, changed, kind = parse_stdout(require_success(stat), parse_hosts_json_stat)
+    facts = {"mode": mode, "owner": owner, "changed": f"{changed:%Y-%m-%dT%H:%M:%SZ}"}
+    digest = value_or_unknown(
+        lambda: parse_stdout(require_success(bastion_result), parse_sha256sum)
+    )
+    workstation_digest = value_or_unknown(lambda: _read_digest(workstation_result))
+    facts["how it got there"] = _describe_origin(digest, workstation_digest)
+    return HostsJsonCopy(kind, facts, digest, workstation_digest)
+
+
+def parse_hosts_json_stat(text: str) -> tuple[str, str, datetime, str]:
+    """Parse the mode, owner, modification time and type from `stat -L -c '%a %U %Y %F'`."""
+    if (match := _STAT_LINE.fullmatch(text)) is None:
+        raise ParseError("expected a mode, owner, time and file type")
+    try:
+        changed = datetime.fromtimestamp(int(match["changed"]), UTC)
+    except (ValueError, OverflowError, OSError):
+        raise ParseError("the time is invalid") from None
+    return match["mode"], match["owner"], changed, match["kind"]
+
+
+def _read_digest(result: Result | None) -> str | None:
+    """Return the digest from a `sha256sum` result, or None if there is no such file."""
+    if result is None or files.is_file_missing(require_executed(result)):
+        return None
+    return parse_stdout(require_success(result), parse_sha256sum)
+
+
+def _describe_origin(digest: str | Unknown, workstation_digest: str | Unknown | None) -> str:
+    """Describe whether the bastion's inventory is a copy of the workstation's."""
+    if isinstance(digest, Unknown) or isinstance(workstation_digest, Unknown):
+        return "not compared with the workstation's"
+    if workstation_digest is None:
+        return "the workstation has none to compare it with"
+    if workstation_digest == digest:
+        return "the same as the workstation's: a copy"
+    return "not the same as the workstation's: rendered there, or changed since"
+
+
+def _check_hosts_json_exists(hosts_copy: HostsJsonCopy | None, cluster: Cluster) -> Findings:
+    """Return a finding unless hosts.json on the bastion is a non-empty regular file.
+
+    Its content is checked where it is rendered.
+    """
+    if hosts_copy and hosts_copy.kind == "regular file":
+        return ()
+    message = (
+        f"hosts.json is a {excerpt(hosts_copy.kind)}" if hosts_copy else "hosts.json does not exist"
+    )
+    hint = "render it there or copy the workstation's over, and record which"
+    return (
+        Finding(
+            message,
+            where=cluster.admin_host,
+            details=[get_bastion_hosts_json_path(cluster)],
+            hint=Fix(hint),
+        ),
+    )
+
+
+def query_leftover_secret_files(observer: Observer) -> Query[dict[str, tuple[str, ...] | Unknown]]:
+    """Return the kubeconfigs and snapshots in the temporary directories, by host.
+
+    The hosts are the first control-plane node and the workstation.
+    """
+    cluster = observer.cluster
+    snapshot = cluster.names.get("etcd_snapshot", "pre-addons-fase6")
+    patterns = ("*kubeconfig*", "rke2.yaml*", f"{snapshot}*")
+    names = " -o ".join(f"-name {shlex.quote(pattern)}" for pattern in patterns)
+    predicates, workstation_directory = (
+        rf"-maxdepth 1 -type f \( {names} \)",
+        cluster.controller.get("tmp", _TMP_DIRECTORY),
+    )
+    results = yield {
+        # The trailing slash makes find follow a directory that is a symbolic link.
+        host: observer.command_on(host, f"find {shlex.quote(f'{directory}/')} {predicates}")
+        for host, directory in (
+            (cluster.first_control_plane.name, _TMP_DIRECTORY),
+            (WORKSTATION, workstation_directory),
+        )
+    }
+    return {
+        host: value_or_unknown(partial(files.read_found_paths, result))
+        for host, result in results.items()
+    }
+
+
+def check_no_leftover_secret_files(
+    paths_by_host: Mapping[str, tuple[str, ...] | Unknown],
+) -> Findings:
+    """Return a finding for each kubeconfig or snapshot that remains in a temporary directory."""
+    hint = "check that it was copied, then remove it: it gives full access to the cluster"
+    findings = (
+        Finding(f"{excerpt(path)} was left behind", where=host, hint=Fix(hint))
+        for host, paths in paths_by_host.items()
+        if not isinstance(paths, Unknown)
+        for path in paths
+    )
+    return combine_findings(findings, list_unknown_reasons(*paths_by_host.values()))
+
+
+@dataclass(frozen=True, slots=True)
+class BastionState:
+    """The state of the bastion. Each part can be `Unknown` independently of the others.
+
+    `registered` has the nodes that the bastion's kubeconfig can list.
+    """
+
+    checkout: Checkout | NoCheckout | Unknown
+    tools: tuple[ToolVersion, ...]
+    hosts_json: HostsJsonCopy | Unknown | None
+    kubeconfig: KubeconfigSummary | Finding | Unknown
+    server_kubeconfig: KubeconfigSummary | Unknown
+    registered: NodeList | Unknown
+    leftovers: dict[str, tuple[str, ...] | Unknown]
+    kubeconfig_location: str = ""  # `host:path`
+    vip_url: str = ""  # the server that the kubeconfig must name
+
+
+class Provisioning(Observer):
+    """Queries about what is provisioned on the bastion."""
+
+    @query
+    def bastion_state(self) -> Query[BastionState]:
+        """Return the bastion's checkout, tools, inventory, kubeconfig and leftover secrets."""
+        parts = yield (
+            or_unknown(
+                checkouts.query_checkout(
+                    self, checkouts.get_bastion_checkout_location(self.cluster)
+                )
+            ),
+            _query_bastion_tool_versions(self.cluster),
+            or_unknown(query_bastion_hosts_json(self)),
+            or_unknown(query_bastion_kubeconfig(self.cluster)),
+            or_unknown(query_server_kubeconfig(self.cluster)),
+            or_unknown(self._query_registered_nodes()),
+            query_leftover_secret_files(self),
+        )
+        path = self.cluster.operations.get(bastion_kubeconfig.KUBECONFIG_INVENTORY_KEY, "")
+        location = f"{self.cluster.admin_host}:{path}"
+        return replace(
+            BastionState(*parts),
+            kubeconfig_location=location,
+            vip_url=bastion_kubeconfig.get_api_server_url(self.cluster),
+        )
+
+    def _query_registered_nodes(self) -> Query[NodeList]:
+        """List the nodes that are registered with the Kubernetes API."""
+        return objects.parse_response((yield build_node_list_request(self.cluster)), parse_nodes)
+
+
+def check_bastion_provisioned(state: BastionState, cluster: Cluster) -> Findings:
+    """Return a finding for each missing or wrong item on the bastion, and each leftover."""
+    return check_all(
+        lambda: checkouts.check_checkout_clean_and_reviewed(state.checkout),
+        *(partial(check_tool_version, tool, cluster) for tool in state.tools),
+        lambda: _check_hosts_json_exists(require_known(state.hosts_json), cluster),
+        lambda: _check_bastion_kubeconfig(state.kubeconfig, state.server_kubeconfig, cluster),
+        lambda: _check_servers_listed(require_known(state.registered), cluster),
+        lambda: check_no_leftover_secret_files(state.leftovers),
+    )
+
+
+def _check_servers_listed(registered_nodes: NodeList, cluster: Cluster) -> Findings:
+    """Return a finding for each control-plane node that the API does not list."""
+    host, hint = cluster.admin_host, Diagnose("check that it belongs to this cluster (C.4)")
+    details = [f"the API has {excerpt(', '.join(sorted(registered_nodes.names)))}"]
+    return tuple(
+        Finding(
+            f"the kubeconfig's cluster has no node {node.name}",
+            where=host,
+            hint=hint,
+            details=details,
+        )
+        for node in cluster.control_planes
+        if node.name not in registered_nodes.names
+    )
+
+
+def summarize_bastion_state(state: BastionState) -> dict[str, Any]:
+    """Return the facts to record: the checkout's HEAD, tool versions and hosts.json's origin."""
+    checkout_state, hosts = state.checkout, state.hosts_json
+    provenance = (
+        {} if isinstance(hosts, Unknown) else hosts.provenance if hosts else {"there": False}
+    )
+    versions = {
+        tool.name: "not known" if isinstance(tool.version, Unknown) else tool.version or "absent"
+        for tool in state.tools
+    }
+    head = (
+        {} if isinstance(checkout_state, Unknown) else checkouts.summarize_checkout(checkout_state)
+    )
+    return {"checkout": head, "versions": versions, "hosts.json": provenance}

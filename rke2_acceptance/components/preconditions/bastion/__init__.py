@@ -1,1 +1,0 @@
-"""Checks of what must be provisioned on the bastion before phase E."""

@@ -25,7 +25,7 @@ class Stage(StrEnum):
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
         UPGRADE: The manual's upgrade playbook, run by Ansible.
-        ALL_FAULTS: The default stages with every fault of the runbook's phases.
+        ALL_FAULTS: The default stages, PLANS and FIRST_SEAL, with every fault of the runbook.
     """
 
     PLANS = "plans"
@@ -46,17 +46,11 @@ STANDALONE_STAGES: Final = frozenset(
 )
 """The stages that do not need the runbook's gates to have run before."""
 
-DEFAULT_STAGES: Final = frozenset(
-    {Stage.PLANS, Stage.TESTINFRA, Stage.FIRST_SEAL, Stage.DRILLS, Stage.WORKERS, Stage.CEPH}
-)
+DEFAULT_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
 DEFAULT_FAULTS: Final = frozenset(
-    {
-        *("keepalived-killed", "etcd-learner", "host-key-changed", "controller-disk-full"),
-        *("token-readable", "encryption-off", "plan-replaces-another", "taint-removed"),
-        "nat-everywhere",
-    }
+    {"token-readable", "keepalived-killed", "taint-removed", "nat-everywhere"}
 )
-"""One fault for each area, chosen so that neither the lab nor the suite waits for a timeout."""
+"""One fault for each phase, chosen so that neither the lab nor the suite waits for a timeout."""
 
 
 def resolve_selection(values: Sequence[str]) -> frozenset[str]:
@@ -69,5 +63,6 @@ def resolve_selection(values: Sequence[str]) -> frozenset[str]:
     for name in sorted(selected - set(Stage)):
         faults.get_fault(name)
     if Stage.ALL_FAULTS in selected:
-        return selected | DEFAULT_STAGES | {fault.name for fault in faults.FAULTS}
+        stages = DEFAULT_STAGES | {Stage.PLANS, Stage.FIRST_SEAL}
+        return selected | stages | {fault.name for fault in faults.FAULTS}
     return selected

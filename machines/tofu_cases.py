@@ -216,7 +216,7 @@ CASES: Final = (
     PlanCase("a-state", "UNKNOWN", "not a plan", damage=changes.replace_plan_with_state),
     *tofu_builtin.CASES,
 )
-"""The plans that `make machines` creates with OpenTofu and checks with the suite.
+"""The plans that `make machines-full` creates with OpenTofu and checks with the suite.
 
 OpenTofu's output for each is recorded in `selftests/components/ceph/plans/`.
 """

@@ -1,6 +1,6 @@
 """Helpers that record, replay and check real OpenTofu output for `machines/tofu_cases.py`.
 
-`python -m machines plans --record` rewrites `plans/`, and `make machines` compares with it.
+`python -m machines plans --record` rewrites `plans/`, and `make machines-full` compares with it.
 """
 
 from __future__ import annotations

@@ -2,15 +2,16 @@
 
 PYTHON ?=
 python := .venv/bin/python
-selftests := $(python) -m pytest selftests
-# Four workers pay off even on two cores, because the drills spend most of their time waiting.
-workers := -n 4 --dist=worksteal
+selftests = $(python) -m pytest selftests --dist=worksteal $(if $(JUNIT),--junitxml='$(JUNIT)')
+# More workers than cores pay off, because many selftests wait for the lab. The long ones wait most.
+quick_workers := -n 4
+long_workers := -n 6
 
 # Keep bytecode files, or every process would recompile the suite and rewrite its assertions.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help rehearse check lint types test external thorough machines machines-full bench docs lock clean stale
+.PHONY: help rehearse check lint types test external thorough test-all machines machines-full bench docs lock clean stale
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
@@ -28,13 +29,16 @@ types: .venv/.stamp ## check types with mypy in strict mode
 	@.ci/step 'mypy: strict' $(python) -m mypy
 
 test: .venv/.stamp ## run the quick selftests, which need only Python
-	@.ci/step 'selftests' $(selftests) $(workers) -m 'not external and not thorough' $(if $(JUNIT),--junitxml='$(JUNIT)')
+	@.ci/step 'selftests' $(selftests) $(quick_workers) -m 'not external and not thorough'
 
 thorough: .venv/.stamp ## run the long selftests: every drill scenario, and runs that are killed at every step
-	@.ci/step 'thorough selftests' $(selftests) $(workers) -m 'thorough and not external' $(if $(JUNIT),--junitxml='$(JUNIT)')
+	@.ci/step 'thorough selftests' $(selftests) $(long_workers) -m 'thorough and not external'
 
 external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible, promtool or systemd
-	@.ci/step 'external selftests' $(selftests) -m external $(if $(JUNIT),--junitxml='$(JUNIT)')
+	@.ci/step 'external selftests' $(selftests) $(quick_workers) -m external
+
+test-all: .venv/.bench ## run the quick, the long and the external selftests in one session
+	@.ci/step 'all selftests' $(selftests) $(long_workers)
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines

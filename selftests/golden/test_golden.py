@@ -1,25 +1,18 @@
 """Tests that the verdicts and the plan of the whole runbook match the golden files."""
 
 import re
+import subprocess
 
 import pytest
 
-from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.gates import GATES
 from rke2_acceptance.queries.commands import KUBECTL
 from selftests.golden.files import assert_matches_golden, read_golden_lines
 from selftests.golden.query_recorder import read_recorded_queries
-from selftests.scenarios.replay import SCENARIOS
+from selftests.scenarios.replay import ROOT, SCENARIOS
 from selftests.session.planting import Planted
-from selftests.session.suite import Ended, log_lines, suite
+from selftests.session.suite import Ended, environment, log_lines, suite
 
-LAST_PHASES = (Phase.F, Phase.G)
-EARLY_ATTESTATIONS = {"0.3": "branch protection was looked at"}
-LATE_ATTESTATIONS = {
-    "F1.a": "192.168.96.31 is free and allocated to wetopi-natgw01",
-    "F1.b": "the Ceph team owns the return route to 10.72.0.0/23",
-    "F2.pre": "clusterID 6c4f1d3e-8a07-4b5c-9d21-0f5e7a9b3c64 is the fsid, "
-    "pool kubernetes is dedicated",
-}
 # The plan quotes timeouts. A fault selects the lab's short deadlines, and the rest are set here.
 PLAN_LIMITS = """\
 name: the timeouts that the golden plan quotes
@@ -45,34 +38,28 @@ def test_the_plan_of_the_whole_runbook(tmp_path):
 
 @pytest.mark.thorough
 def test_the_rehearsal_gives_its_verdicts_and_leaks_no_planted_secret(tmp_path):
+    """This runs the script of `make rehearse`, so that CI need not rehearse a second time."""
     planted = Planted(tmp_path)
     planted.plant_the_labs()
     scenario = planted.scenario("  - login-prints\n  - speaks-spanish")
-    results = []
+    options = [f"--scenario={scenario}", f"--junitxml={planted.reports / 'junit.xml'}"]
+    options += ["-p", "selftests.golden.query_recorder"]
 
-    def rehearse(*selection, **attestations):
-        attest_options = [f"--attest={gate}={text}" for gate, text in attestations.items()]
-        by = ["--authorize=Ada Lovelace", "--operator=Ada Lovelace"]
-        lab = [f"--scenario={scenario}", "-p", "selftests.golden.query_recorder"]
-        results.append(planted.run(*lab, *by, *selection, *attest_options))
+    with planted.watch_environment() as variables:
+        rehearsal = subprocess.run(
+            [".ci/rehearse", planted.reports, *options],
+            cwd=ROOT,
+            env=environment(**variables),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=1800,
+            check=False,
+        )
 
-    rehearse(
-        "-m",
-        " or ".join(phase.marker for phase in Phase if phase not in LAST_PHASES),
-        **EARLY_ATTESTATIONS,
-    )
-    rehearse("--gate=0.8,F0.plan")
-    (planned,) = (
-        str(line["facts"])
-        for line in log_lines(planted.reports)[-40:]
-        if line["kind"] == "gate" and line["gate"] == "F0.plan"
-    )
-    digest = re.findall("[0-9a-f]{64}", planned)[-1]
-    attestations = {**LATE_ATTESTATIONS, "F0.apply": f"the plan with SHA-256 {digest} was applied"}
-    rehearse("-m", " or ".join(phase.marker for phase in LAST_PHASES), **attestations)
-
-    output = "\n".join(result.text for result in results)
-    assert [result.status for result in results] == [0, 0, 0], output
+    output = Ended(rehearsal.returncode, rehearsal.stdout).text
+    assert rehearsal.returncode == 0, output
     gates = [line for line in log_lines(planted.reports) if line["kind"] == "gate"]
     assert_matches_golden(
         "rehearsal.txt",

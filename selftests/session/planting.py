@@ -153,17 +153,22 @@ class Planted:
         encoded_key = _base64(self.plant(ENVIRONMENT["CEPH_USER_KEY"]))
         return f'time="2026-12-01T03:04:05Z" level=info msg="{message}, and {encoded_key}"'
 
-    def run(self, *arguments):
-        """Run the suite against the lab, with secrets in its environment too."""
+    @contextmanager
+    def watch_environment(self):
+        """Yield environment variables with secrets, and record temporary files meanwhile."""
         temporary = self.folder / "tmp"
         temporary.mkdir(exist_ok=True)
         variables = {name: self.plant(options) for name, options in ENVIRONMENT.items()}
         variables["BUILD_TAG"] = f"password={self.plant('the environment, for the report')}"
-        options = ["--lab", f"--reports={self.reports}", f"--junitxml={self.reports / 'junit.xml'}"]
+        variables["TMPDIR"] = str(temporary)
         with watch_files(temporary, self.temporary_files):
-            return begin(
-                *options, *arguments, limit=TIMEOUT_SECONDS, TMPDIR=str(temporary), **variables
-            )()
+            yield variables
+
+    def run(self, *arguments):
+        """Run the suite against the lab, with secrets in its environment too."""
+        options = ["--lab", f"--reports={self.reports}", f"--junitxml={self.reports / 'junit.xml'}"]
+        with self.watch_environment() as variables:
+            return begin(*options, *arguments, limit=TIMEOUT_SECONDS, **variables)()
 
     def found(self, ended):
         """Return the secrets that leaked, in any encoding, to files, console or command lines."""

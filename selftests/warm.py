@@ -44,14 +44,14 @@ def main():
             ["-p", "no:cacheprovider", "--collect-only", "tests"], plugins=[PreloadPlugin()]
         )
     import_module("rke2_acceptance.lab.child_process")._spawn_lab = ForkedLab
-    _fill_caches()
+    _load_report_templates()
     gc.freeze()
     for line in sys.stdin:
         print(json.dumps(_run_pytest(**json.loads(line))), flush=True)
 
 
-def _fill_caches():
-    """Do the work that is the same in every run: read metadata, and load the report's templates."""
+def _load_report_templates():
+    """Load the templates of the HTML reports, which every run would otherwise load again."""
     environment = import_module("rke2_acceptance.report.pages.templating").get_jinja_environment()
     for name in environment.list_templates(extensions=["html"]):
         environment.get_template(name)

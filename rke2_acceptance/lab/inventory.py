@@ -35,6 +35,7 @@ from rke2_acceptance.lab.ssh.client_files import (
     get_ssh_target,
 )
 
+_Dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 _CLIENT_FILES = {"key": KEY_FILE, "known_hosts": KNOWN_HOSTS_FILE}
 _IMAGES = {
     "dns_check": "registry.k8s.io/e2e-test-images/jessie-dnsutils:1.7",
@@ -63,7 +64,7 @@ def write_inventory_files(
     health["accept"] = [*(health.get("accept") or ()), *world.faults.waivers]
     document = _build_inventory(world, source, port) | _build_part_tables(world)
     document |= {"health": health, "limits": {**(original.get("limits") or {}), **limits}}
-    text = yaml.safe_dump(document, sort_keys=False, default_flow_style=None, width=100)
+    text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, default_flow_style=None, width=100)
     return write_private_file(folder / "inventory.yaml", text)
 
 

@@ -5,11 +5,9 @@ generous unless a scenario can make them expire. The fault `limit` overrides any
 """
 
 import math
-from collections.abc import Sequence
 
 from rke2_acceptance.lab.model.host import LinkState, SshdState
 from rke2_acceptance.lab.model.world import World
-from rke2_acceptance.lab.scenario import Scenario
 
 _Table = tuple[tuple[float, tuple[str, ...]], ...]
 
@@ -67,9 +65,9 @@ _INTERVALS: _Table = (
 )
 
 
-def choose_limits(world: World, scenarios: Sequence[Scenario], rtt: float) -> dict[str, float]:
-    """Return the limits for a simulated cluster to which the scenarios have been applied."""
-    factor = 1 if any(map(_has_faults, scenarios)) else _HEALTHY_DEADLINE_FACTOR
+def choose_limits(world: World, *, has_faults: bool, rtt: float) -> dict[str, float]:
+    """Return the limits for a simulated cluster to which its scenarios have been applied."""
+    factor = 1 if has_faults else _HEALTHY_DEADLINE_FACTOR
     limits = {name: seconds * factor for name, seconds in _flatten(_DEADLINES_WITH_FAULTS).items()}
     limits |= dict.fromkeys(_RESPONSE_TIMEOUTS, _choose_response_timeout(world))
     limits |= _flatten(_FIXED_PERIODS)
@@ -81,13 +79,6 @@ def choose_limits(world: World, scenarios: Sequence[Scenario], rtt: float) -> di
 def _flatten(table: _Table) -> dict[str, float]:
     """Return the table's value for each name."""
     return {name: seconds for seconds, names in table for name in names}
-
-
-def _has_faults(scenario: Scenario) -> bool:
-    """Return whether the scenario changes anything but limits, or expects a failure."""
-    changes_cluster = len(scenario.changes) > scenario.fault_names.count("limit")
-    expects_failure = not {"FAIL", "UNKNOWN"}.isdisjoint(scenario.expect.values())
-    return changes_cluster or expects_failure or bool(scenario.replies or scenario.files)
 
 
 def _choose_response_timeout(world: World) -> float:

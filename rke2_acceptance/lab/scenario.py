@@ -198,6 +198,13 @@ class Scenario:
     changes: tuple[Callable[[World], None], ...]
     files: tuple[WorkstationFile, ...]
 
+    @property
+    def has_faults(self) -> bool:
+        """Return whether the scenario changes anything but limits, or expects a failure."""
+        changes_cluster = len(self.changes) > self.fault_names.count("limit")
+        expects_failure = not {"FAIL", "UNKNOWN"}.isdisjoint(self.expect.values())
+        return changes_cluster or expects_failure or bool(self.replies or self.files)
+
     def apply(self, world: World) -> None:
         """Apply the faults, then the object changes, then the replies, which take precedence."""
         for change in self.changes:

@@ -101,7 +101,8 @@ class Lab:
         directory = self.run_directory
         if self.layout.has(Part.RUNBOOK_SITE):
             workstation.create_workstation(directory, world, port, files)
-        limits = choose_limits(world, scenarios, self.settings.rtt)
+        has_faults = any(scenario.has_faults for scenario in scenarios)
+        limits = choose_limits(world, has_faults=has_faults, rtt=self.settings.rtt)
         return inventory.write_inventory_files(
             world, self.settings.cluster, directory, port, limits
         )

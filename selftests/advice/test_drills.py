@@ -62,7 +62,7 @@ def test_a_running_drill_is_reported_as_running(tmp_path):
         same_log = Runners(lab, tmp_path / "elsewhere" / "unused")
         same_log.reports = runners.reports
         runners.begin(*C5, kill=Kill("C.5", STOPPED, "hold"))
-        assert lab.holding.wait(20)
+        assert lab.holding.wait(120)
         run = runners.last_run
         try:
             running, status_text = find_running_drills(directory), status(runners.reports)

@@ -36,8 +36,8 @@ LIMITS = {
     "vip_holds": 0.05,
     "vip_poll": 0.03,
     "reconnect_backoff": 0.1,
-    "connect": 2.0,
-    "command": 2.0,
+    # After a cut, a run tries to reconnect for this long.
+    "command": 5.0,
     "undo_failover": 30.0,
     "undo_outage": 30.0,
     "undo_drain": 30.0,
@@ -150,8 +150,10 @@ class Outliving:
         self.world.limits |= self._limits
         self.world.delays = DELAYS
         workstation.create_workstation(self._folder, self.world, self.relay.port, ())
+        # The tests inject their faults later, and some of them wait until a deadline expires.
+        limits = choose_limits(self.world, has_faults=True, rtt=0.0)
         self.inventory = inventory.write_inventory_files(
-            self.world, None, self._folder, self.relay.port, choose_limits(self.world, (), rtt=0.0)
+            self.world, None, self._folder, self.relay.port, limits
         )
 
     async def _handle_control_command(self, reader, writer):

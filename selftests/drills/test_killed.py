@@ -94,10 +94,10 @@ def test_after_a_short_cut_the_undo_takes_a_new_connection(tmp_path, gate):
 
 
 def test_after_a_long_cut_the_timer_restores_the_node(tmp_path):
-    with lab_and_runners(tmp_path, undo_failover=3.0) as (lab, runners):
-        step_numbers = kinds(runners, "C.5")
+    # The timer must not fire before the cut, and the run waits as long as the timer.
+    with lab_and_runners(tmp_path, undo_failover=10.0) as (lab, runners):
         for step in ("arm the undo: done", "stop keepalived: done", "start keepalived: sending"):
-            ended = drill(runners, Kill("C.5", step_numbers[step], "cut"))
+            ended = drill(runners, Kill("C.5", f"{step}: rke-cp01", "cut"))
             assert runners.struck == step
             assert ended.status == 1, ended.text
             assert lab.eventually(lab.unhealthy) == [], step

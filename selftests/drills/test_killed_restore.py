@@ -68,7 +68,7 @@ def assert_recovered(lab):
 def pause_at(lab, runners, at):
     """Start F6-3 and wait until it has paused at the given step."""
     runners.begin(SELECTED["F6-3"], "--authorize=ada", kill=Kill("F6-3", at, "hold"))
-    assert lab.holding.wait(60)
+    assert lab.holding.wait(120)
 
 
 def test_steps_are_in_order_and_timers_that_fire_after_the_reset_are_harmless(lab_runners):

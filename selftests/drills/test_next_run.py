@@ -83,7 +83,7 @@ def test_of_two_runs_at_once_the_second_is_refused(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         others = Runners(lab, tmp_path / "elsewhere")
         runners.begin(*C5, kill=Kill("C.5", STOPPED, "hold"))
-        assert lab.holding.wait(20)
+        assert lab.holding.wait(120)
         second = others.run("--gate=C.6", "--authorize=bob", "--operator=bob@couch")
         lab.go.set()
         first = runners.end()

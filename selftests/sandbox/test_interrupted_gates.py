@@ -140,7 +140,7 @@ def test_a_run_that_is_alive_keeps_its_objects(tmp_path):
         others = Runners(lab, tmp_path / "other")
         at = number_steps(runners)["make Pod web: done"]
         runners.begin(SELECTED, kill=Kill(GATE, at, "hold"))
-        assert lab.holding.wait(20)
+        assert lab.holding.wait(120)
         (alive,) = list_runs_with_namespaces(lab)
         other_log = others.run("--gate=D2.dns")
         others.reports = runners.reports

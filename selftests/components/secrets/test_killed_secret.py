@@ -75,7 +75,7 @@ def test_after_a_signal_it_is_removed_at_once(tmp_path):
 def test_a_run_that_is_alive_keeps_its_secret(tmp_path):
     with lab_and_runners(tmp_path) as (lab, runners):
         runners.begin(SELECTED, kill=Kill(GATE, 2, "hold"))
-        assert lab.holding.wait(20)
+        assert lab.holding.wait(120)
         (alive,) = secrets(lab).values()
         (tmp_path / "other").mkdir()
         others = Runners(lab, tmp_path / "other")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.health.queries.installation import get_data_dir
+from rke2_acceptance.components.nodes.installation import Installation
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -57,7 +57,9 @@ def list_reclaim_steps(
             "or raise quota-backend-bytes under etcd-arg on every server."
         )
     ordered = sorted(members, key=lambda member: member.is_leader)
-    data_dirs = {member.node.name: get_data_dir(ctx, member.node) for member in ordered}
+    data_dirs = {
+        member.node.name: ctx.query(Installation).get_data_dir(member.node) for member in ordered
+    }
     first = ordered[0].node.name
     etcdctl, database = format_etcdctl(data_dirs[first]), f"{data_dirs[first]}/server/db"
 

@@ -12,9 +12,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import get_image_version, normalize_version
 from rke2_acceptance.health.checks.versions import StaticPods
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.roll_checks.node.versions import get_image_version, normalize_version
 from rke2_acceptance.roll_checks.workloads import query_claims, query_workloads
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 

@@ -112,13 +112,26 @@ def _replace_paths(command: str, paths: Rke2Paths) -> str:
     )
 
 
+def build_unit_dump_command(node: Node) -> str:
+    """Return a command that prints RKE2's environment files, and then its unit.
+
+    The output contains secrets, so it must be filtered on the node.
+    """
+    return _build_dump_command(node, "")
+
+
 def build_config_dump_command(node: Node) -> str:
-    """Return a command that prints every source of settings, in the order of their precedence."""
+    """Return the same with the configuration files, in the order of their precedence."""
+    config = f"{RKE2_CONFIG}/config.yaml"
+    return _build_dump_command(node, f" {config} {config}.d/*.y*ml")
+
+
+def _build_dump_command(node: Node, more_files: str) -> str:
+    """Return a command that prints RKE2's environment files, these files, and its unit."""
     unit = get_rke2_unit_name(node).removesuffix(".service")
     files = (
         f"/etc/default/{unit} /etc/sysconfig/{unit} /usr/local/lib/systemd/system/{unit}.env "
-        f"/opt/rke2/lib/systemd/system/{unit}.env "
-        f"{RKE2_CONFIG}/config.yaml {RKE2_CONFIG}/config.yaml.d/*.y*ml"
+        f"/opt/rke2/lib/systemd/system/{unit}.env{more_files}"
     )
     return f"{{ sudo -n sh -c 'grep -hs . {files}'; systemctl cat {unit} 2>/dev/null; }}"
 

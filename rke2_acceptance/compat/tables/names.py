@@ -427,7 +427,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "subjects.restore.reset": {"succeeded": "is_reset_success_line"},
     "subjects.restore.restore": {"Restore": "RestoreDrill"},
     "subjects.restore.seal": {"command": "build_seal_command"},
-    "subjects.restore.server_setup": {"TOKEN": "TOKEN_PATH"},
+    "subjects.restore.server_setup": {"TOKEN": "components.nodes.installation:TOKEN_PATH"},
     "subjects.restore.snapshot.files": {
         "equal": "check_copy_matches",
         "nothing_left": "check_no_snapshot_in_tmp",

@@ -12,6 +12,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import TLS
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.host.partial_results import unexpected_result_error
+from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import (
     ApiGet,
@@ -32,7 +33,15 @@ _CURL_NOT_SERVING_REASONS = {
     52: "empty reply",
     56: "reset",
 }
+_CURL_RESTARTING_REASONS = {7: "refused", 28: "timed out", 35: "TLS handshake failed", 56: "reset"}
 _MAX_SUMMARY_LENGTH = 120
+# RKE2 creates this Secret in every cluster. A single object is read from etcd and decrypted,
+# whereas a list may come from the API server's cache.
+_SECRET_PATH = "/api/v1/namespaces/kube-system/secrets/rke2-serving"
+
+
+class _ApiVersion(JsonModel, frozen=True):
+    git_version: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +81,7 @@ class Readyz:
 
 
 class Api(Observer):
-    """Queries of the Kubernetes API's readiness."""
+    """Queries of the Kubernetes API's readiness, and of the API server on one node."""
 
     @query
     def readyz_through_vip(self) -> Query[Readyz]:
@@ -94,9 +103,38 @@ class Api(Observer):
         """Request `/readyz` from the API server on the node itself."""
         return read_local_readyz((yield build_local_readyz_command(self.cluster, node.name)))
 
+    @query
+    def local_response(self, node: Node, path: str) -> Query[Readyz]:
+        """Request a path from the API server on a node that may be restarting.
 
-def build_local_readyz_command(cluster: Cluster, host: str) -> HostCommand:
-    """Build a curl command that requests `/readyz` from a server's local API.
+        Unlike `local_readyz`, this returns a timeout or any HTTP status instead of raising.
+        """
+        request = build_local_readyz_command(self.cluster, node.name, path)
+        output = require_executed((yield request))
+        if output.rc in _CURL_RESTARTING_REASONS:
+            refusal = f"connection {_CURL_RESTARTING_REASONS[output.rc]}"
+            return Readyz("127.0.0.1", None, refusal=refusal)
+        if output.rc != 0:
+            raise unexpected_result_error(output, "curl cannot query the local API")
+        return parse_stdout(output, parse_readyz)
+
+    @query
+    def local_secret_status(self, node: Node) -> Query[Readyz]:
+        """Read a Secret through the node's own API server. Its content is discarded on the node."""
+        return self.local_response.subquery(node, f"{_SECRET_PATH} -o /dev/null")
+
+    @query
+    def local_version(self, node: Node) -> Query[str | Readyz]:
+        """Return the version of the node's own API server, or else its response."""
+        response = yield from self.local_response.subquery(node, "/version")
+        try:
+            return as_json(_ApiVersion)(response.body).git_version
+        except ParseError:
+            return response
+
+
+def build_local_readyz_command(cluster: Cluster, host: str, path: str = "/readyz") -> HostCommand:
+    """Build a curl command that requests `/readyz`, or another path, from a server's local API.
 
     keepalived's health check makes the same request (runbook, phase B).
     """
@@ -104,7 +142,7 @@ def build_local_readyz_command(cluster: Cluster, host: str) -> HostCommand:
         host,
         f"sudo -n curl -s --max-time 5 --cacert {TLS}/server-ca.crt"
         f" --cert {TLS}/client-kube-apiserver.crt --key {TLS}/client-kube-apiserver.key"
-        f" -w '\\n%{{http_code}}' https://127.0.0.1:{cluster.network.api_port}/readyz",
+        f" -w '\\n%{{http_code}}' https://127.0.0.1:{cluster.network.api_port}{path}",
         cluster.limits.command,
     )
 

@@ -7,7 +7,6 @@ from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.components.nodes.rke2_config import (
-    ALL_KEYS_EXCEPT_SECRETS,
     CONFIG_PATH,
     RUNBOOK_KEYS,
     ConfigValues,
@@ -183,11 +182,9 @@ class Rke2(Observer):
         return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
 
     def query_config_values(
-        self, node: str, selection: KeySelection | Callable[[str], ConfigValues] = RUNBOOK_KEYS
+        self, node: str, selection: KeySelection = RUNBOOK_KEYS
     ) -> Query[ConfigValues]:
         """Read the selected keys of a node's configuration files, and merge them in load order."""
-        if not isinstance(selection, KeySelection):
-            selection = replace(ALL_KEYS_EXCEPT_SECRETS, parse=selection)
         find = f"sudo -n find {RKE2_CONFIG} -maxdepth 2 -name '*.y*ml'"
         find_result = yield self.command_on(node, find)
         paths = self.or_placeholder(

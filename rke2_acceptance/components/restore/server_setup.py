@@ -13,16 +13,14 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.restore.snapshot.files import require_pipeline_success
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.inventory import small_file
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, check_all
-from rke2_acceptance.queries.host.files import parse_sha256sum
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import WORKSTATION
 from rke2_acceptance.queries.results import (
     excerpt,
-    parse_stdout,
     require_executed,
     require_known,
     require_success,
@@ -37,7 +35,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
 
 
-TOKEN_PATH = "/var/lib/rancher/rke2/server/token"
 ENVIRONMENT_FILES = (
     "/etc/default/rke2-server",
     "/etc/sysconfig/rke2-server",
@@ -81,19 +78,16 @@ class ServerSetups(Observer):
     @query
     def on_node(self, node: Node) -> Query[ServerSetup]:
         """Return the unit file, variable names and token digest of the node's server."""
-        # Of the environment files and the token, only names and a digest leave the host.
+        list_names = "sudo -n sed -nE 's/^([A-Za-z_][A-Za-z0-9_]*)=.*/\\1/p'"
         commands = (
             "systemctl cat rke2-server.service",
-            f"sudo -n sed -nE 's/^([A-Za-z_][A-Za-z0-9_]*)=.*/\\1/p' {' '.join(ENVIRONMENT_FILES)}",
-            f"sudo -n cut -d: -f4 {TOKEN_PATH} | tr -d '\\n' | sha256sum",
+            f"{list_names} {' '.join(ENVIRONMENT_FILES)}",
         )
-        requests = [self.command_on(node.name, command) for command in commands]
         # A unit can set credentials, and a line of a quoted value can look like a variable's name.
-        unit, environment, token = yield [
-            replace(requests[0], secret=True),
-            replace(requests[1], secret=True),
-            requests[2],
-        ]
+        (unit, environment), digest = yield (
+            [replace(self.command_on(node.name, command), secret=True) for command in commands],
+            self.observer_for(Installation).token_digest.subquery(node.name),
+        )
         variables = require_executed(environment)
         if variables.rc not in {0, 2} or not all(
             map(_FILE_NOT_FOUND.fullmatch, variables.stderr_lines)
@@ -104,7 +98,6 @@ class ServerSetups(Observer):
             raise InconclusiveError(
                 Finding(observed, where=node.name, details=[stderr_reason(variables)])
             )
-        digest = parse_stdout(require_pipeline_success(token), parse_sha256sum)
         return ServerSetup(
             node.name, require_success(unit).text, frozenset(variables.text.split()), digest
         )

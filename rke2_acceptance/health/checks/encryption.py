@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.secrets.at_rest import SecretRef, SecretsAtRest, StorageFormat
 from rke2_acceptance.components.secrets.encryption import (
     ClusterEncryption,
@@ -13,7 +14,6 @@ from rke2_acceptance.components.secrets.encryption import (
 )
 from rke2_acceptance.health import rolls
 from rke2_acceptance.health.causes import API_CAUSE, ETCD_QUORUM_CAUSE, etcd_member_cause
-from rke2_acceptance.health.queries import installation
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement, node_cause
@@ -40,8 +40,8 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
     for node in servers:
         # A server that cannot be reached has no status either, which is reported below.
         with suppress(InconclusiveError):
-            providers[node.name] = installation.get_setting(
-                ctx, node, "secrets-encryption-provider"
+            providers[node.name] = ctx.query(Installation).setting(
+                node, "secrets-encryption-provider"
             )
     state = ctx.query(Encryption).cluster_status()
     enabled = sum(getattr(status, "enabled", False) for status in state.statuses.values())
@@ -60,7 +60,7 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
             yield rolls.excuse(finding, ctx.roll, "the servers differ until all have restarted")
         else:
             server = next((node for node in servers if node.name == finding.where), servers[0])
-            status = installation.format_rke2_command(ctx, server, "secrets-encrypt status")
+            status = ctx.query(Installation).format_command(server, "secrets-encrypt status")
             advice = ("Rotate and restart nothing yet, and compare this on every server:", status)
             yield finding.copy_with(symptom_of=(), diagnose=advice)
     has_etcd = ctx.applies("the stored sample Secret", Part.ETCD, "H29.plaintext")
@@ -90,7 +90,7 @@ def _check_sample(ctx: HealthContext) -> Iterator[Finding]:
             code="H29.plaintext",
             where="encryption",
             urgency=Urgency.AT_RISK,
-            diagnose=(installation.format_rke2_command(ctx, server, "secrets-encrypt status"),),
+            diagnose=(ctx.query(Installation).format_command(server, "secrets-encrypt status"),),
             fix=("Take a snapshot, and then rotate the keys, which encrypts all data again.",),
             cause="encryption",
         )

@@ -11,6 +11,7 @@ from rke2_acceptance.components.etcd.status import (
     check_etcd_members_caught_up,
     check_etcd_voter_condition,
 )
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.health.causes import (
     API_CAUSE,
     ETCD_NOSPACE_CAUSE,
@@ -19,7 +20,6 @@ from rke2_acceptance.health.causes import (
     list_etcd_outage_causes,
 )
 from rke2_acceptance.health.etcd_advice import format_etcdctl, format_size, list_reclaim_steps
-from rke2_acceptance.health.queries import installation
 from rke2_acceptance.health.queries.etcd import (
     EtcdMetrics,
     find_members,
@@ -94,7 +94,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
                 revisions.setdefault(status.applied, set()).add(status.revision)
         if any(len(values) > 1 for values in revisions.values()):
             node = cluster.etcd_nodes[0]
-            etcdctl = format_etcdctl(installation.get_data_dir(ctx, node))
+            etcdctl = format_etcdctl(ctx.query(Installation).get_data_dir(node))
             yield Finding(
                 "etcd members that have applied the same entries have different revisions",
                 code="H8.diverged",

@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.restore.snapshot.files import (
     PAGE_BYTES,
     TRAILER_BYTES,
@@ -16,7 +17,6 @@ from rke2_acceptance.components.restore.snapshot.files import (
 )
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.causes import API_CAUSE
-from rke2_acceptance.health.queries import installation
 from rke2_acceptance.health.queries.schedule import find_longest_interval
 from rke2_acceptance.health.queries.snapshots import Snapshots
 from rke2_acceptance.inventory.parts import Part
@@ -95,7 +95,7 @@ def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> It
     if newest and newest.defect:
         message = f"the newest snapshot, {newest.spec.snapshot_name}, {newest.defect}"
         yield _build_finding(ctx, "H5.failed", node.name, message)
-    disabled = installation.get_setting(ctx, node, "etcd-disable-snapshots")
+    disabled = ctx.query(Installation).setting(node, "etcd-disable-snapshots")
     if disabled.lower() in {"true", "yes", "1"}:
         message = "scheduled snapshots are turned off by etcd-disable-snapshots"
         yield Finding(
@@ -103,7 +103,7 @@ def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> It
         )
     elif newest is None and _awaits_first_snapshot(ctx, node):
         message = f"{node.name} is new, and its first scheduled snapshot is not due yet"
-        fix = (installation.format_rke2_command(ctx, node, "etcd-snapshot save"),)
+        fix = (ctx.query(Installation).format_command(node, "etcd-snapshot save"),)
         yield Finding(
             message,
             code="H5.overdue",
@@ -161,7 +161,7 @@ def _build_finding(
         diagnose=(f"on {host}: sudo journalctl -u rke2-server -g snapshot -n 20",),
         fix=(
             "Fix what the journal reports, and then take a snapshot.",
-            installation.format_rke2_command(ctx, ctx.cluster.node(host), "etcd-snapshot save"),
+            ctx.query(Installation).format_command(ctx.cluster.node(host), "etcd-snapshot save"),
         ),
         cause=f"snapshots {host}",
         symptom_of=(
@@ -175,7 +175,9 @@ def _build_finding(
 
 def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
     """Return how old a server's newest snapshot may be, according to its schedule."""
-    schedule = installation.get_setting(ctx, node, "etcd-snapshot-schedule-cron", _DEFAULT_SCHEDULE)
+    schedule = ctx.query(Installation).setting(
+        node, "etcd-snapshot-schedule-cron", _DEFAULT_SCHEDULE
+    )
     return find_longest_interval(schedule) + timedelta(seconds=ctx.limits.snapshot_grace)
 
 

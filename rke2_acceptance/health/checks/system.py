@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class System(Observer):
-    """The clock and the systemd units of a node."""
+    """The clock of a node."""
 
     @query
     def skew(self, node: Node) -> Query[Skew]:
@@ -38,13 +38,6 @@ class System(Observer):
         """Return whether the kernel considers its clock synchronized."""
         result = yield self.command_on(node.name, "timedatectl show -p NTPSynchronized --value")
         return {"yes": True, "no": False}[require_success(result).text.strip()]
-
-    @query
-    def broken_units(self, node: Node) -> Query[dict[str, str]]:
-        """Return the substate of each unit that has failed or is waiting to be restarted."""
-        command = "systemctl list-units --state=failed,auto-restart --plain --no-legend --full"
-        lines = require_success((yield self.command_on(node.name, command))).text.splitlines()
-        return {row[0]: row[3] for row in map(str.split, lines) if row}
 
 
 def list_keepalived_nodes(cluster: Cluster) -> tuple[Node, ...]:
@@ -80,7 +73,7 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         # Without a priority, the inventory does not say that this server takes part. H24 warns.
         if node.vip_priority or unit.load != "not-found":
             yield from _check_unit(ctx, node, unit, cause)
-    for name, state in ctx.query(System).broken_units(node).items():
+    for name, state in units.broken_units(node).items():
         if name not in checked:
             failed = state != "auto-restart"
             yield Finding(

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec import structs
 
 from rke2_acceptance.components.etcd.status import EtcdStatus, check_etcd_version_matches
+from rke2_acceptance.components.nodes.installation import Installation, normalize_version
 from rke2_acceptance.components.nodes.registration import (
     check_node_matches_inventory,
     check_nodes_match_inventory,
@@ -17,7 +18,6 @@ from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_com
 from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.health import rolls
 from rke2_acceptance.health.causes import API_CAUSE
-from rke2_acceptance.health.queries.installation import Installation
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -91,7 +91,7 @@ def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -
         return False
     if finding.code == "H15.binary":
         node = cluster.node(registered.name)
-        return ctx.query(Installation).version(node) == roll.target
+        return ctx.query(Installation).binary_version(node) == roll.target
     # The inventory may pin either version. Nothing else about the node may differ from it.
     old = roll.facts["versions"].get(registered.name)
     return finding.code == "H15.inventory" and any(
@@ -126,8 +126,9 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         yield from ctx.from_gate("H15.inventory", subject, check, cause=_CAUSE)
 
     def check_binary(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-        on_disk = ctx.query(Installation).version(node)
-        if on_disk != (active := kubelets.get(node.name, on_disk)):
+        on_disk = ctx.query(Installation).binary_version(node)
+        active = kubelets.get(node.name, on_disk)
+        if normalize_version(on_disk) != normalize_version(active):
             message = f"the rke2 binary on disk is {on_disk}, but {active} is running"
             fix = f"The next restart changes the version. Plan it, or reinstall {active}."
             yield _build_finding("H15.binary", node.name, message, fix)

@@ -8,12 +8,16 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
     ParseError,
+    format_request,
     parse_stdout,
     require_executed,
     require_success,
+    stderr_reason,
 )
 
 if TYPE_CHECKING:
@@ -113,3 +117,22 @@ def parse_sha256sum(text: str) -> str:
     if (match := _SHA256SUM_PATTERN.fullmatch(text)) is None:
         raise ParseError("expected a SHA-256 digest and a file name")
     return match["digest"]
+
+
+def require_pipeline_success(result: Result) -> CommandResult:
+    """Return the result of a shell pipeline, raising if it failed or wrote to stderr.
+
+    A pipeline's exit status is that of its last command, so an earlier failure shows only on
+    stderr.
+    """
+    output = require_success(result)
+    if output.stderr_lines:
+        details = [format_request(result.request), stderr_reason(output)]
+        raise InconclusiveError(
+            Finding(
+                "a command in the pipeline wrote to stderr",
+                where=output.request.host,
+                details=details,
+            )
+        )
+    return output

@@ -6,7 +6,8 @@ They use `systemctl show`, which exits 0 for any state, because `is-active` can 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 
 from rke2_acceptance.inventory.cluster import Cluster, Node, Role
 from rke2_acceptance.queries.findings import Diagnose
@@ -80,6 +81,21 @@ def parse_unit(text: str, name: str) -> Unit:
     return Unit(name, load, active, sub, file_state, values.get("Result"), restarts, started)
 
 
+def parse_start_time(text: str) -> datetime:
+    """Parse a timestamp of systemd, such as `Tue 2026-08-04 21:03:11 UTC`."""
+    try:
+        return datetime.strptime(text[4:], "%Y-%m-%d %H:%M:%S UTC").replace(tzinfo=UTC)
+    except ValueError:
+        raise ParseError("not a time in UTC") from None
+
+
+def _parse_invocation_id(text: str) -> str:
+    """Parse the output of `systemctl show -p InvocationID`."""
+    if (invocation_id := parse_unit_properties(text).get("InvocationID")) is None:
+        raise ParseError("InvocationID is missing")
+    return invocation_id[:32]
+
+
 def read_unit(result: Result) -> Unit:
     """Return the unit's state from the result of `build_systemctl_show`."""
     output = require_success(result)
@@ -122,6 +138,27 @@ class Units(Observer):
                 )
             )
         )
+
+    @query
+    def rke2_in_utc(self, node: Node) -> Query[Unit]:
+        """Return the same as `rke2`, with a start time that `parse_start_time` can read."""
+        unit = get_rke2_unit_name(node)
+        request = build_systemctl_show(self.cluster, node.name, SERVICE_PROPERTIES, unit)
+        return read_unit((yield replace(request, command=f"TZ=UTC {request.command}")))
+
+    @query
+    def rke2_invocation_id(self, node: Node) -> Query[str]:
+        """Return the ID that systemd gave to the latest start of RKE2. It is empty without one."""
+        unit = get_rke2_unit_name(node)
+        result = yield build_systemctl_show(self.cluster, node.name, "InvocationID", unit)
+        return parse_stdout(require_success(result), _parse_invocation_id)
+
+    @query
+    def broken_units(self, node: Node) -> Query[dict[str, str]]:
+        """Return the substate of each unit that has failed or is waiting to be restarted."""
+        command = "systemctl list-units --state=failed,auto-restart --plain --no-legend --full"
+        lines = require_success((yield self.command_on(node.name, command))).text.splitlines()
+        return {row[0]: row[3] for row in map(str.split, lines) if row}
 
     @query
     def rke2_by_node(self) -> Query[dict[str, Unit | Unknown]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.secrets.encryption import CONFIG_HASH_ANNOTATION, Encryption
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
@@ -46,7 +47,7 @@ def check_versions(roll: RollContext) -> Query[Findings]:
     )
     roll.saved["versions"] = {node.name: sanitize(node.kubelet, 60) for node in nodes.nodes}
     if target:
-        allowed = [[versions.normalize_version(target)]]
+        allowed = [[normalize_version(target)]]
     else:
         allowed = [entry["versions"] for entry in roll.baseline["nodes"].values()]
     return (*servers, *agents) or tuple(

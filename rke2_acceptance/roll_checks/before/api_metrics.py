@@ -55,11 +55,9 @@ def parse_api_metrics(text: str) -> ApiMetrics:
 
 def read_api_metrics(cluster: Cluster, node: Node) -> Query[tuple[ApiMetrics, float]]:
     """Return a server's metrics, with the start time on the workstation's clock, and its uptime."""
-    readyz = build_local_readyz_command(cluster, node.name)
-    command = readyz.command.removesuffix("/readyz")
-    command += f"/metrics | grep -E '^({_DEPRECATED}|{_START_TIME})'"
+    path = f"/metrics | grep -E '^({_DEPRECATED}|{_START_TIME})'"
     result, clock = yield (
-        replace(readyz, command=command),
+        build_local_readyz_command(cluster, node.name, path),
         build_clock_request(cluster, node.name),
     )
     metrics = parse_stdout(require_success(result), parse_api_metrics)

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.canonical_json import format_timestamp
-from rke2_acceptance.components.restore.server_setup import TOKEN_PATH
+from rke2_acceptance.components.nodes.installation import Installation, normalize_version
 from rke2_acceptance.components.restore.snapshot import files
 from rke2_acceptance.components.restore.snapshot.snapshots import Snapshots
 from rke2_acceptance.drills.placeholders import make_placeholder
@@ -17,15 +17,11 @@ from rke2_acceptance.health.api_findings import format_duration
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
 from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
-from rke2_acceptance.queries.host.files import parse_sha256sum
 from rke2_acceptance.queries.query import DryRunClient, or_unknown
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import Unknown, parse_stdout
+from rke2_acceptance.queries.results import Unknown, require_known
 from rke2_acceptance.roll_checks.before import copies
 from rke2_acceptance.roll_checks.before.api_metrics import read_api_metrics
 from rke2_acceptance.roll_checks.maintenance.hosts import format_advice
-from rke2_acceptance.roll_checks.node.queries import NodeRuntime
-from rke2_acceptance.roll_checks.node.versions import normalize_version
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus
 
@@ -169,7 +165,7 @@ def _has_changed_a_node(roll: RollContext) -> Query[bool]:
     """
     for name in roll.state.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED):
         node, old = roll.cluster.node(name), roll.state.facts.get("versions", {}).get(name, "")
-        running = yield or_unknown(roll.query(NodeRuntime).process_version.subquery(node))
+        running = yield or_unknown(roll.query(Installation).process_version.subquery(node))
         if isinstance(running, Unknown) or normalize_version(running) != normalize_version(old):
             return True
     return False
@@ -302,10 +298,10 @@ def _read_file(roll: RollContext, snapshot: LocalSnapshot) -> Query[SnapshotFile
 
 def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Findings]:
     """Return findings unless the snapshot is intact, and record what a restore needs to know."""
-    # Only the digest of the token leaves the server.
-    command = f"sudo -n cut -d: -f4 {TOKEN_PATH} | tr -d '\\n' | sha256sum"
-    request = HostCommand(snapshot.node, command, roll.limits.command)
-    file, token = yield _read_file(roll, snapshot), request
+    file, token_digest = yield (
+        _read_file(roll, snapshot),
+        or_unknown(roll.query(Installation).token_digest.subquery(snapshot.node)),
+    )
     if file and file.path.endswith(".zip") and _ZIP_END.search(file.trailer):
         roll.note(f"{snapshot.name} is compressed, so only the end of the archive was verified.")
     elif defects := files.check_snapshot_intact(file, snapshot.node, snapshot.path):
@@ -318,7 +314,7 @@ def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Fi
         "path": snapshot.path,
         "created": format_timestamp(snapshot.created),
         "sha256": file.sha256,
-        "token_sha256": parse_stdout(files.require_pipeline_success(token), parse_sha256sum),
+        "token_sha256": require_known(token_digest),
     }
     return ()
 

@@ -2,30 +2,27 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.host.machine import Machines
 from rke2_acceptance.queries.host.units import (
-    build_systemctl_show,
+    Units,
     get_rke2_unit_name,
-    parse_unit_properties,
 )
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.results import ParseError, excerpt, parse_stdout, require_success
+from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.roll_checks.maintenance import certificates, replacement
 from rke2_acceptance.roll_checks.maintenance.hosts import format_advice
 from rke2_acceptance.roll_checks.maintenance.saved_state import SAVED_STATE, get_saved
-from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
-
-_PROCESS_PROPERTY: Final = "InvocationID"
 
 
 def save_state(roll: RollContext) -> Query[Findings]:
@@ -50,23 +47,10 @@ def _query_state(roll: RollContext, node: Node) -> Query[dict[str, Any]]:
     elif roll.state.kind is RollKind.REBOOT:
         queries = {"boot_id": roll.query(Machines).boot_id.subquery(node)}
     else:
-        queries = {"process": _query_process(roll, node)}
+        queries = {"process": roll.query(Units).rke2_invocation_id.subquery(node)}
     if roll.state.kind is RollKind.CERTIFICATES:
         queries |= certificates.build_state_queries(roll, node)
     return dict((yield queries))
-
-
-def _query_process(roll: RollContext, node: Node) -> Query[str]:
-    """Query the ID that systemd gave to the latest start of RKE2. It is empty without one."""
-
-    def parse(text: str) -> str:
-        if (process := parse_unit_properties(text).get(_PROCESS_PROPERTY)) is None:
-            raise ParseError(f"{_PROCESS_PROPERTY} is missing")
-        return process[:32]
-
-    unit = get_rke2_unit_name(node)
-    result = yield build_systemctl_show(roll.cluster, node.name, _PROCESS_PROPERTY, unit)
-    return parse_stdout(require_success(result), parse)
 
 
 def check_node_changed(roll: RollContext) -> Query[Findings]:
@@ -79,7 +63,10 @@ def check_node_changed(roll: RollContext) -> Query[Findings]:
             return ()
         observed, command = "has not been rebooted: its boot ID is the same", "sudo reboot"
     else:
-        if (yield _query_process(roll, node)) not in {"", get_saved(roll, "process")}:
+        if (yield roll.query(Units).rke2_invocation_id.subquery(node)) not in {
+            "",
+            get_saved(roll, "process"),
+        }:
             return ()
         observed = f"has not been restarted: {unit} has no new process"
         command = f"sudo systemctl restart {unit}"
@@ -91,7 +78,7 @@ def check_node_changed(roll: RollContext) -> Query[Findings]:
 
 def check_installed_version(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the binary on disk has the version that the node ran before."""
-    installed = yield roll.query(NodeRuntime).binary_version.subquery(roll.node)
+    installed = yield roll.query(Installation).binary_version.subquery(roll.node)
     expected = _list_versions(roll)
     if installed in expected:
         return ()

@@ -11,11 +11,14 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from rke2_acceptance.components.nodes.rke2 import Rke2
-from rke2_acceptance.components.nodes.rke2_config import parse_all_settings
+from rke2_acceptance.components.nodes.rke2_config import (
+    ALL_KEYS_EXCEPT_SECRETS,
+    CONFIG_PATH,
+    SECRET_KEYS,
+)
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import parse_sha256sum
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
@@ -39,16 +42,13 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
 
-# These lines of the files never leave the node, so their values cannot be compared.
-_WITHHELD_KEY: Final = re.compile("token|secret|password|access-key|datastore-endpoint|^t$")
 _EXTRACT_TOKEN: Final = r"""s/^ *["']?(token["']? *:|RKE2_TOKEN=) *["']?([^"' ]+).*/\2/p"""
 _NO_TOKEN: Final = hashlib.sha256(b"").hexdigest()
-_CONFIG_PATH: Final = f"{RKE2_CONFIG}/config.yaml"
 
 
 def _query_settings(roll: RollContext) -> Query[ConfigValues]:
     """Query the node's config.yaml, merged with its drop-ins and without its secrets."""
-    return roll.query(Rke2).query_config_values(roll.node.name, parse_all_settings)
+    return roll.query(Rke2).query_config_values(roll.node.name, ALL_KEYS_EXCEPT_SECRETS)
 
 
 def check_arguments(roll: RollContext) -> Query[Findings]:
@@ -73,13 +73,13 @@ def check_arguments(roll: RollContext) -> Query[Findings]:
         Finding(
             f"{node.name} does not run with the {excerpt(key)} of its configuration files",
             where=node.name,
-            details=[f"compare {_CONFIG_PATH} and config.yaml.d with {ARGUMENTS_ANNOTATION}"],
+            details=[f"compare {CONFIG_PATH} and config.yaml.d with {ARGUMENTS_ANNOTATION}"],
             hint=Fix(f"if RKE2 does not know the key, remove it; otherwise {restart}"),
         )
         for key in sorted((settings.keys() | running.keys()) - from_unit)
-        # A short flag, such as `-d`, can only come from the unit.
+        # A short flag, such as `-d`, can only come from the unit. Secrets stay on the node.
         if len(key) > 1
-        and not _WITHHELD_KEY.search(key)
+        and not re.fullmatch(SECRET_KEYS, key)
         and list(filter(None, settings.get(key, ()))) != list(filter(None, running.get(key, ())))
     )
 
@@ -112,7 +112,7 @@ def _check_server_url(roll: RollContext, url: str) -> Iterator[Finding]:
     target = network.endpoint.host if network.endpoint else str(find_peer(roll).address)
     target = f"[{target}]" if ":" in target else target
     line = f"server: https://{target}:{network.supervisor_port}"
-    hint = Fix(f"do not start RKE2 yet; first put `{line}` into {_CONFIG_PATH} on {node.name}")
+    hint = Fix(f"do not start RKE2 yet; first put `{line}` into {CONFIG_PATH} on {node.name}")
     yield Finding(observed, where=node.name, hint=hint)
 
 
@@ -134,7 +134,7 @@ def _check_server_settings(roll: RollContext, settings: ConfigValues) -> Iterato
                 f"its `{key}` is {excerpt(observed)}",
                 where=node.name,
                 expected=f"expected {','.join(map(str, expected))}",
-                hint=Fix(f"do not start RKE2 yet; first correct {_CONFIG_PATH} on {node.name}"),
+                hint=Fix(f"do not start RKE2 yet; first correct {CONFIG_PATH} on {node.name}"),
             )
 
 
@@ -164,7 +164,7 @@ def check_join_token(roll: RollContext) -> Query[Findings]:
         return ()
     observed = "has no token" if digest == _NO_TOKEN else "has a token that is not this cluster's"
     source = format_advice(roll.cluster, peer, f"sudo cat {DATA_DIR}/server/{names[0]}")
-    hint = Fix(f"set `token` in {_CONFIG_PATH} on {node.name} to the output of this:\n{source}")
+    hint = Fix(f"set `token` in {CONFIG_PATH} on {node.name} to the output of this:\n{source}")
     return (Finding(f"its configuration {observed}", where=node.name, hint=hint),)
 
 

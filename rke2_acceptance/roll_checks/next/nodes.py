@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
 from rke2_acceptance.inventory.cluster import Role
@@ -127,7 +128,7 @@ def _check_state(roll: RollContext, heartbeat: Heartbeat, running: list[str]) ->
         # A rebuilt node may have any version that the cluster had.
         allowed = [entry["versions"] for entry in recorded.values()]
     else:
-        allowed = [[versions.normalize_version(target)]]
+        allowed = [[normalize_version(target)]]
         if name in recorded and name not in roll.state.list_nodes(NodeStatus.PASSED):
             allowed.append(recorded[name]["versions"])
     if running in allowed:

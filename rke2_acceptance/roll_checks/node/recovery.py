@@ -6,6 +6,7 @@ import re
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.api import Api
 from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
@@ -14,11 +15,12 @@ from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.queries.host.units import Units, parse_start_time
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.model import LONG_AGO
 from rke2_acceptance.queries.kube.nodes import Nodes, build_node_request, parse_node
 from rke2_acceptance.queries.results import ParseError, excerpt
-from rke2_acceptance.roll_checks.node.queries import NodeRuntime, parse_start_time
+from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.roll_checks.node.versions import (
     check_api_version,
     check_kubelet_version,
@@ -41,7 +43,7 @@ _STATUS_CONFIRMED_AFTER: Final = timedelta(minutes=5)
 
 def check_service(roll: RollContext) -> Query[Findings]:
     """Return a finding unless RKE2's unit is running. It is `activating` until RKE2 is ready."""
-    unit = yield roll.query(NodeRuntime).unit.subquery(roll.node)
+    unit = yield roll.query(Units).rke2_in_utc.subquery(roll.node)
     return check_unit_running(unit, roll.node.name)
 
 
@@ -57,7 +59,7 @@ def _check_ready_since_restart(roll: RollContext) -> Query[Findings]:
     """
     node = roll.node
     unit, heartbeat, node_result = yield (
-        roll.query(NodeRuntime).unit.subquery(node),
+        roll.query(Units).rke2_in_utc.subquery(node),
         roll.query(NodeHeartbeat).for_node.subquery(node),
         build_node_request(roll.cluster, node),
     )
@@ -106,7 +108,7 @@ def check_api_ready(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the node's own API server, if it has one, is ready."""
     if not (node := roll.node).runs_api_server:
         return ()
-    readyz = yield roll.query(NodeRuntime).readyz.subquery(node)
+    readyz = yield roll.query(Api).local_response.subquery(node, "/readyz")
     observed = f"its API server is not ready ({readyz})"
     return () if readyz.ready else (Finding(observed, where=node.name, hint=format_log_hint(node)),)
 
@@ -115,7 +117,7 @@ def check_secret_readable(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the node's own API server, if it has one, can decrypt a Secret."""
     if not (node := roll.node).runs_api_server:
         return ()
-    response = yield roll.query(NodeRuntime).secret_status.subquery(node)
+    response = yield roll.query(Api).local_secret_status.subquery(node)
     if response.status == 200:
         return ()
     finding = Finding(

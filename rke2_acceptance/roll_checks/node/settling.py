@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, require_no_findings
+from rke2_acceptance.queries.host.units import Units
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import Unknown, require_known
@@ -67,7 +68,7 @@ class _RestartDetector:
         """Return a finding if RKE2 has restarted or Ready was lost, even between two samples."""
         node = roll.node
         unit, registered = yield (
-            roll.query(NodeRuntime).unit.subquery(node),
+            roll.query(Units).rke2_in_utc.subquery(node),
             or_unknown(roll.query(Nodes).node_object.subquery(node)),
         )
         observed: dict[str, object] = {"RKE2 restarted": (unit.started, unit.restarts)}

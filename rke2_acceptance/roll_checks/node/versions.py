@@ -2,33 +2,39 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.api import Api
+from rke2_acceptance.components.nodes.installation import (
+    Installation,
+    get_image_version,
+    normalize_version,
+)
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.pods.health import format_pod_state
 from rke2_acceptance.components.restore.runtime import ContainerRuntime
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.host.units import format_unit_hint, get_rke2_unit_name
+from rke2_acceptance.queries.host.units import (
+    Units,
+    format_unit_hint,
+    get_rke2_unit_name,
+)
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.model import decode
 from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode, build_node_request
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import excerpt, require_known
 from rke2_acceptance.roll_checks.node.queries import NodeRuntime
-from rke2_acceptance.rolls.version import Rke2Version
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from rke2_acceptance.components.nodes.installation import Manifest
     from rke2_acceptance.components.restore.runtime import PodSandbox
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.roll_checks.context import RollContext
-    from rke2_acceptance.roll_checks.node.queries import Manifest
 
 # RKE2 starts them in this order, so the first one that is behind explains the others.
 _STATIC_PODS: Final = (
@@ -41,19 +47,6 @@ _STATIC_PODS: Final = (
 )
 
 
-def normalize_version(text: str) -> str:
-    """Return a version without its release candidate, which Kubernetes' components do not carry."""
-    with suppress(ValueError):
-        return str(replace(Rke2Version.parse(text), candidate=None))
-    return sanitize(text, 60)
-
-
-def get_image_version(image: str) -> str | None:
-    """Return the normalized RKE2 version in an image's tag, or None if the tag has none."""
-    version = Rke2Version.from_image(image)
-    return normalize_version(str(version)) if version else None
-
-
 def format_log_hint(node: Node) -> str:
     """Return the hint that shows the status and the log of the node's RKE2 unit."""
     return format_unit_hint(node.name, get_rke2_unit_name(node))
@@ -61,13 +54,15 @@ def format_log_hint(node: Node) -> str:
 
 def check_rke2_version(roll: RollContext) -> Query[Findings]:
     """Return a finding unless both the binary on disk and the running process are the target."""
-    node, target, runtime = roll.node, roll.state.target, roll.query(NodeRuntime)
+    node = roll.node
+    target = roll.state.target
+    installation = roll.query(Installation)
     if target is None:
         return ()
     binary, unit, process = yield (
-        runtime.binary_version.subquery(node),
-        runtime.unit.subquery(node),
-        or_unknown(runtime.process_version.subquery(node)),
+        installation.binary_version.subquery(node),
+        roll.query(Units).rke2_in_utc.subquery(node),
+        or_unknown(installation.process_version.subquery(node)),
     )
     if binary != target:
         observed = f"the rke2 binary on disk is {binary}"
@@ -98,11 +93,11 @@ def check_kubelet_version(roll: RollContext) -> Query[Findings]:
 
 def check_static_pods(roll: RollContext) -> Query[Findings]:
     """Return a finding for the first static pod that is missing, outdated or not Ready."""
-    node, runtime = roll.node, roll.query(NodeRuntime)
+    node = roll.node
     manifests, sandboxes, pods, node_result = yield (
-        runtime.manifests.subquery(node),
+        roll.query(Installation).manifests.subquery(node),
         roll.query(ContainerRuntime).pod_sandboxes.subquery(node),
-        runtime.pods.subquery(node),
+        roll.query(NodeRuntime).pods.subquery(node),
         build_node_request(roll.cluster, node),
     )
     registered = objects.parse_response(node_result, lambda text: decode(text, RegisteredNode))
@@ -163,7 +158,7 @@ def check_api_version(roll: RollContext) -> Query[Findings]:
     node, target = roll.node, roll.state.target
     if target is None or not node.runs_api_server:
         return ()
-    version = yield roll.query(NodeRuntime).api_version.subquery(node)
+    version = yield roll.query(Api).local_version.subquery(node)
     if not isinstance(version, str):
         observed = f"its API server does not report a version ({version})"
     elif normalize_version(version) != normalize_version(target):

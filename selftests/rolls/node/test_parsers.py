@@ -6,15 +6,16 @@ from random import Random
 
 import pytest
 
-from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.roll_checks.node.queries import (
+from rke2_acceptance.components.nodes.installation import (
     Manifest,
+    get_image_version,
+    normalize_version,
     parse_manifests,
     parse_rke2_version,
-    parse_start_time,
 )
+from rke2_acceptance.queries.host.units import parse_start_time
+from rke2_acceptance.queries.results import ParseError
 from rke2_acceptance.roll_checks.node.recovery import parse_ready_heartbeat
-from rke2_acceptance.roll_checks.node.versions import get_image_version, normalize_version
 
 SAMPLES = {
     parse_manifests: (

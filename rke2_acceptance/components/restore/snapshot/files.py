@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.settings import require_setting
-from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import (
     FileStat,
@@ -21,24 +20,22 @@ from rke2_acceptance.queries.host.files import (
     parse_sha256sum,
     quote_path,
     read_file_stat,
+    require_pipeline_success,
 )
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
     ParseError,
     excerpt,
-    format_request,
     parse_stdout,
     require_executed,
     require_success,
-    stderr_reason,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import CommandResult, Result
 
 TRAILER_BYTES: Final = 32
 PAGE_BYTES: Final = 512
@@ -106,25 +103,6 @@ def parse_available_bytes(text: str) -> int:
     if (match := _DF_OUTPUT.fullmatch(text)) is None:
         raise ParseError("not a heading and a number of bytes")
     return int(match["bytes"])
-
-
-def require_pipeline_success(result: Result) -> CommandResult:
-    """Return the result of a shell pipeline, raising if it failed or wrote to stderr.
-
-    A pipeline's exit status is that of its last command, so an earlier failure shows only on
-    stderr.
-    """
-    output = require_success(result)
-    if output.stderr_lines:
-        details = [format_request(result.request), stderr_reason(output)]
-        raise InconclusiveError(
-            Finding(
-                "a command in the pipeline wrote to stderr",
-                where=output.request.host,
-                details=details,
-            )
-        )
-    return output
 
 
 class SnapshotFiles(Observer):

@@ -1,1 +1,1 @@
-"""Checks of etcd's members, leader and quorum."""
+"""Queries and checks of etcd: its members, leader, quorum, metrics and snapshots."""

@@ -37,6 +37,7 @@ from rke2_acceptance.queries.results import (
     parse_stdout,
     require_executed,
     require_known,
+    require_success,
     require_unique,
     value_or_unknown,
 )
@@ -111,6 +112,18 @@ class Etcd(Observer):
     def membership_during_outage(self, stopped: Node) -> Query[Membership]:
         """Return the same as `membership`, without relying on the API of a stopped server."""
         return self._query_membership(stopped)
+
+    @query
+    def member_list(self, node: Node) -> Query[MemberList]:
+        """Return the members as the one on this node lists them."""
+        result = yield build_etcdctl_command(self.cluster, node.name, "member list")
+        return parse_stdout(require_success(result), parse_member_list)
+
+    @query
+    def is_member_healthy(self, node: Node) -> Query[bool]:
+        """Return whether the member on this node can commit a request."""
+        result = yield build_etcdctl_command(self.cluster, node.name, "endpoint health")
+        return all(item.healthy for item in _read_endpoint_health(require_executed(result)))
 
     def _query_membership(self, stopped: Node | None) -> Query[Membership]:
         """Query every etcd server for its view of the cluster."""

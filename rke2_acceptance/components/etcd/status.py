@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import field
 
-from rke2_acceptance.components.etcd.etcd import map_client_urls, parse_member_list
+from rke2_acceptance.components.etcd.etcd import Etcd, map_client_urls
 from rke2_acceptance.components.etcd.etcdctl import (
     build_etcd_finding,
     build_etcdctl_command,
@@ -31,7 +31,6 @@ from rke2_acceptance.queries.results import (
     excerpt,
     parse_stdout,
     require_executed,
-    require_success,
     require_unique,
 )
 
@@ -80,6 +79,34 @@ class _EndpointStatusJson(JsonModel, frozen=True, rename="pascal"):
     status: dict[str, Any]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberState:
+    """What is known about one member, whether from etcdctl or from the member's metrics.
+
+    Attributes:
+        node: The name of its server, or its ID if no server of the inventory has it.
+        responds: Whether it has reported its state. If not, only `is_learner` is known.
+        lag: By how many Raft entries it is behind the leader.
+        size: The size of its database file in bytes, of which `in_use` are in use.
+        quota: The size at which etcd refuses writes, or 0 if it is not known.
+        cluster_id: The ID of its cluster. The metrics report neither this, `leader` nor `term`.
+    """
+
+    node: str
+    responds: bool = True
+    is_learner: bool = False
+    is_leader: bool = False
+    has_leader: bool = False
+    errors: tuple[str, ...] = ()
+    lag: int = 0
+    size: int = 0
+    in_use: int = 0
+    quota: int = 0
+    cluster_id: int = 0
+    leader: int = 0
+    term: int = 0
+
+
 @dataclass(frozen=True, slots=True)
 class EtcdClusterStatus:
     """The status of all started members, queried from one node at about the same time."""
@@ -92,6 +119,29 @@ class EtcdClusterStatus:
     def find_server_name(self, url: str, cluster: Cluster) -> str:
         """Return the name of the server behind an endpoint, or an empty string."""
         return find_server_name_by_url(url, cluster) or dict(self.named_endpoints).get(url, "")
+
+    def list_members(self, cluster: Cluster) -> list[MemberState]:
+        """Return the state of each member that has responded."""
+        names = (self.find_server_name(status.endpoint, cluster) for status in self.statuses)
+        return list(map(self.build_member_state, self.statuses, names))
+
+    def build_member_state(self, status: MemberStatus, node: str) -> MemberState:
+        """Return the state of the member that has reported one of these statuses."""
+        leader = next((other for other in self.statuses if other.is_leader), status)
+        return MemberState(
+            node=node,
+            is_learner=status.learner,
+            is_leader=status.is_leader,
+            has_leader=bool(status.leader),
+            errors=status.errors,
+            lag=leader.applied - status.applied,
+            size=status.db_size,
+            in_use=status.in_use,
+            quota=status.quota,
+            cluster_id=status.cluster_id,
+            leader=status.leader,
+            term=status.term,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,13 +158,12 @@ class EtcdStatus(Observer):
     @query
     def via_node(self, node: Node) -> Query[EtcdClusterStatus]:
         """Return the status of all members, queried through the member on the given node."""
-        build_command = partial(build_etcdctl_command, self.cluster, node.name)
         # etcd reports IP addresses. Only the members' names tie them to servers with DNS names.
         has_dns_names = any(isinstance(server.address, str) for server in self.cluster.etcd_nodes)
-        result, *member_lists = yield [
-            build_command("endpoint status --cluster"),
-            *([build_command("member list")] if has_dns_names else []),
-        ]
+        result, member_list = yield (
+            build_etcdctl_command(self.cluster, node.name, "endpoint status --cluster"),
+            self.observer_for(Etcd).member_list.subquery(node) if has_dns_names else None,
+        )
         output = require_executed(result)
         lines = (
             _FAILED_ENDPOINT_LINE.fullmatch(line.strip())
@@ -129,10 +178,7 @@ class EtcdStatus(Observer):
                 output,
                 f"etcdctl's exit status contradicts its output: {len(failed)} endpoints failed",
             )
-        names: dict[str, str] = {}
-        for listing in member_lists:
-            members = parse_stdout(require_success(listing), parse_member_list)
-            names |= map_client_urls(members, self.cluster)
+        names = map_client_urls(member_list, self.cluster) if member_list else {}
         return EtcdClusterStatus(node.name, statuses, failed, tuple(names.items()))
 
     @query
@@ -187,7 +233,7 @@ def check_etcd_members_caught_up(
         for status in statuses
         for finding in (
             *_check_member_statuses(status, cluster, names),
-            *_check_single_leader(status),
+            *check_single_leader(status.list_members(cluster), f"seen from {status.node}"),
         )
     ]
     return combine_findings(findings, [*not_queried, *list_unknown_reasons(*views.values())])
@@ -197,10 +243,8 @@ def _check_member_statuses(
     cluster_status: EtcdClusterStatus, cluster: Cluster, node_names: list[str]
 ) -> Iterator[str]:
     """Yield a finding for each member that is absent, a learner, lagging or reports an error."""
-    build_finding, unreachable = (
-        partial(build_etcd_finding, details=[f"seen from {cluster_status.node}"]),
-        set(),
-    )
+    details = [f"seen from {cluster_status.node}"]
+    unreachable = set()
     for url, reason in cluster_status.failed_endpoints:
         unreachable.add(owner := cluster_status.find_server_name(url, cluster))
         if not owner or owner in node_names:
@@ -210,43 +254,58 @@ def _check_member_statuses(
             yield build_etcd_finding(
                 observed, owner, details=[f"{excerpt(url)}: {excerpt(reason)}"]
             )
-    statuses = {
-        cluster_status.find_server_name(member.endpoint, cluster): member
-        for member in cluster_status.statuses
-    }
-    leader = next((member for member in cluster_status.statuses if member.is_leader), None)
+    members = {member.node: member for member in cluster_status.list_members(cluster)}
     for name in node_names:
-        if (status := statuses.get(name)) is None:
-            if name not in unreachable:
-                yield build_finding(f"{name} has no started member in etcd", name)
-            continue
-        if status.learner:
-            yield build_finding(f"etcd on {name} is a learner", name, "expected a voter")
-        for error in status.errors:
-            yield build_finding(f"etcd on {name} reports the error {excerpt(error)}", name)
-        if leader and (lag := leader.applied - status.applied) > MAX_RAFT_LAG_ENTRIES:
-            yield build_finding(
-                f"etcd on {name} is {lag} entries behind the leader",
-                name,
-                f"expected at most {MAX_RAFT_LAG_ENTRIES}",
-            )
+        if name in members:
+            yield from check_member(members[name], details=details)
+        elif name not in unreachable:
+            yield build_etcd_finding(f"{name} has no started member in etcd", name, details=details)
 
 
-def _check_single_leader(cluster_status: EtcdClusterStatus) -> Iterator[str]:
-    """Yield findings unless the members form one cluster and agree on a responding leader."""
-    statuses = cluster_status.statuses
+def check_member(
+    member: MemberState, *, allow_lag: bool = False, details: Sequence[str] = ()
+) -> Iterator[Finding]:
+    """Yield a finding for each reason why the member is not a healthy voter."""
+    subject = f"etcd on {member.node}"
+    server = "" if member.node.startswith("ID ") else member.node
+    build_finding = partial(build_etcd_finding, where=server, details=details)
+    if member.is_learner:
+        yield build_finding(f"{subject} is a learner", expected="expected a voter")
+    if not member.responds:
+        yield build_finding(f"{subject} does not respond")
+    for error in member.errors:
+        yield build_finding(f"{subject} reports the error {excerpt(error)}")
+    if member.lag > MAX_RAFT_LAG_ENTRIES and not allow_lag:
+        yield build_finding(
+            f"{subject} is {member.lag} entries behind the leader",
+            expected=f"expected at most {MAX_RAFT_LAG_ENTRIES}",
+        )
+
+
+def check_single_leader(
+    members: Sequence[MemberState], *notes: str, allow_absent_leader: bool = False
+) -> Iterator[Finding]:
+    """Yield findings unless the members form one cluster and agree on a leader among them.
+
+    Args:
+        members: The members that have responded to etcdctl.
+        notes: Further details for each finding.
+        allow_absent_leader: Whether their leader may be a member that was left out.
+    """
     states = {
-        f"cluster {status.cluster_id:x}, leader {status.leader:x}, term {status.term}"
-        for status in statuses
+        f"cluster {member.cluster_id:x}, leader {member.leader:x}, term {member.term}"
+        for member in members
     }
-    details = [*sorted(states), f"seen from {cluster_status.node}"]
-    if (count := len({status.cluster_id for status in statuses})) > 1:
+    details = [*sorted(states), *notes]
+    if (count := len({member.cluster_id for member in members})) > 1:
         yield build_etcd_finding(
             f"{count} separate etcd clusters respond", expected="expected 1", details=details
         )
-    if len({(status.leader, status.term) for status in statuses}) > 1:
+    if len({(member.leader, member.term) for member in members}) > 1:
         yield build_etcd_finding("etcd's members do not agree on a leader", details=details)
-    elif statuses and not any(status.is_leader for status in statuses):
+    elif members and not any(
+        member.is_leader or (allow_absent_leader and member.has_leader) for member in members
+    ):
         yield build_etcd_finding("no reachable etcd member is the leader", details=details)
 
 

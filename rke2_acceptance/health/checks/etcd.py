@@ -6,6 +6,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.members import EtcdMembers
+from rke2_acceptance.components.etcd.metrics import EtcdMetrics
+from rke2_acceptance.components.etcd.reclaim import format_etcdctl, format_size, list_reclaim_steps
 from rke2_acceptance.components.etcd.status import (
     EtcdStatus,
     check_etcd_members_caught_up,
@@ -19,12 +22,6 @@ from rke2_acceptance.health.causes import (
     etcd_member_cause,
     list_etcd_outage_causes,
 )
-from rke2_acceptance.health.etcd_advice import format_etcdctl, format_size, list_reclaim_steps
-from rke2_acceptance.health.queries.etcd import (
-    EtcdMetrics,
-    find_members,
-    get_member,
-)
 from rke2_acceptance.health.rates import forecast_hours
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement
@@ -35,8 +32,8 @@ from rke2_acceptance.queries.kube.nodes import Nodes
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from rke2_acceptance.components.etcd.status import MemberState
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.etcd import Member
     from rke2_acceptance.inventory.cluster import Node
 
 _ALARM_CAUSES: Final = {"NOSPACE": ETCD_NOSPACE_CAUSE, "CORRUPT": "etcd CORRUPT alarm"}
@@ -48,7 +45,8 @@ _COUNT_OBJECTS_COMMAND: Final = (
 
 def check_quota(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings for alarms, and for databases that are full, filling up or fragmented."""
-    members = find_members(ctx)
+    members = ctx.query(EtcdMembers).responding()
+    installation = ctx.query(Installation)
     is_full = any("NOSPACE" in error for member in members for error in member.errors)
     if is_full:
         yield Finding(
@@ -58,11 +56,11 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
             urgency=Urgency.CLUSTER_DOWN,
             details=tuple(_describe_size(member) for member in members),
             diagnose=(_COUNT_OBJECTS_COMMAND,),
-            fix=tuple(list_reclaim_steps(ctx, members, disarm=True)),
+            fix=tuple(list_reclaim_steps(installation, members, disarm=True)),
             cause=ETCD_NOSPACE_CAUSE,
-            waivable_as=tuple(("H7", member.node.name) for member in members),
+            waivable_as=tuple(("H7", member.node) for member in members),
         )
-    steps = () if is_full else tuple(list_reclaim_steps(ctx, members, disarm=False))
+    steps = () if is_full else tuple(list_reclaim_steps(installation, members, disarm=False))
     for node in ctx.cluster.etcd_nodes:
         findings = _check_database(ctx, node, ETCD_NOSPACE_CAUSE if is_full else "etcd size", steps)
         yield from _attach_causes(ctx, ctx.isolate(node.name, findings))
@@ -71,12 +69,13 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
 def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings unless the members follow one leader and have the same data."""
     cluster = ctx.cluster
-    members = find_members(ctx)
-    following, servers = sum(member.has_leader for member in members), len(cluster.etcd_nodes)
+    members = ctx.query(EtcdMembers).responding()
+    following = sum(member.has_leader for member in members)
+    servers = len(cluster.etcd_nodes)
     ctx.record(Measurement("etcd_members_with_leader", following, minimum=servers))
     for member in members:
         if not member.has_leader:
-            name = member.node.name
+            name = member.node
             yield Finding(
                 "the etcd member has no leader",
                 code="H8.no-leader",
@@ -88,7 +87,8 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
     sample = ctx.query(EtcdStatus).via_all_servers.polling()
 
     def compare_members() -> Iterator[Finding]:
-        views, revisions = sample(), dict[int, set[int]]()
+        views = sample()
+        revisions: dict[int, set[int]] = {}
         for view in views:
             for status in getattr(view.cluster_status, "statuses", ()):
                 revisions.setdefault(status.applied, set()).add(status.revision)
@@ -117,11 +117,14 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
 
 def check_members(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings unless every etcd node has exactly one healthy, voting member."""
-    cluster, servers = ctx.cluster, ctx.cluster.etcd_nodes
-    responding = {member.node for member in find_members(ctx)}
+    cluster = ctx.cluster
+    servers = cluster.etcd_nodes
+    responding = {member.node for member in ctx.query(EtcdMembers).responding()}
     quorum = len(servers) // 2 + 1
     ctx.record(Measurement("etcd_members", len(responding), minimum=len(servers)))
-    stopped = [node.name for node in servers if node not in responding and _is_stopped(ctx, node)]
+    stopped = [
+        node.name for node in servers if node.name not in responding and _is_stopped(ctx, node)
+    ]
     for name in stopped:
         yield Finding(
             "etcd is not running",
@@ -166,8 +169,10 @@ def _check_database(
     ctx: HealthContext, node: Node, cause: str, steps: tuple[str, ...]
 ) -> Iterator[Finding]:
     """Yield findings if the member's database is nearly full, fragmented or has errors."""
-    member, limits = get_member(ctx, node), ctx.limits
-    percent, limit = 100 * member.size / member.quota, limits.etcd_quota_percent
+    member = ctx.query(EtcdMembers).on_node(node)
+    limits = ctx.limits
+    percent = 100 * member.size / member.quota
+    limit = limits.etcd_quota_percent
     used = Measurement("etcd_quota_used", percent, "percent", node.name, None, limit, trend=True)
     ctx.record(used)
     ctx.record(Measurement("etcd_size", member.size, "bytes", node.name))
@@ -202,10 +207,10 @@ def _check_database(
             )
 
 
-def _describe_size(member: Member) -> str:
+def _describe_size(member: MemberState) -> str:
     """Format an etcd member's database size, the part in use and its quota."""
     size, in_use, quota = map(format_size, (member.size, member.in_use, member.quota))
-    return f"{member.node.name}: {size} on disk, {in_use} in use, quota {quota}"
+    return f"{member.node}: {size} on disk, {in_use} in use, quota {quota}"
 
 
 def _is_stopped(ctx: HealthContext, node: Node) -> bool:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.etcd.metrics import EtcdMetrics
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.queries.etcd import EtcdMetrics
 from rke2_acceptance.health.rates import measure_increase
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.context import Measurement
@@ -14,8 +14,8 @@ from rke2_acceptance.queries.findings import Finding, Level, Urgency
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from rke2_acceptance.components.etcd.metrics import Metrics
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.etcd import Metrics
     from rke2_acceptance.inventory.cluster import Node
 
 _FSYNC_METRIC: Final = "etcd_disk_wal_fsync_duration_seconds"

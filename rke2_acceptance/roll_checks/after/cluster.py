@@ -30,7 +30,7 @@ _RKE2_CHART_PREFIX: Final = "kube-system/rke2-"
 
 def check_etcd(roll: RollContext) -> Query[Findings]:
     """Return findings unless etcd has one leader, and no learner or alarm."""
-    return tuple(check_leader_and_alarms((yield query_members(roll))))
+    return check_leader_and_alarms((yield query_members(roll)))
 
 
 def check_versions(roll: RollContext) -> Query[Findings]:

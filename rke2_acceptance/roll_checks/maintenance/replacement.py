@@ -5,12 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.etcd.etcd import (
+    Etcd,
     find_member_nodes,
-    parse_endpoint_health,
-    parse_member_list,
 )
-from rke2_acceptance.components.etcd.etcdctl import build_etcdctl_command
-from rke2_acceptance.health.etcd_advice import format_etcdctl
+from rke2_acceptance.components.etcd.reclaim import format_etcdctl
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.commands import RKE2
@@ -20,7 +18,6 @@ from rke2_acceptance.queries.host.units import Units, format_unit_hint, get_rke2
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.queries.results import parse_stdout, require_executed, require_success
 from rke2_acceptance.roll_checks.maintenance.certificates import query_authorities
 from rke2_acceptance.roll_checks.maintenance.hosts import build_command, find_peer, format_advice
 from rke2_acceptance.roll_checks.maintenance.saved_state import get_saved
@@ -29,7 +26,6 @@ from rke2_acceptance.transport.adaptation import DATA_DIR
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.queries.requests import Request
     from rke2_acceptance.roll_checks.context import RollContext
 
 # RKE2 writes these at its first start, and uses them instead of joining at every later one.
@@ -41,20 +37,14 @@ def _list_other_members(roll: RollContext) -> list[Node]:
     return [node for node in roll.cluster.etcd_nodes if node.name not in roll.state.nodes]
 
 
-def _build_etcdctl(roll: RollContext, node: Node, arguments: str) -> Request:
-    """Return the request that runs etcdctl against the member on that node."""
-    return build_etcdctl_command(roll.cluster, node.name, arguments)
-
-
 def _query_members(roll: RollContext, node: Node) -> Query[list[str]]:
     """Query the IDs of the etcd members that have the node's name or address."""
     if not node.runs_etcd:
         return []
-    result = yield _build_etcdctl(roll, _list_other_members(roll)[0], "member list")
-    members = parse_stdout(require_success(result), parse_member_list).members
+    listing = yield roll.query(Etcd).member_list.subquery(_list_other_members(roll)[0])
     return [
         f"{member.id:x}"
-        for member in members
+        for member in listing.members
         if node.name in find_member_nodes(member, roll.cluster)
     ]
 
@@ -79,19 +69,19 @@ def build_state_queries(roll: RollContext, node: Node) -> dict[str, Query[Any]]:
 
 def check_other_members(roll: RollContext) -> Query[Findings]:
     """Return a finding for each etcd member that stays and is unhealthy."""
-    results = yield {
-        node.name: _build_etcdctl(roll, node, "endpoint health")
+    health = yield {
+        node.name: roll.query(Etcd).is_member_healthy.subquery(node)
         for node in _list_other_members(roll)
     }
-    findings = []
-    for name, result in results.items():
-        # etcdctl also exits with an error when it reports an unhealthy member.
-        output = result if require_executed(result).stdout.strip() else require_success(result)
-        if not all(endpoint.healthy for endpoint in parse_stdout(output, parse_endpoint_health)):
-            observed = "its etcd member is unhealthy, so no other member may be removed"
-            hint = format_unit_hint(name, "rke2-server")
-            findings.append(Finding(observed, where=name, hint=hint))
-    return tuple(findings)
+    return tuple(
+        Finding(
+            "its etcd member is unhealthy, so no other member may be removed",
+            where=name,
+            hint=format_unit_hint(name, "rke2-server"),
+        )
+        for name, is_healthy in health.items()
+        if not is_healthy
+    )
 
 
 def describe_removal(roll: RollContext) -> str:

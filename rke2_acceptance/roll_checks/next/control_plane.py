@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
+from rke2_acceptance.components.etcd.status import MemberState, check_member
 from rke2_acceptance.queries.findings import Finding, Findings
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.roll_checks.node import recovery
 from rke2_acceptance.roll_checks.node.etcd import (
-    MemberState,
     check_leader_and_alarms,
     query_members,
 )
@@ -65,15 +65,15 @@ def check_quorum_without_node(roll: RollContext) -> Query[Findings]:
     members: list[MemberState] = yield query_members(roll)
     name = roll.node.name
     others = [member for member in members if member.node != name]
-    if findings := tuple(check_leader_and_alarms(others or members)):
+    if findings := check_leader_and_alarms(others or members, allow_absent_leader=True):
         return findings
-    if not may_be_broken(roll) and (findings := tuple(check_leader_and_alarms(members))):
+    if not may_be_broken(roll) and (findings := check_leader_and_alarms(members)):
         return findings
     needed = sum(not member.is_learner for member in members) // 2 + 1
     if roll.node.runs_etcd and len(roll.cluster.etcd_nodes) <= 2:
         # The outage cannot be avoided, and `check_no_outage` announces it.
         needed = len(others)
-    problems = [problem for member in others if (problem := member.find_problem())]
+    problems = [problem for member in others if (problem := next(check_member(member), None))]
     if (healthy := len(others) - len(problems)) >= needed:
         return ()
     finding = build_etcd_finding(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.etcd.status import check_member
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
@@ -76,7 +77,7 @@ def check_etcd_members(roll: RollContext) -> Query[Findings]:
         return ()
     members = {member.node: member for member in (yield query_members(roll))}
     problems = (
-        members[node.name].find_problem()
+        next(check_member(members[node.name]), None)
         if node.name in members
         else Finding(
             f"{node.name} has no etcd member", where=node.name, hint=versions.format_log_hint(node)

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.installation import Installation
-
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.etcd import Member
+    from rke2_acceptance.components.etcd.status import MemberState
+    from rke2_acceptance.components.nodes.installation import Installation
 
 _SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
 _CONTAINER: Final = "--name '^etcd$' --label io.kubernetes.pod.namespace=kube-system"
@@ -35,21 +33,21 @@ def format_etcdctl(data_dir: str) -> str:
 
 
 def list_reclaim_steps(
-    ctx: HealthContext, members: Sequence[Member], *, disarm: bool
+    installation: Installation, members: Sequence[MemberState], *, disarm: bool
 ) -> Iterator[str]:
     """Yield the steps in order. Each command has the form `on NODE: COMMAND`."""
+    cluster = installation.cluster
     # A server whose etcd is full can crash-loop when it starts, and containerd stops with it.
     yield "Do not restart RKE2 while etcd is full. Stop at the first step that fails."
-    if len(members) < len(ctx.cluster.etcd_nodes) or not any(
-        member.is_leader for member in members
-    ):
+    if len(members) < len(cluster.etcd_nodes) or not any(member.is_leader for member in members):
         yield (
             "Defragmenting blocks a member, which is not safe until every member responds and one "
             "is the leader. Fix that first (H8, H10), then run this check again for the commands."
         )
         return
     if any(
-        100 * member.in_use >= ctx.limits.etcd_quota_percent * member.quota for member in members
+        100 * member.in_use >= cluster.limits.etcd_quota_percent * member.quota
+        for member in members
     ):
         yield (
             "The bytes in use are near the quota, so defragmenting will not help unless the "
@@ -58,10 +56,11 @@ def list_reclaim_steps(
         )
     ordered = sorted(members, key=lambda member: member.is_leader)
     data_dirs = {
-        member.node.name: ctx.query(Installation).get_data_dir(member.node) for member in ordered
+        member.node: installation.get_data_dir(cluster.node(member.node)) for member in ordered
     }
-    first = ordered[0].node.name
-    etcdctl, database = format_etcdctl(data_dirs[first]), f"{data_dirs[first]}/server/db"
+    first = ordered[0].node
+    etcdctl = format_etcdctl(data_dirs[first])
+    database = f"{data_dirs[first]}/server/db"
 
     needed = format_size(2 * max(member.size for member in members))
     yield f"Check that every server has {needed} free, for a snapshot and a new database file."

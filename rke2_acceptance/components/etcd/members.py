@@ -1,0 +1,99 @@
+"""Queries of the state of etcd's members, which fall back on another source if one is down."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
+from rke2_acceptance.components.etcd.metrics import EtcdMetrics
+from rke2_acceptance.components.etcd.status import EtcdStatus, MemberState
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
+from rke2_acceptance.queries.results import Unknown, require_known
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Node
+
+_DEFAULT_QUOTA_BYTES: Final = 2 << 30
+
+
+class EtcdMembers(Observer):
+    """Queries that return a `MemberState` for each member."""
+
+    @query
+    def on_node(self, node: Node) -> Query[MemberState]:
+        """Return a member's state according to etcdctl on any server, or else to its metrics."""
+        views = yield from self.observer_for(EtcdStatus).via_all_servers.subquery()
+        for view in sorted(views, key=lambda view: view.node != node.name):
+            if isinstance(view.cluster_status, Unknown):
+                continue
+            for member in view.cluster_status.list_members(self.cluster):
+                if member.node == node.name:
+                    quota = member.quota or (yield from self._query_quota(node))
+                    return replace(member, quota=quota)
+        port = self.observer_for(EtcdMetrics)
+        metrics = yield from port.metrics.subquery(node)
+        return MemberState(
+            node=node.name,
+            size=int(metrics.total("etcd_mvcc_db_total_size_in_bytes")),
+            in_use=int(metrics.total("etcd_mvcc_db_total_size_in_use_in_bytes")),
+            quota=(yield from self._query_quota(node)),
+            is_leader=bool(metrics.total("etcd_server_is_leader")),
+            has_leader=bool(metrics.total("etcd_server_has_leader")),
+            errors=(yield from port.alarms.subquery(node)) or (),
+        )
+
+    @query
+    def responding(self) -> Query[list[MemberState]]:
+        """Return the members whose state is known, in the order of the inventory."""
+        members = []
+        for node in self.cluster.etcd_nodes:
+            with suppress(InconclusiveError, LookupError, ValueError):
+                members.append((yield from self.on_node.subquery(node)))
+        return members
+
+    @query
+    def seen_by_peers(self, changing: Node | None) -> Query[list[MemberState]]:
+        """Return all members, as another server than the one that is being changed sees them.
+
+        That node's own view is used only if it has no peer, because a rebuilt server that has
+        founded a new cluster looks healthy to itself.
+        """
+        # For a server without an API server, kubectl runs on the first node that has one.
+        nodes = sorted(self.cluster.nodes, key=lambda node: node == changing)
+        peers = replace(self, cluster=replace(self.cluster, nodes=tuple(nodes)))
+        servers = self.cluster.etcd_nodes
+        first, *others = [node for node in servers if node != changing] or servers
+        view = yield or_unknown(peers.seen_by.subquery(first))
+        if isinstance(view, Unknown):
+            views = yield [or_unknown(peers.seen_by.subquery(node)) for node in others]
+            view = next((other for other in views if not isinstance(other, Unknown)), view)
+        members: list[MemberState] = require_known(view)
+        return members
+
+    @query
+    def seen_by(self, server: Node) -> Query[list[MemberState]]:
+        """Return all members that one server lists, including those that do not respond."""
+        listing, view = yield (
+            self.observer_for(Etcd).member_list.subquery(server),
+            self.observer_for(EtcdStatus).via_node.subquery(server),
+        )
+        statuses = {status.member_id: status for status in view.statuses}
+        members = []
+        for member in listing.members:
+            name = next(iter(find_member_nodes(member, self.cluster)), f"ID {member.id:x}")
+            if status := statuses.get(member.id):
+                state = view.build_member_state(status, name)
+            else:
+                state = MemberState(node=name, responds=False)
+            members.append(replace(state, is_learner=member.learner or state.is_learner))
+        return members
+
+    def _query_quota(self, node: Node) -> Query[int]:
+        """Query the quota in the metrics. Before version 3.6, etcdctl does not report it."""
+        with suppress(InconclusiveError, KeyError):
+            metrics = yield from self.observer_for(EtcdMetrics).metrics.subquery(node)
+            return int(metrics.total("etcd_server_quota_backend_bytes"))
+        return _DEFAULT_QUOTA_BYTES

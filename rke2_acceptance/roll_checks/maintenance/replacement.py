@@ -9,6 +9,7 @@ from rke2_acceptance.components.etcd.etcd import (
     find_member_nodes,
 )
 from rke2_acceptance.components.etcd.reclaim import format_etcdctl
+from rke2_acceptance.components.nodes.certificates import Certificates
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.commands import RKE2
@@ -18,7 +19,6 @@ from rke2_acceptance.queries.host.units import Units, format_unit_hint, get_rke2
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.objects import parse_response_or_none
 from rke2_acceptance.queries.requests import KubeGet
-from rke2_acceptance.roll_checks.maintenance.certificates import query_authorities
 from rke2_acceptance.roll_checks.maintenance.hosts import build_command, find_peer, format_advice
 from rke2_acceptance.roll_checks.maintenance.saved_state import get_saved
 from rke2_acceptance.transport.adaptation import DATA_DIR
@@ -63,7 +63,7 @@ def build_state_queries(roll: RollContext, node: Node) -> dict[str, Query[Any]]:
     return {
         "uid": _query_uid(roll, node),
         "members": _query_members(roll, node),
-        "authorities": query_authorities(roll.cluster, find_peer(roll)),
+        "authorities": roll.query(Certificates).authorities.subquery(find_peer(roll)),
     }
 
 
@@ -154,7 +154,9 @@ def check_host_wiped(roll: RollContext) -> Query[Findings]:
 
 def check_same_cluster(roll: RollContext) -> Query[Findings]:
     """Return a finding if the node has the CAs of another cluster."""
-    if (yield query_authorities(roll.cluster, roll.node)) == get_saved(roll, "authorities"):
+    if (yield roll.query(Certificates).authorities.subquery(roll.node)) == get_saved(
+        roll, "authorities"
+    ):
         return ()
     is_server = roll.node.role is Role.CONTROL_PLANE
     details = ["its CA is not this cluster's"]

@@ -24,7 +24,7 @@ CAUSES = {
     "downgrade": "would be a downgrade",
     "flaps-while-settling": "during the settling time",
     "installed-not-restarted": "RKE2 was not restarted",
-    "learner-stays": "still a learner",
+    "learner-stays": "is a learner",
     "left-cordoned": "still cordoned",
     "longhorn-degraded": "pvc-database is degraded",
     "no-snapshot": "no on-demand snapshot",

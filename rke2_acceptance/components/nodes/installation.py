@@ -117,7 +117,7 @@ class Installation(Observer):
             nodes = yield self.observer_for(Nodes).via_api.subquery()
             registered = nodes.find_node(node.name)
             if registered and registered.has_settings:
-                return str(registered.read_arguments().get(key, [default])[-1])
+                return str(registered.read_settings().get(key, [default])[-1])
         settings = yield from self.settings.subquery(node)
         return settings.get(key) or default
 

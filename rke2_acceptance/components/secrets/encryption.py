@@ -44,8 +44,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from rke2_acceptance.components.nodes.rke2 import AppliedServers
-    from rke2_acceptance.inventory.cluster import Cluster, Limits
-    from rke2_acceptance.queries.requests import HostCommand, Result
+    from rke2_acceptance.inventory.cluster import Cluster, Limits, Node
+    from rke2_acceptance.queries.requests import Result
 
 CONFIG_HASH_ANNOTATION: Final = "rke2.io/encryption-config-hash"
 STABLE_ROTATION_STAGES: Final = frozenset({"start", "reencrypt_finished"})
@@ -111,15 +111,26 @@ class Encryption(Observer):
     @query
     def cluster_status(self) -> Query[ClusterEncryption]:
         """Return the encryption status of each server, and the Node objects."""
-        command = f"sudo -n {RKE2} secrets-encrypt status -o json"
-        results, nodes = yield (
-            self._build_server_commands(command),
+        statuses, nodes = yield (
+            self.statuses.subquery(),
             build_kubectl_nodes_requests(self.cluster)[0],
         )
-        statuses = {name: _read_status(result) for name, result in results.items()}
         return ClusterEncryption(
             statuses, value_or_unknown(lambda: kube.parse_kubectl_result(nodes, parse_nodes))
         )
+
+    @query
+    def statuses(self) -> Query[dict[str, EncryptionStatus | Unknown]]:
+        """Return the encryption status of each API server, by name."""
+        return dict(
+            (yield {node.name: self.status.subquery(node) for node in self.cluster.api_servers})
+        )
+
+    @query
+    def status(self, node: Node) -> Query[EncryptionStatus | Unknown]:
+        """Return the encryption status of one API server. Etcd-only servers report none."""
+        command = f"sudo -n {RKE2} secrets-encrypt status -o json"
+        return _read_status((yield self.command_on(node.name, command)))
 
     @query
     def latest_server_time(self) -> Query[int]:
@@ -127,15 +138,9 @@ class Encryption(Observer):
 
         An object with a later timestamp was created after this query.
         """
-        results = yield self._build_server_commands("date -u +%s")
-        return max(
-            parse_stdout(require_success(result), parse_epoch_seconds)
-            for result in results.values()
-        )
-
-    def _build_server_commands(self, command: str) -> dict[str, HostCommand]:
-        """Return a request for each API server, by name. Etcd-only servers report no status."""
-        return {node.name: self.command_on(node.name, command) for node in self.cluster.api_servers}
+        servers = self.cluster.api_servers
+        results = yield [self.command_on(node.name, "date -u +%s") for node in servers]
+        return max(parse_stdout(require_success(result), parse_epoch_seconds) for result in results)
 
 
 def _read_status(result: Result) -> EncryptionStatus | Unknown:
@@ -263,6 +268,36 @@ def _check_server_status(status: EncryptionStatus, provider: str) -> Iterator[st
     elif key_type != expected_type and (key_type or name.split("-")[0] != f"{provider}key"):
         expectation = f"expected an {expected_type} key"
         yield Finding(f"the active key is {excerpt(status.active)}", expected=expectation)
+
+
+def check_servers_agree(encryption: ClusterEncryption, cluster: Cluster) -> Findings:
+    """Return findings unless all servers have the same encryption configuration, or none has one.
+
+    Unlike `check_encryption_enabled`, this accepts any provider and any rotation stage.
+    """
+    statuses = {
+        name: status
+        for name, status in encryption.statuses.items()
+        if not isinstance(status, Unknown)
+    }
+    details = [
+        f"{name} reports {excerpt(status.hash_error)}"
+        for name, status in statuses.items()
+        if status.enabled and not status.hashes_match
+    ]
+    if len({(status.stage, status.active) for status in statuses.values()}) > 1:
+        details = [f"{name} reports {status}" for name, status in statuses.items()]
+    if any(map(encryption.get_config_hash, encryption.statuses)):
+        details = list(_check_hash_annotations(encryption, cluster)) or details
+    finding = Finding(
+        "the servers' encryption hashes do not match",
+        details=details,
+        hint=Diagnose("rotate no key yet; find out which server has not been restarted"),
+    )
+    return combine_findings(
+        [finding] if details else [],
+        list_unknown_reasons(*encryption.statuses.values(), encryption.registered),
+    )
 
 
 def _check_hash_annotations(encryption: ClusterEncryption, cluster: Cluster) -> Iterator[str]:

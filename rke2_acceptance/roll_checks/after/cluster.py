@@ -6,14 +6,13 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.installation import normalize_version
-from rke2_acceptance.components.secrets.encryption import CONFIG_HASH_ANNOTATION, Encryption
+from rke2_acceptance.components.secrets.encryption import Encryption, check_servers_agree
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.workloads import Job
-from rke2_acceptance.queries.results import Unknown, excerpt
+from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.roll_checks.baseline import get_labels, get_taints, query_versions
 from rke2_acceptance.roll_checks.next.nodes import VERSION_CHECKS
 from rke2_acceptance.roll_checks.node import versions
@@ -123,25 +122,4 @@ def check_labels_and_taints(roll: RollContext) -> Query[Findings]:
 def check_encryption_hashes(roll: RollContext) -> Query[Findings]:
     """Return a finding unless all servers have the same encryption configuration."""
     state = yield roll.query(Encryption).cluster_status.subquery()
-    statuses = {
-        name: item for name, item in state.statuses.items() if not isinstance(item, Unknown)
-    }
-    details = [
-        f"{name} reports {excerpt(status.hash_error)}"
-        for name, status in statuses.items()
-        if status.enabled and not status.hashes_match
-    ]
-    hashes = {name: state.get_config_hash(name) or "" for name in state.statuses}
-    if len(set(hashes.values())) > 1:
-        details = [f"{CONFIG_HASH_ANNOTATION} of {n} is {excerpt(v)}" for n, v in hashes.items()]
-    elif len({(status.stage, status.active) for status in statuses.values()}) > 1:
-        details = [f"{name} reports {status}" for name, status in statuses.items()]
-    finding = Finding(
-        "the servers' encryption hashes do not match",
-        details=details,
-        hint=Diagnose("rotate no key yet; find out which server has not been restarted"),
-    )
-    return combine_findings(
-        [finding] if details else [],
-        list_unknown_reasons(*state.statuses.values(), state.registered),
-    )
+    return check_servers_agree(state, roll.cluster)

@@ -10,27 +10,25 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.secrets.encryption import (
     STABLE_ROTATION_STAGES,
+    Encryption,
     EncryptionStatus,
-    parse_encryption_status,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.host.units import format_unit_hint
-from rke2_acceptance.queries.query import Query, or_unknown, run_query
 from rke2_acceptance.queries.results import (
     Unknown,
     excerpt,
-    parse_stdout,
     require_known,
-    require_success,
 )
-from rke2_acceptance.roll_checks.maintenance.hosts import build_command, format_advice
+from rke2_acceptance.roll_checks.maintenance.hosts import format_advice
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.query import Query
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.roll_checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
@@ -45,17 +43,6 @@ def _get_rotation_time(status: EncryptionStatus) -> str:
     return status.active.partition("key-")[2][:40]
 
 
-def _query_status(cluster: Cluster, node: Node) -> Query[EncryptionStatus]:
-    """Query the encryption status of one API server."""
-    request = build_command(cluster, node, f"sudo -n {RKE2} secrets-encrypt status -o json")
-    return parse_stdout(require_success((yield request)), parse_encryption_status)
-
-
-def _query_statuses(cluster: Cluster) -> dict[str, Query[EncryptionStatus | Unknown]]:
-    """Return the query of each API server's status, by the server's name."""
-    return {node.name: or_unknown(_query_status(cluster, node)) for node in cluster.api_servers}
-
-
 def _has_rotated(status: EncryptionStatus, roll: Roll) -> bool:
     """Return whether the server has a newer key than at the start, or is switching to one."""
     rotated_at = _get_rotation_time(status)
@@ -67,23 +54,19 @@ def find_rotated_server(cluster: Cluster, client: Client, roll: Roll) -> str | N
     """Return the server that must go first because it rotated the key, or None if any may go."""
     if roll.kind is not RollKind.ENCRYPTION_KEY or roll.has_started:
         return None
-
-    def find() -> Query[str]:
-        statuses = yield _query_statuses(cluster)
-        rotated = (
-            name
-            for name, status in statuses.items()
-            if isinstance(status, EncryptionStatus) and _has_rotated(status, roll)
-        )
-        return next(rotated, cluster.api_servers[0].name)
-
-    return run_query(client, find())
+    rotated = (
+        name
+        for name, status in Encryption(cluster, client).statuses().items()
+        if isinstance(status, EncryptionStatus) and _has_rotated(status, roll)
+    )
+    return next(rotated, cluster.api_servers[0].name)
 
 
 def check_rotation_possible(roll: RollContext) -> Query[Findings]:
     """Return findings unless every API server encrypts Secrets, and save which key is in use."""
     cluster = roll.cluster
-    statuses = yield {node: _query_status(cluster, node) for node in cluster.api_servers}
+    results = yield roll.query(Encryption).statuses.subquery()
+    statuses = {node: require_known(results[node.name]) for node in cluster.api_servers}
     if roll.is_opening:
         # This is the old key even if `rotate-keys` has already run on one of several servers.
         roll.saved[_ROTATED_AT] = min(map(_get_rotation_time, statuses.values()))
@@ -109,10 +92,11 @@ def format_rotation(cluster: Cluster) -> str:
 
 def check_may_restart(roll: RollContext) -> Query[Findings]:
     """Return findings unless re-encryption has finished, and the server that did it goes first."""
-    cluster, name = roll.cluster, roll.node.name
+    cluster = roll.cluster
+    name = roll.node.name
     # A node that is being resumed may be down, and that must not prevent its repair.
     is_resumed = roll.state.nodes[name].reservation is not None
-    results = yield _query_statuses(cluster)
+    results = yield roll.query(Encryption).statuses.subquery()
     statuses = {
         server: require_known(status)
         for server, status in results.items()
@@ -143,10 +127,10 @@ def check_may_restart(roll: RollContext) -> Query[Findings]:
 
 def check_new_key_loaded(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the server has the same new key as those that passed before it."""
-    cluster, node = roll.cluster, roll.node
+    node = roll.node
     if (old_key := roll.state.facts.get(_ROTATED_AT)) is None:
         raise InconclusiveError(Finding("the roll has not saved which key was the old one"))
-    status = yield _query_status(cluster, node)
+    status = require_known((yield roll.query(Encryption).status.subquery(node)))
     new_key = roll.saved[_ROTATED_AT] = _get_rotation_time(status)
     passed = roll.state.list_nodes(NodeStatus.PASSED)
     events = (roll.state.nodes[name].latest for name in passed)

@@ -24,7 +24,7 @@ WORKLOAD = {"namespace": "kube-system", "name": "rke2-snapshot-controller"}
 FAULTS = {
     "member down": (fault("etcd-member-down", node=THIRD), "next.quorum", "would lose quorum"),
     "dead fourth member": (fault("etcd-extra-member"), "next.quorum", "expected at least 3"),
-    "learner": (fault("etcd-learner", node=THIRD), "next.quorum", "still a learner"),
+    "learner": (fault("etcd-learner", node=THIRD), "next.quorum", "is a learner"),
     "alarm": (fault("etcd-alarm"), "next.quorum", "NOSPACE"),
     "not Ready": (fault("node-not-ready", node=AGENT), "next.nodes", f"{AGENT} is not Ready"),
     "cordoned": (fault("node-cordoned", node=AGENT), "next.nodes", "has been cordoned"),

@@ -30,7 +30,7 @@ def remove_manifest(world):
 FAULTS = {
     "untouched": ([], "node.version", f"binary on disk is {OLD}"),
     "not restarted": ([install_only], "node.version", "RKE2 was not restarted"),
-    "learner": ([upgraded(FIRST), fault("learner-stays")], "node.etcd", "still a learner"),
+    "learner": ([upgraded(FIRST), fault("learner-stays")], "node.etcd", "is a learner"),
     "new cluster": (
         [upgraded(FIRST), fault("etcd-member-missing", node=FIRST)],
         "node.etcd",

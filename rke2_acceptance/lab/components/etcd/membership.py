@@ -129,7 +129,7 @@ def _find_member_by_address(cluster: EtcdCluster, host: Host) -> EtcdMember | No
 
 
 def is_learner(world: World, host: Host) -> bool:
-    """Return whether the host's member is still a learner."""
+    """Return whether the host's member is is a learner."""
     return next(
         (member.learner for cluster in world.etcd for member in cluster.list_members_on(host.name)),
         False,

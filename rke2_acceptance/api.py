@@ -9,11 +9,13 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.gates import Gate, GateScope, Phase
 from rke2_acceptance.inventory.cluster import Cluster, Node
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
     Findings,
     Fix,
+    Level,
     Wait,
     check_all,
     combine_findings,
@@ -73,6 +75,7 @@ __all__ = [
     "CheckFailedError",
     "Cluster",
     "CommandResult",
+    "Context",
     "Diagnose",
     "Drill",
     "DrillContext",
@@ -86,6 +89,7 @@ __all__ = [
     "HostCommand",
     "InconclusiveError",
     "JsonModel",
+    "Level",
     "NoUndo",
     "Node",
     "Observer",

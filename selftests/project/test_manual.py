@@ -1,7 +1,6 @@
 """The manual's links, paths and examples are valid, and it documents every check and key."""
 
 import re
-import runpy
 
 import pytest
 import yaml
@@ -70,13 +69,6 @@ def test_each_trap_names_its_report_and_its_test():
         match = re.fullmatch(r"\| \S+/\S+#\d+.+\| `(\S+)` \|", row)
         assert match, row
         assert (ROOT / match[1]).exists() or (ROOT / "lab/scenarios" / match[1]).exists()
-
-
-def test_the_example_of_a_gate_can_be_imported(tmp_path):
-    (code,) = re.findall(r'(?s)```python\n(""".+?)```', PAGES["docs/adding-a-gate.md"])
-    (tmp_path / "clock.py").write_text(code)
-    check = runpy.run_path(str(tmp_path / "clock.py"))["check_clock_synchronized"]
-    assert [len(check(in_sync, "ops01")) for in_sync in (True, False)] == [0, 1]
 
 
 def test_each_key_of_the_inventory_is_explained():

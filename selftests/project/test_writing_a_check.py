@@ -1,0 +1,102 @@
+"""The examples of the guide "Writing a check" work when they are put where the guide says."""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from textwrap import indent
+
+import pytest
+
+from selftests.project.tree import ROOT
+from selftests.session.suite import environment, suite
+
+GUIDE = (ROOT / "docs" / "writing-a-check.md").read_text("utf-8")
+CHECK, HEALTH_TEST, GATE_ENTRY, GATE_TEST, ROLL_TEST = re.findall(r"(?s)```python\n(.+?)```", GUIDE)
+(SCENARIO,) = re.findall(r"(?s)```yaml\n(.+?)```", GUIDE)
+CLOCK_IS_BEHIND = {"faults": [{"clock-skew": {"host": "rke-cp02", "seconds": -90}}]}
+CLOCK_IS_UNREADABLE = {"replies": [{"host": "rke-cp02", "command": "timedatectl", "stdout": ""}]}
+FAILURE = "rke-cp02: the clock is not in sync"
+
+
+def write_scenario(directory, content):
+    path = directory / "scenario.yaml"
+    path.write_text(json.dumps({"name": "test", **content}))
+    return f"--scenario={path}"
+
+
+@pytest.mark.parametrize(
+    ("scenario", "status", "findings"),
+    [
+        ({}, "PASS", []),
+        (CLOCK_IS_BEHIND, "FAIL", [("clock", "rke-cp02")]),
+        (CLOCK_IS_UNREADABLE, "UNKNOWN", [("unknown", "rke-cp02")]),
+    ],
+    ids=["healthy", "behind", "unreadable"],
+)
+def test_the_health_check(tmp_path, scenario, status, findings):
+    (tmp_path / "my-checks").mkdir()
+    (tmp_path / "my-checks" / "test_clocks.py").write_text(f"{CHECK}\n\n{HEALTH_TEST}")
+    result = suite("--lab", "my-checks/", write_scenario(tmp_path, scenario), cwd=tmp_path)
+    lines = (tmp_path / "reports" / "lab" / "apply-log.jsonl").read_text().splitlines()
+    (record,) = (line for line in map(json.loads, lines) if "verdict" in line)
+    assert (record["verdict"], result.status == 0) == (status, status == "PASS"), result.text
+    logged = record["facts"]["results"]
+    assert [(row["code"].rpartition(".")[2], row["subject"]) for row in logged] == findings
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    """Provide a function that runs the command in a copy of the checkout that has the examples."""
+    for name in ("rke2_acceptance", "tests", "fixtures", "inventories"):
+        shutil.copytree(ROOT / name, tmp_path / name)
+    for name in ("conftest.py", "pyproject.toml"):
+        shutil.copy(ROOT / name, tmp_path)
+
+    def find_path(words):
+        return tmp_path / re.search(rf"{words} `(\S+\.py)`", GUIDE)[1]
+
+    find_path("Save the query and the check as").write_text(CHECK)
+    table = find_path("the phase's table,")
+    entry = indent(f"{GATE_ENTRY.rstrip()},\n", "    ")
+    table.write_text(table.read_text().removesuffix(")\n") + entry + ")\n")
+    for path, test in ((find_path("Add it to"), GATE_TEST), (find_path("Add this to"), ROLL_TEST)):
+        path.write_text(f"{path.read_text()}\n\n{test}")
+
+    def run(*arguments):
+        program = "import sys; from rke2_acceptance.cli import main; sys.exit(main())"
+        return subprocess.run(
+            [sys.executable, "-c", program, *arguments, "--lab"],
+            cwd=tmp_path,
+            env=environment(PYTHONPATH=str(tmp_path)),
+            capture_output=True,
+            text=True,
+            timeout=600,
+            check=False,
+        )
+
+    return run
+
+
+@pytest.mark.thorough
+def test_the_gate(checkout, tmp_path):
+    passed = checkout("--gate=0.10")
+    assert passed.returncode == 0, passed.stdout + passed.stderr
+    (tmp_path / "behind.yaml").write_text(SCENARIO)
+    failed = checkout("--gate=0.10", "--scenario=behind.yaml")
+    assert (failed.returncode, FAILURE in failed.stdout) == (1, True), failed.stdout
+
+
+@pytest.mark.thorough
+def test_the_gate_of_a_roll(checkout, tmp_path):
+    opened = checkout("upgrade", "before", "--to=v1.36.4+rke2r1")
+    assert opened.returncode == 0, opened.stdout + opened.stderr
+    no_wait = {"limit": {"name": "roll_recovery", "value": 0.1}}
+    scenario = write_scenario(tmp_path, {"faults": [*CLOCK_IS_BEHIND["faults"], no_wait]})
+    failed = checkout("upgrade", "next", "rke-cp01", scenario)
+    assert (failed.returncode, FAILURE in failed.stdout) == (1, True), failed.stdout
+    assert "--accept='next.clocks=rke-cp02: REASON'" in failed.stdout
+    passed = checkout("upgrade", "next", "rke-cp01")
+    assert re.search(r"PASS +next\.clocks", passed.stdout), passed.stdout
+    assert passed.returncode == 0

@@ -16,7 +16,7 @@ from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.json_models import JsonModel
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.model import Struct, decode_page
+from rke2_acceptance.queries.kube.model import parse_list_size
 from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.queries.kube.pods import parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -73,8 +73,7 @@ class CiliumCluster(Observer):
         result = yield objects.build_list_request(
             self.cluster, "/apis/cilium.io/v2/ciliumidentities?limit=1"
         )
-        page = objects.parse_response(result, lambda text: decode_page(text, Struct))
-        return len(page.items) + page.metadata.remaining_item_count
+        return objects.parse_response(result, parse_list_size)
 
     @query
     def probes(self) -> Query[AgentHealth | None]:

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from msgspec import field
 
-from rke2_acceptance.queries.kube.model import Object, Selector, Status, Struct
+from rke2_acceptance.queries.kube.model import Object, Selector, Status, Struct, Time
 from rke2_acceptance.queries.kube.pod_model import ContainerSpec, Toleration
 
 
@@ -16,6 +16,33 @@ class HelmChart(Object, frozen=True):
     kind_name: ClassVar[str] = "HelmChart"
     path: ClassVar[str] = "/apis/helm.cattle.io/v1/helmcharts"
     status: Status = Status()
+
+
+class _SnapshotSpec(Struct, frozen=True):
+    snapshot_name: str = ""
+    node_name: str = ""
+    location: str = ""
+
+
+class _SnapshotError(Struct, frozen=True):
+    message: str = ""
+    time: Time | None = None
+
+
+class _SnapshotStatus(Struct, frozen=True):
+    size: str | float = "0"
+    ready_to_use: bool = False
+    creation_time: Time | None = None
+    error: _SnapshotError = _SnapshotError()
+
+
+class SnapshotFile(Object, frozen=True):
+    """An ETCDSnapshotFile, as the API and `rke2 etcd-snapshot ls` list it."""
+
+    kind_name: ClassVar[str] = "ETCDSnapshotFile"
+    path: ClassVar[str] = "/apis/k3s.cattle.io/v1/etcdsnapshotfiles"
+    spec: _SnapshotSpec = _SnapshotSpec()
+    status: _SnapshotStatus = _SnapshotStatus()
 
 
 class _PlanSpec(Struct, frozen=True):

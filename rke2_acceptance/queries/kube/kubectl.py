@@ -1,8 +1,4 @@
-"""Parsers for the output of `kubectl get -o json` and for the fields that all objects share.
-
-A value of the wrong type raises `ParseError`. A missing field counts as empty, because the API
-omits empty fields (`omitempty`).
-"""
+"""Runs `kubectl get -o json` on a server, and reads JSON that no model describes."""
 
 from __future__ import annotations
 

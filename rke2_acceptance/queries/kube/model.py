@@ -293,6 +293,17 @@ class Page(Struct, Generic[StructT], frozen=True):
             raise ParseError("the response is not a list")
 
 
+class _FirstPage(Struct, frozen=True):
+    items: list[Struct] | None
+    metadata: ListMetadata = ListMetadata()
+
+
+def parse_list_size(text: str) -> int:
+    """Parse the first page of a list, and return the number of objects on all of its pages."""
+    page = decode(text, _FirstPage, strict=True)
+    return len(page.items or ()) + page.metadata.remaining_item_count
+
+
 def parse_object(text: str, kind: type[ObjectT]) -> ObjectT:
     """Parse the JSON of one complete object that states this kind, or raise `ParseError`."""
     item = decode(text, kind, strict=True)

@@ -17,7 +17,8 @@ from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
-from rke2_acceptance.queries.kube import kubectl as kube
+from rke2_acceptance.queries.kube.custom_resources import SnapshotFile
+from rke2_acceptance.queries.kube.model import decode_page, require_fields
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
@@ -111,22 +112,6 @@ class ListedSnapshot:
         )
 
 
-class _Spec(JsonModel, frozen=True):
-    snapshot_name: str
-    node_name: str
-    location: str = ""
-
-
-class _Error(JsonModel, frozen=True):
-    message: str = ""
-
-
-class _Status(JsonModel, frozen=True):
-    size: str = "0"
-    ready_to_use: bool = False
-    error: _Error = _Error()
-
-
 class _LegacyEntry(JsonModel, frozen=True):
     name: str
     nodename: str
@@ -162,17 +147,20 @@ def parse_snapshot_list(text: str) -> tuple[ListedSnapshot, ...]:
     document = fields.parse_json(text)
     if isinstance(document, list):
         return tuple(map(_parse_legacy_entry, document))
-    return tuple(_parse_snapshot_object(item) for item in kube.parse_list_items(text))
+    return tuple(map(_convert_snapshot_file, decode_page(text, SnapshotFile, strict=True).items))
 
 
-def _parse_snapshot_object(item: fields.JsonObject) -> ListedSnapshot:
-    """Parse an ETCDSnapshotFile object from RKE2's list of etcd snapshots."""
-    spec, status = (
-        convert_json(item.get("spec"), _Spec),
-        convert_json(item.get("status", {}), _Status),
+def _convert_snapshot_file(item: SnapshotFile) -> ListedSnapshot:
+    """Return the entry for an ETCDSnapshotFile, or raise `ParseError` if it is incomplete."""
+    require_fields(item, "spec.snapshot_name", "spec.node_name")
+    return ListedSnapshot(
+        name=item.spec.snapshot_name,
+        node=item.spec.node_name,
+        location=item.spec.location,
+        size=parse_byte_quantity(item.status.size),
+        ready=item.status.ready_to_use,
+        error=item.status.error.message,
     )
-    size, ready, error = parse_byte_quantity(status.size), status.ready_to_use, status.error.message
-    return ListedSnapshot(spec.snapshot_name, spec.node_name, spec.location, size, ready, error)
 
 
 def _parse_legacy_entry(item: fields.JsonObject) -> ListedSnapshot:

@@ -33,6 +33,14 @@ def test_nodes(health, cluster, nodes):
     assert nodes.via_kubectl().find_node(cluster.first_control_plane.name)
     assert api.Finding("observed", expected="expected").expected == "expected"
 """
+# When the command runs from a wheel, pytest's own hook imports the first modules of the plugin.
+BYPASS_THE_HOOK = """
+import pytest, rke2_acceptance
+del sys.meta_path[0]
+from rke2_acceptance.queries.findings import Finding
+pytest.main(["--markers"])
+assert Finding("observed", right="expected").expected == "expected"
+"""
 OLD_USES = {
     "module": "from rke2_acceptance.asking.answers import Unknown; assert Unknown is api.Unknown",
     "module of 0.1": "from fixtures.core.inventory import Node; assert Node is api.Node",
@@ -79,7 +87,7 @@ def test_starting_loads_only_the_hook(arguments):
     [
         pytest.param(["run 0 B --attest=0.3=reviewed --operator=Ana"], id="gates"),
         pytest.param(["health"], id="health"),
-        pytest.param(["health test_current.py"], id="custom check"),
+        pytest.param(["test_current.py"], id="custom check"),
         pytest.param(["upgrade before --to=v1.36.4+rke2r1", "upgrade watch"], id="roll"),
     ],
 )
@@ -109,5 +117,9 @@ def test_a_single_old_name_is_enough(use):
 )
 def test_a_single_old_name_is_enough_in_a_custom_check(check, tmp_path):
     (tmp_path / "test_old.py").write_text(check)
-    loaded = list_loaded_modules(RUN_COMMAND, "health", "test_old.py", "--lab", cwd=tmp_path)
+    loaded = list_loaded_modules(RUN_COMMAND, "test_old.py", "--lab", cwd=tmp_path)
     assert ("rke2_acceptance.compat.aliases" in loaded) == ("test_fixture" not in check)
+
+
+def test_a_module_that_bypassed_the_hook_gets_its_old_names_when_pytest_starts(tmp_path):
+    assert "rke2_acceptance.compat.aliases" in list_loaded_modules(BYPASS_THE_HOOK, cwd=tmp_path)

@@ -51,13 +51,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 
 bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes
-	@.ci/step 'benchmark' $(python) -m bench
-	@.ci/step 'the page of a long log' $(python) -m bench.page_load
-	@.ci/step 'a health run' $(python) -m bench.health
-	@.ci/step 'a health run on 50,000 pods' $(python) -m bench.health_pods
-	@.ci/step 'discovery' $(python) -m bench.discovery
-	@.ci/step 'upgrade node' $(python) -m bench.upgrade
-	@.ci/step 'cold start' $(python) -m bench.cold_start
+	@.ci/step 'benchmarks' .ci/bench
 
 docs: .venv/.stamp ## generate the pages of gates, limits, alerts and the API, and the inventory's schema, from the code
 	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py

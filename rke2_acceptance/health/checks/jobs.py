@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.control_plane.charts import list_pending_charts
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     format_duration,
@@ -19,7 +20,7 @@ from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import get_nodes, get_objects
 from rke2_acceptance.queries.kube.model import Reference
-from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX, CronJob, Job
+from rke2_acceptance.queries.kube.workloads import CronJob, Job
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -40,27 +41,26 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
             expected="expected at least rke2-coredns",
             diagnose=("kubectl -n kube-system get addons,helmcharts",),
         )
-    for chart in charts:
-        if failure := chart.status.find("Failed", "True"):
-            installer = f"{chart.metadata.namespace}/{HELM_JOB_PREFIX}{chart.metadata.name}"
+    # The charts alone can show a failure, even if the Jobs cannot be listed.
+    for chart in list_pending_charts(charts, ()):
+        if chart.failure:
             yield build_object_finding(
                 "H19.failed",
                 "helmchart",
-                chart.metadata,
+                chart.name,
                 "the chart's installation failed",
-                details=(str(failure),),
-                cause=workload_cause(installer),
+                details=(str(chart.failure),),
+                cause=workload_cause(chart.installer),
             )
-    for job in get_objects(ctx, Job):
-        is_overdue = job.failed or not is_recent(ctx, job.started)
-        if job.installs_chart and is_overdue and not (job.status.succeeded or job.complete):
-            logs = Reference(f"job/{job.metadata.name}", job.metadata.namespace).kubectl("logs")
+    # A Job that is gone is no finding here, because operators clean up finished Jobs.
+    for chart in list_pending_charts(charts, get_objects(ctx, Job)):
+        if chart.job and (chart.job.failed or not is_recent(ctx, chart.job.started)):
             yield Finding(
                 "the Job that installs the chart has not completed",
                 code="H19.incomplete",
-                where=str(job.metadata),
-                diagnose=(logs,),
-                cause=workload_cause(job.metadata),
+                where=str(chart.installer),
+                diagnose=(chart.logs_command,),
+                cause=workload_cause(chart.installer),
             )
 
 

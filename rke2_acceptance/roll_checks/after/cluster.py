@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.control_plane.charts import list_pending_charts
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.secrets.encryption import Encryption, check_servers_agree
 from rke2_acceptance.inventory.text import sanitize
@@ -62,33 +63,25 @@ def check_versions(roll: RollContext) -> Query[Findings]:
 
 
 def check_charts(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each of RKE2's charts whose installation has not succeeded.
-
-    The Job decides, because a HelmChart's `Failed` condition stays false for 1000 retries.
-    """
+    """Return a finding for each of RKE2's charts whose installation has not succeeded."""
     charts, jobs = yield (
         query_list(roll.cluster, HelmChart.path, HelmChart),
         query_list(roll.cluster, Job.path_in("kube-system"), Job),
     )
-    findings = []
-    for name, chart in charts.items():
-        job_name = f"helm-install-{name.partition('/')[2]}"
-        job = jobs.get(f"kube-system/{job_name}")
-        if job:
-            is_incomplete = not (job.status.succeeded or job.complete)
-        else:
-            # The Helm controller deletes the old Job before it creates the one for a new version.
-            is_incomplete = chart.status.find("JobCreated", "True") is not None
-        failure = chart.status.find("Failed", "True")
-        if name.startswith(_RKE2_CHART_PREFIX) and (is_incomplete or failure):
-            finding = Finding(
-                f"the chart {name} is not installed",
-                where=name,
-                details=[excerpt(str(failure)) if failure else f"{job_name} has not succeeded"],
-                hint=Diagnose(f"kubectl -n kube-system logs {shlex.quote(f'job/{job_name}')}"),
-            )
-            findings.append(finding)
-    return tuple(findings)
+    return tuple(
+        Finding(
+            f"the chart {chart.name} is not installed",
+            where=str(chart.name),
+            details=[
+                excerpt(str(chart.failure))
+                if chart.failure
+                else f"{chart.installer.name} has not succeeded"
+            ],
+            hint=Diagnose(chart.logs_command),
+        )
+        for chart in list_pending_charts(charts.values(), jobs.values())
+        if str(chart.name).startswith(_RKE2_CHART_PREFIX) and str(chart.name) in charts
+    )
 
 
 def check_labels_and_taints(roll: RollContext) -> Query[Findings]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
@@ -15,17 +14,15 @@ from rke2_acceptance.components.pods.placement import check_node_names_registere
 from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, combine_findings
-from rke2_acceptance.queries.host.partial_results import parse_or_unknown
-from rke2_acceptance.queries.host.tcp import TcpResult, classify_connect_error
+from rke2_acceptance.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.nodes import build_node_list_request, parse_nodes
 from rke2_acceptance.queries.kube.pods import parse_pods
 from rke2_acceptance.queries.query import Observer, Query, Uncached, or_unknown, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import ParseError, Unknown, excerpt
+from rke2_acceptance.queries.results import Unknown, excerpt
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.kube.pod import Pod
@@ -33,10 +30,6 @@ if TYPE_CHECKING:
 
 HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""
-_PROBE_LINE = re.compile(
-    r"(?P<address>[0-9.]{7,15}(?:/\d{1,5})?) (?P<rc>\d{1,3})(?: (?P<text>.*))?"
-)
-_TIMEOUT_STATUS: Final = "124"
 _MAX_LISTED_NODES: Final = 6
 _VXLAN_PORT: Final = 8472
 _TCP_FAILURE_HINTS: Final = {
@@ -90,22 +83,14 @@ class CiliumLan(Observer):
         return LanConnectivity(ports, {name: health for name, (_, health) in results.items()})
 
     def _probe_hubble_ports(self, source: Node, nodes: Iterable[Node]) -> Query[HubblePortResults]:
-        """Connect from `source` to the Hubble port of all other nodes in parallel.
-
-        The probe uses bash and coreutils, because nc is not installed on every node.
-        """
+        """Connect from `source` to the Hubble port of all other nodes in parallel."""
         if not (targets := {str(node.address): node.name for node in nodes if node is not source}):
             return {}
         timeout = self.cluster.limits.connect
-        command = (
-            f"for a in {' '.join(targets)}; do "
-            f'(r=$(timeout {timeout:g} bash -c "</dev/tcp/$a/{HUBBLE_PORT}" 2>&1); echo "$a" '
-            f"$? $r) & "
-            "done; wait"
+        probe = self.observer_for(Ports).probe
+        port_results = yield or_unknown(
+            probe.subquery(source.name, list(targets), timeout, HUBBLE_PORT)
         )
-        result = yield HostCommand(source.name, command, timeout + self.cluster.limits.command)
-        parse = partial(parse_port_probes, addresses=list(targets))
-        port_results = parse_or_unknown(result, parse)
         return {
             (source.name, name): port_results
             if isinstance(port_results, Unknown)
@@ -139,26 +124,6 @@ class LanConnectivity:
         for source, target in self.ports:
             if not isinstance(health := self.agents[source], Unknown):
                 yield source, target, health.nodes.get(target)
-
-
-def parse_port_probes(text: str, addresses: Sequence[str]) -> dict[str, TcpResult]:
-    """Parse the output of the port probe into a TCP result for each address."""
-    lines = [_PROBE_LINE.fullmatch(line.rstrip()) for line in text.splitlines() if line.strip()]
-    matches = {match["address"]: match for match in lines if match}
-    if not all(lines) or len(matches) != len(lines) or matches.keys() != set(addresses):
-        raise ParseError("expected one line for each address")
-    return {address: _parse_tcp_result(match) for address, match in matches.items()}
-
-
-def _parse_tcp_result(match: re.Match[str]) -> TcpResult:
-    """Classify a TCP connection attempt by its exit status and error message."""
-    if match["rc"] == "0":
-        return TcpResult.OPEN
-    if match["rc"] == _TIMEOUT_STATUS:
-        return TcpResult.TIMED_OUT
-    if (tcp_result := classify_connect_error(match["text"] or "")) is None:
-        raise ParseError("a connection failed with an unrecognized error")
-    return tcp_result
 
 
 def check_lan_allows_cilium(lan: LanConnectivity, cluster: Cluster) -> Findings:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from base64 import b64decode
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     format_duration,
@@ -13,7 +14,6 @@ from rke2_acceptance.health.api_findings import (
     workload_cause,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
-from rke2_acceptance.health.queries.nodes import measure_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.lists import get_endpoints, get_first_page, get_nodes, get_objects

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import (
@@ -13,7 +14,6 @@ from rke2_acceptance.health.api_findings import (
     is_recent,
     needs_api,
 )
-from rke2_acceptance.health.queries.nodes import measure_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.lists import get_first_page, get_nodes, get_objects

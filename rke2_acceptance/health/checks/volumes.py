@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.components.nodes.kubelets import query_kubelets
 from rke2_acceptance.components.pods.system_components import (
     CSI_NODE_PLUGIN,
     Components,
@@ -19,7 +20,6 @@ from rke2_acceptance.health.api_findings import (
     workload_cause,
 )
 from rke2_acceptance.health.checks.addons import ceph
-from rke2_acceptance.health.queries.nodes import query_kubelets
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency

@@ -57,6 +57,14 @@ class Pods(Observer):
         return objects.parse_response((yield request), parse_pods).on_node(node.name)
 
     @query
+    def bound_to(self, node: Node | None) -> Query[tuple[Pod, ...]]:
+        """Return the same for a node that may have no pods, or with None the unscheduled pods."""
+        selector = f"spec.nodeName={node.name}" if node else "status.phase=Pending"
+        request = objects.build_list_request(self.cluster, PodObject.path, field_selector=selector)
+        pods = objects.parse_response((yield request), parse_selected_pods)
+        return pods.on_node(node.name if node else "")
+
+    @query
     def via_api(self) -> Query[PodList]:
         """Return the pods of all namespaces through the VIP. This works from phase E on."""
         return objects.parse_response(

@@ -12,9 +12,9 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.roll_checks.next.control_plane import may_be_broken
-from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.roll_checks.workloads import (
     CNI_AGENT,
     format_kubectl,
@@ -44,7 +44,7 @@ def _query_excused_pods(roll: RollContext) -> Query[Counter[str]]:
     """Return how many pods each workload may lack because the step's node is broken or drained."""
     if not may_be_broken(roll):
         return Counter()
-    pods = roll.query(NodeRuntime).pods
+    pods = roll.query(Pods).bound_to
     bound, unscheduled = yield pods.subquery(roll.node), pods.subquery(None)
     return Counter(
         f"Deployment {pod.namespace}/{owner.name.rpartition('-')[0]}"

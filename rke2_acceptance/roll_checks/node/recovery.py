@@ -19,8 +19,8 @@ from rke2_acceptance.queries.host.units import Units, parse_start_time
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.model import LONG_AGO
 from rke2_acceptance.queries.kube.nodes import Nodes, build_node_request, parse_node
+from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.results import ParseError, excerpt
-from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.roll_checks.node.versions import (
     check_api_version,
     check_kubelet_version,
@@ -144,7 +144,7 @@ def get_daemon_set(pod: Pod) -> str | None:
 def check_daemon_set_pods(roll: RollContext) -> Query[Findings]:
     """Return a finding for each DaemonSet without a Ready pod on the node, or only for the CNI."""
     node = roll.node
-    pods: tuple[Pod, ...] = yield roll.query(NodeRuntime).pods.subquery(node)
+    pods: tuple[Pod, ...] = yield roll.query(Pods).bound_to.subquery(node)
     # If a DaemonSet has several pods here, the best one is last and represents it.
     by_daemon_set = {
         name: pod

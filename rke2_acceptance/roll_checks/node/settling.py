@@ -11,10 +11,10 @@ from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveErr
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, require_no_findings
 from rke2_acceptance.queries.host.units import Units
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import Unknown, require_known
 from rke2_acceptance.roll_checks.node import etcd, recovery, versions
-from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 from rke2_acceptance.roll_checks.waiting import find_first_cause, wait_until
 from rke2_acceptance.roll_checks.workloads import format_kubectl
 
@@ -113,7 +113,7 @@ def _watch(roll: RollContext, detector: _RestartDetector) -> Findings | Unknown:
 
     def check_containers(context: RollContext) -> Query[Findings]:
         # A container that is crash-looping can be Ready at every sample.
-        pods: tuple[Pod, ...] = yield context.query(NodeRuntime).pods.subquery(context.node)
+        pods: tuple[Pod, ...] = yield context.query(Pods).bound_to.subquery(context.node)
         restarted = [
             pod for pod in pods if pod.restarts > restart_counts.setdefault(pod.uid, pod.restarts)
         ]

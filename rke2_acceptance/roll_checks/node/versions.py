@@ -23,9 +23,9 @@ from rke2_acceptance.queries.host.units import (
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.model import decode
 from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode, build_node_request
+from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import excerpt, require_known
-from rke2_acceptance.roll_checks.node.queries import NodeRuntime
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -97,7 +97,7 @@ def check_static_pods(roll: RollContext) -> Query[Findings]:
     manifests, sandboxes, pods, node_result = yield (
         roll.query(Installation).manifests.subquery(node),
         roll.query(ContainerRuntime).pod_sandboxes.subquery(node),
-        roll.query(NodeRuntime).pods.subquery(node),
+        roll.query(Pods).bound_to.subquery(node),
         build_node_request(roll.cluster, node),
     )
     registered = objects.parse_response(node_result, lambda text: decode(text, RegisteredNode))

@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.components.cilium.endpoints import parse_cilium_endpoints, parse_running_pods
 from rke2_acceptance.components.cilium.health import parse_agent_health
-from rke2_acceptance.components.cilium.lan import parse_port_probes
 from rke2_acceptance.components.cilium.release import parse_cilium_config, parse_helm_releases
 from rke2_acceptance.components.cilium.status import parse_cilium_status
 from rke2_acceptance.components.preconditions.bastion import (
@@ -16,7 +15,7 @@ from rke2_acceptance.components.preconditions.bastion import (
     parse_tool_version,
 )
 from rke2_acceptance.queries.host.git import parse_commit_id, parse_git_boolean, parse_git_status
-from rke2_acceptance.queries.host.tcp import TcpResult
+from rke2_acceptance.queries.host.tcp import TcpResult, parse_port_probes
 from rke2_acceptance.queries.kube.model import parse_unique_list
 from rke2_acceptance.queries.kube.workloads import DaemonSet
 from rke2_acceptance.queries.results import ParseError

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.health.api_findings import workload_cause
 from rke2_acceptance.health.checks.pods import is_starting
-from rke2_acceptance.health.queries.ports import Ports
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level
+from rke2_acceptance.queries.host.tcp import Ports
 from rke2_acceptance.queries.kube.lists import get_pods
 
 if TYPE_CHECKING:

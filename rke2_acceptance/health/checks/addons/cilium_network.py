@@ -13,10 +13,10 @@ from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
 from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, RELAY_DEPLOYMENT
 from rke2_acceptance.health.queries.cilium import CiliumCluster, is_component_pod
-from rke2_acceptance.health.queries.ports import Ports
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.host.tcp import Ports
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import CiliumNodeObject
 from rke2_acceptance.queries.kube.lists import get_objects

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
     from datetime import datetime
 
-    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.requests import Result
 
 
-def measure_age(ctx: HealthContext, written: datetime, read_at: datetime, node: str) -> float:
+def measure_age(ctx: Context, written: datetime, read_at: datetime, node: str) -> float:
     """Return how many seconds old a timestamp was at least, by the clock of the node that wrote it.
 
     If that clock cannot be read, the local one is used.
@@ -32,10 +32,11 @@ def measure_age(ctx: HealthContext, written: datetime, read_at: datetime, node: 
 
 
 def query_kubelets(
-    ctx: HealthContext, endpoint: str, only: Collection[str] | None = None
+    ctx: Context, endpoint: str, only: Collection[str] | None = None
 ) -> Iterator[tuple[str, Result]]:
     """Yield the name and the response of each Ready node's kubelet, querying a few at a time."""
-    timeout, at_once = ctx.limits.kubelet_request, max(1, ctx.limits.parallel_kubelets)
+    timeout = ctx.limits.kubelet_request
+    at_once = max(1, ctx.limits.parallel_kubelets)
     requests = [
         (name, KubeGet(f"/api/v1/nodes/{quote(name, safe='')}/proxy/{endpoint}", timeout))
         for name, node in get_nodes(ctx).items()

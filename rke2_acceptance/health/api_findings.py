@@ -62,11 +62,3 @@ def has_lasted(ctx: HealthContext, state: str) -> bool:
 def get_level_for_age(ctx: HealthContext, seconds: float) -> Level:
     """Return WARN, or FAIL if the problem is older than `limits.neglected`."""
     return Level.FAIL if seconds > ctx.limits.neglected else Level.WARN
-
-
-def format_duration(seconds: float) -> str:
-    """Format a duration in the largest unit that fits into it at least twice."""
-    for unit, size in (("days", 86400), ("hours", 3600), ("minutes", 60)):
-        if seconds >= 2 * size:
-            return f"{seconds // size:.0f} {unit}"
-    return f"{seconds:.0f} seconds"

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
-    format_duration,
     get_level_for_age,
     has_lasted,
     is_recent,
@@ -15,6 +14,7 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, get_pods
@@ -134,7 +134,7 @@ def check_namespaces(ctx: HealthContext) -> Iterator[Finding]:
                 "H36.terminating",
                 "namespace",
                 namespace.metadata,
-                f"the namespace has been Terminating for {format_duration(age)}",
+                f"the namespace has been Terminating for {format_age(age)}",
                 level=get_level_for_age(ctx, age),
                 urgency=Urgency.AT_RISK,
                 details=tuple(

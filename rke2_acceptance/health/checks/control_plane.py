@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
-    format_duration,
     is_recent,
     needs_api,
     workload_cause,
 )
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.lists import get_endpoints, get_first_page, get_nodes, get_objects
@@ -53,7 +53,7 @@ def check_leader_leases(ctx: HealthContext) -> Iterator[Finding]:
             ctx.record(Measurement("lease_age", round(age), "seconds", name, maximum=limit))
             if age <= limit:
                 continue
-            message = f"its Lease has not been renewed for {format_duration(age)}"
+            message = f"its Lease has not been renewed for {format_age(age)}"
             explanations.append(node_cause(holder))
         yield Finding(
             f"{name} has no leader: {message}",

@@ -7,14 +7,13 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.components.control_plane.charts import list_pending_charts
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
-    format_duration,
     get_level_for_age,
     is_recent,
     needs_api,
     seconds_since,
     workload_cause,
 )
-from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.inventory.text import format_age, format_count
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
@@ -87,7 +86,7 @@ def check_jobs(ctx: HealthContext) -> Iterator[Finding]:
         duration = seconds_since(ctx, job.started)
         is_running = job.status.start_time and not (job.failed or job.complete or job.spec.suspend)
         if is_running and duration > (job.spec.active_deadline_seconds or ctx.limits.job_duration):
-            message = f"Job {job.metadata.name} has been running for {format_duration(duration)}"
+            message = f"Job {job.metadata.name} has been running for {format_age(duration)}"
             yield _build_finding("H32.running", name, job, message)
         if parents:
             runs.setdefault(name, []).append(job)

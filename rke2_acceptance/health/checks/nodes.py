@@ -8,12 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.api_findings import (
-    build_object_finding,
-    format_duration,
-    is_recent,
-    needs_api,
-)
+from rke2_acceptance.health.api_findings import build_object_finding, is_recent, needs_api
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.lists import get_first_page, get_nodes, get_objects
@@ -128,7 +124,7 @@ def check_heartbeats(ctx: HealthContext) -> Iterator[Finding]:
                 "H16.heartbeat", name, "is Ready but has never renewed its Lease"
             )
         elif (age := measure_age(ctx, written, read_at, name)) > ctx.limits.lease_age:
-            message = f"is Ready but has not renewed its Lease for {format_duration(age)}"
+            message = f"is Ready but has not renewed its Lease for {format_age(age)}"
             yield _build_node_down_finding("H16.heartbeat", name, message)
 
 

@@ -6,13 +6,8 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.api_findings import (
-    format_duration,
-    is_recent,
-    needs_api,
-    workload_cause,
-)
-from rke2_acceptance.inventory.text import format_count
+from rke2_acceptance.health.api_findings import is_recent, needs_api, workload_cause
+from rke2_acceptance.inventory.text import format_age, format_count
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.kube.lists import get_nodes, get_pods
@@ -121,7 +116,7 @@ def _find_problem(ctx: HealthContext, pod: PodSummary) -> tuple[str, str] | None
     # A Job need never become Ready, and its init containers may work for a long time.
     if pod.ready or pod.working or is_recent(ctx, pod.since):
         return None
-    duration = format_duration(ctx.limits.transition)
+    duration = format_age(ctx.limits.transition)
     return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready for over {duration}"
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.api import build_local_readyz_command
-from rke2_acceptance.health.api_findings import format_duration
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
 from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
 from rke2_acceptance.queries.query import or_unknown
@@ -77,7 +77,7 @@ def check_removed_apis(roll: RollContext) -> Query[Findings]:
             unknown.append(result.reason)
             continue
         metrics, uptime = result
-        uptimes[name] = format_duration(uptime)
+        uptimes[name] = format_age(uptime)
         for api, release in metrics.removals.items():
             if release <= (target.major, target.minor):
                 users.setdefault((api, release), []).append(name)

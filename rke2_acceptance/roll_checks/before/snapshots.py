@@ -13,7 +13,7 @@ from rke2_acceptance.components.nodes.installation import Installation, normaliz
 from rke2_acceptance.components.restore.snapshot import files
 from rke2_acceptance.components.restore.snapshot.snapshots import Snapshots
 from rke2_acceptance.drills.placeholders import make_placeholder
-from rke2_acceptance.health.api_findings import format_duration
+from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
 from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
@@ -115,11 +115,11 @@ def check_snapshot_still_recent(roll: RollContext) -> Query[Findings]:
     snapshot = next((snapshot for snapshot in listed if snapshot.name == saved["name"]), None)
     if snapshot and snapshot.age <= limit:
         return ()
-    problem = f"is {format_duration(snapshot.age)} old" if snapshot else "no longer exists"
+    problem = f"is {format_age(snapshot.age)} old" if snapshot else "no longer exists"
     finding = Finding(
         f"the roll's snapshot {problem}",
         where=saved["node"],
-        expected=f"expected one from the last {format_duration(limit)}",
+        expected=f"expected one from the last {format_age(limit)}",
         details=[saved["name"]],
         hint=Fix(f"{_format_save_command(roll, 'pre')}\nthen run `before` again"),
     )
@@ -223,11 +223,11 @@ def _find_snapshot_before(roll: RollContext) -> Query[tuple[LocalSnapshot | None
     )
     # Retention deletes scheduled snapshots, possibly before a rollback needs one.
     newest = next((item for item in listed if not item.name.startswith(_SCHEDULED_PREFIX)), None)
-    expected = f"expected one from the last {format_duration(limit)}"
+    expected = f"expected one from the last {format_age(limit)}"
     if newest is None:
         observed = "there is no on-demand snapshot"
     elif newest.age > limit:
-        observed = f"the newest on-demand snapshot is {format_duration(newest.age)} old"
+        observed = f"the newest on-demand snapshot is {format_age(newest.age)} old"
     elif restarted := [
         name
         for name, result in metrics.items()

@@ -14,8 +14,7 @@ from bench import synthetic_log
 from bench.browser import Browser, find_chromium, start_browser
 from bench.figures import format_markdown_table, report_goals
 from rke2_acceptance.applylog.chain import read_log_lines
-from rke2_acceptance.applylog.state.excerpt import LogExcerpt
-from rke2_acceptance.applylog.state.log_state import LogState
+from rke2_acceptance.applylog.state.log_state import LogExcerpt, LogState
 from rke2_acceptance.report.pages import render
 
 if TYPE_CHECKING:

@@ -22,6 +22,7 @@ from rke2_acceptance.queries.findings import (
     require_no_findings,
 )
 from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.queries.results import (
@@ -32,7 +33,6 @@ from rke2_acceptance.queries.results import (
     require_known,
     require_success,
 )
-from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 from rke2_acceptance.session.marks import check, gate
 
 if TYPE_CHECKING:

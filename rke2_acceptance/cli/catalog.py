@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.procedure.repeatable import DeclaredGate
-    from rke2_acceptance.procedure.step import Step
 
 _STEP_NAMES: Final = [step.name for step in ROLL.steps]
 _OWN_GATES: Final = {

@@ -18,7 +18,7 @@ from rke2_acceptance.inventory.text import find_similar, quote_argument
 from rke2_acceptance.session.commands import launcher
 
 if TYPE_CHECKING:
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
 
 _TARGET_OPTIONS: Final = ("--inventory", "--lab")
 _SELECTION_HELP: Final = f"""\

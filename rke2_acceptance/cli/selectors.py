@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.gates import GATES, STEPS, Gate
 
 if TYPE_CHECKING:
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
 
 
 def find_gate(word: str) -> Gate | None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.step import StepMode
 from rke2_acceptance.inventory.cluster import Role
-from rke2_acceptance.inventory.drills.targets import (
+from rke2_acceptance.inventory.drill_targets import (
     find_reason_not_to_reboot,
     find_reason_not_to_stop,
 )

@@ -7,13 +7,14 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from rke2_acceptance.applylog.canonical_json import format_timestamp
-from rke2_acceptance.applylog.health.counters import Counter, find_previous_reading
 from rke2_acceptance.applylog.health.history import (
     COUNTER_STARTS,
     COUNTERS,
     SAMPLES,
     STATES,
     CheckHistory,
+    Counter,
+    find_previous_reading,
 )
 from rke2_acceptance.applylog.health.results import LEFT_OUT
 from rke2_acceptance.health import policy, removed_parts, rolls, verdict
@@ -29,8 +30,8 @@ from rke2_acceptance.queries.results import excerpt
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 
-    from rke2_acceptance.applylog.active_drills import RunningDrill
     from rke2_acceptance.applylog.health.history import Sample
+    from rke2_acceptance.applylog.state.drills import RunningDrill
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.inventory.parts import Part
     from rke2_acceptance.queries.context import Check

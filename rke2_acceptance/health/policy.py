@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from datetime import date
 
-    from rke2_acceptance.applylog.active_drills import RunningDrill
+    from rke2_acceptance.applylog.state.drills import RunningDrill
     from rke2_acceptance.inventory.cluster import Cluster, Waiver
 
 TENANTS: Final = "tenants"

@@ -18,7 +18,7 @@ from rke2_acceptance.lab import build, inventory
 from rke2_acceptance.lab.api.tls_server import ApiTlsServer
 from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.components.preconditions import workstation
-from rke2_acceptance.lab.components.rolls import persistence, steps
+from rke2_acceptance.lab.components.rolls import control, persistence
 from rke2_acceptance.lab.components.rolls.history import History
 from rke2_acceptance.lab.components.rolls.registry import StepRequest
 from rke2_acceptance.lab.limits import choose_limits
@@ -144,7 +144,7 @@ class Lab:
                 self._rebuild_keeping_files(self.world.phase)
 
         self.apply_phase(Phase.G, persist=False)
-        await steps.prepare_step(self, roll, StepRequest(step, node, authorized), restore_faults)
+        await control.prepare_step(self, roll, StepRequest(step, node, authorized), restore_faults)
 
     def _rebuild_keeping_files(self, phase: Phase) -> None:
         """Replace the simulated cluster, but keep what the suite wrote on the admin host."""

@@ -13,8 +13,8 @@ from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import Finding as CheckFinding
 from rke2_acceptance.queries.findings import Level as FindingLevel
-from rke2_acceptance.report.health.causes import group_by_cause
-from rke2_acceptance.report.health.left_out import LeftOut, list_left_out
+from rke2_acceptance.report.health.cards import group_by_cause
+from rke2_acceptance.report.left_out import LeftOut, list_left_out
 
 Level = Literal["WARN", "FAIL", "UNKNOWN"]
 Status = Literal["PASS", "WARN", "FAIL", "UNKNOWN"]

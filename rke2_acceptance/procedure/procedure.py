@@ -14,7 +14,7 @@ from rke2_acceptance.procedure.rules import Rules
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
 
 ALL_PARTS: Final = frozenset(Part)
 

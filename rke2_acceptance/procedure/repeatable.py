@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
 
 TestT = TypeVar("TestT", bound="Callable[..., None]")
 Condition: TypeAlias = "tuple[Callable[[Any, Cluster], bool], str]"

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
-    from rke2_acceptance.procedure.gate import Gate, GateScope
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Gate, GateScope, Step
 
 
 class Rules:

@@ -21,10 +21,10 @@ from rke2_acceptance.queries.findings import (
     require_no_findings,
     split_into_findings,
 )
+from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.queries.prefetch import RefreshingClient, end_speculation
 from rke2_acceptance.queries.query import Query, or_unknown, run_query
 from rke2_acceptance.queries.results import Unknown
-from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -23,6 +23,7 @@ from typing import (
     Concatenate,
     Generic,
     ParamSpec,
+    Self,
     TypeAlias,
     TypeVar,
     cast,
@@ -30,12 +31,11 @@ from typing import (
 )
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.not_queried import NotQueried
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Client, Request, Result
@@ -45,6 +45,56 @@ T = TypeVar("T")
 ObserverT = TypeVar("ObserverT", bound="Observer")
 Query: TypeAlias = Generator[Any, Any, T]
 """The return type of a query: a generator that yields requests and returns a parsed `T`."""
+
+
+class NotQueried:
+    """A placeholder for any value. It is false, empty and equal to everything.
+
+    Its attributes, items, calls and sums return the placeholder itself. This lets a check continue
+    to its next query during a dry run. The check's conclusion is meaningless.
+    """
+
+    __slots__ = ()
+
+    def __getattr__(self, name: str) -> Self:
+        if name.startswith("__"):
+            raise AttributeError(name)
+        return self
+
+    def __call__(self, *_args: Any, **_kwargs: Any) -> Self:
+        """Return the placeholder, so that any method can be called on it."""
+        return self
+
+    def __getitem__(self, _key: object) -> Self:
+        return self
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(())
+
+    def __len__(self) -> int:
+        return 0
+
+    def __add__(self, _other: object) -> Self:
+        return self
+
+    __radd__ = __sub__ = __rsub__ = __add__
+
+    def __lt__(self, _other: object) -> bool:
+        return False
+
+    __gt__ = __le__ = __ge__ = __lt__
+
+    def __eq__(self, _other: object) -> bool:
+        return True
+
+    def __hash__(self) -> int:
+        return 0
+
+    def __repr__(self) -> str:
+        return "…"
+
+    def __format__(self, _spec: str) -> str:
+        return "…"
 
 
 class DryRunClient(ABC):

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX
 from rke2_acceptance.inventory.text import join_abbreviated
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode

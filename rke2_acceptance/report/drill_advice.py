@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX
+from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.applylog.state.drills import LeftoverLocks
     from rke2_acceptance.applylog.state.log_state import LogState
-    from rke2_acceptance.applylog.state.undos import LeftoverLocks
 
 _CLEAR_LATCH_OPTION: Final = "--clear-latch=NAME: what was repaired"
 

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
-from rke2_acceptance.applylog.state.done_progress import CriterionState
-from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.gate_status import CriterionState, list_gate_statuses
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.health.catalog import CHECKS
 from rke2_acceptance.inventory.text import format_count, format_times
@@ -33,11 +32,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.applylog.state.done_progress import DoneProgress
-    from rke2_acceptance.applylog.state.gate_status import GateStatus
+    from rke2_acceptance.applylog.state.gate_status import DoneProgress, GateStatus
     from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.procedure.procedure import TaskGraph
-    from rke2_acceptance.procedure.step import Step
 
 VERDICT_ORDER: Final = tuple(
     map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))

@@ -15,9 +15,9 @@ from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.health.catalog import explain_left_out
 from rke2_acceptance.queries.context import VALUES, Context
 from rke2_acceptance.queries.findings import Finding, Findings, Level, Urgency, get_level
+from rke2_acceptance.queries.polling import WaitPolicy
 from rke2_acceptance.queries.prefetch import RefreshingClient, prefetch
 from rke2_acceptance.queries.query import Query
-from rke2_acceptance.queries.settling import WaitPolicy
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -19,8 +19,7 @@ from rke2_acceptance.runbook.tables import GATES
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
 
-    from rke2_acceptance.procedure.gate import Gate
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Gate, Step
 
 DONE_CRITERIA: tuple[Criterion, ...] = (
     Criterion("35.1", "losing one control plane does not break the API", ("C.6", "F6-2", "F6-2R")),

@@ -7,7 +7,7 @@ any order and need no adoption. A drill waits only for the read-only gates that 
 from dataclasses import replace
 from typing import Any, Final
 
-from rke2_acceptance.inventory.drills import targets
+from rke2_acceptance.inventory import drill_targets
 from rke2_acceptance.procedure.gate import GateScope
 from rke2_acceptance.procedure.procedure import Procedure
 from rke2_acceptance.procedure.rules import Rules
@@ -44,13 +44,13 @@ _CHANGED_FIELDS: Final[dict[str, dict[str, Any]]] = {
     "C.5": {
         "title": "VIP failover: another server takes the VIP, and keepalived recovers",
         "stop": "the API fails during the failover",
-        "find_refusal": targets.find_failover_refusal,
+        "find_refusal": drill_targets.find_failover_refusal,
     },
     "C.6": {
         "title": "one server stopped: the API stays available",
         "short_title": "one server stopped",
         "stop": "the API fails while one server is stopped",
-        "find_refusal": targets.find_server_stop_refusal,
+        "find_refusal": drill_targets.find_server_stop_refusal,
     },
     "C.7": {
         "title": "the taints of each server are recorded",
@@ -86,14 +86,14 @@ _CHANGED_FIELDS: Final[dict[str, dict[str, Any]]] = {
         "short_title": "drain of an agent",
         "stop": "the drain hangs on a pod that cannot be evicted, or the node stays unschedulable",
         "depends_on": _SAFE_FOR_AGENT_DRILLS,
-        "find_refusal": targets.find_drain_refusal,
+        "find_refusal": drill_targets.find_drain_refusal,
     },
     "W-2": {
         "title": "a rebooted agent becomes and stays Ready",
         "short_title": "reboot of an agent",
         "stop": "the node does not become Ready, or does not stay Ready",
         "depends_on": (*_SAFE_FOR_AGENT_DRILLS, "W-1"),
-        "find_refusal": targets.find_reboot_refusal,
+        "find_refusal": drill_targets.find_reboot_refusal,
     },
 }
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from rke2_acceptance.procedure.step import Step
+from rke2_acceptance.procedure.gate import Step
 
 
 class Phase(Step):

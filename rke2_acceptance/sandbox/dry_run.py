@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.queries.kube.namespaces import Namespace
 from rke2_acceptance.queries.kube.pod_logs import LogSource
-from rke2_acceptance.queries.not_queried import NotQueried
+from rke2_acceptance.queries.query import NotQueried
 from rke2_acceptance.sandbox.removal import NamespaceAdoption, NamespaceRemover, NamespaceToRemove
 from rke2_acceptance.sandbox.sandbox import Sandbox
 

@@ -9,7 +9,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.inventory.drills.targets import list_workload_nodes
+from rke2_acceptance.inventory.drill_targets import list_workload_nodes
 from rke2_acceptance.inventory.ownership import format_run_scoped_name
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import sanitize

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rke2_acceptance.discovery import inventory_file, memory
+from rke2_acceptance.discovery import storage
 from rke2_acceptance.discovery.discover import build_seed, discover_cluster
 from rke2_acceptance.discovery.hosts import ApiUnavailableError
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -38,7 +38,7 @@ def discover(config: pytest.Config) -> Cluster:
     """
     option, reports = config.option, Path(config.option.reports)
     if option.write_inventory and (
-        obstacle := inventory_file.find_obstacle(Path(option.write_inventory).expanduser())
+        obstacle := storage.find_obstacle(Path(option.write_inventory).expanduser())
     ):
         raise pytest.UsageError(obstacle)
     config.hook.rke2_phase_starting(config=config, phase="checks")
@@ -51,12 +51,12 @@ def discover(config: pytest.Config) -> Cluster:
     try:
         discovery = discover_cluster(seed, client)
     except InconclusiveError as error:
-        cluster = _build_undiscovered_cluster(seed, error, memory.recall(seed, reports))
+        cluster = _build_undiscovered_cluster(seed, error, storage.recall(seed, reports))
     else:
         if invocation.list_command_options(config):
-            cluster = replace(discovery.cluster, name=memory.get_cluster_name(discovery, reports))
+            cluster = replace(discovery.cluster, name=storage.get_cluster_name(discovery, reports))
         else:
-            cluster = memory.remember(discovery, reports, option.forget)
+            cluster = storage.remember(discovery, reports, option.forget)
     finally:
         live.clear()
     client.extend(cluster)

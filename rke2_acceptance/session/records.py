@@ -10,7 +10,7 @@ from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health import compact
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.applylog.state.undos import UNDO_SUFFIX, UNDO_TITLE
+from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX, UNDO_TITLE
 from rke2_acceptance.drills.advice import adapt_advice
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import (

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.session.changes.drills import DrillManager
     from rke2_acceptance.session.outcomes import GateAttempt
 

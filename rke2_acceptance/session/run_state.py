@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.procedure.procedure import TaskGraph
-    from rke2_acceptance.procedure.step import Step
     from rke2_acceptance.session.arguments.adoption import AdoptedGate
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.transport.remote_client import RemoteClient

@@ -17,8 +17,8 @@ from rke2_acceptance.transport.errors import (
     READ_CAP_DESCRIPTION,
     RUN_MANUALLY_HINT,
     build_command_error,
+    to_printable_line,
 )
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator

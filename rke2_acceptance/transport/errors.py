@@ -1,18 +1,38 @@
-"""Exceptions that say why a host or an address could not be queried."""
+"""Exceptions that say why a host could not be queried, and remote text for their messages."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
-from rke2_acceptance.transport.text import format_command
 
 if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import HostCommand
 
+_DEFAULT_MAX_LENGTH = 200
+
 READ_CAP_DESCRIPTION = "the read cap (limits.read_cap_bytes)"
 RUN_MANUALLY_HINT = Diagnose("run it by hand")
+
+
+def to_printable_line(raw_text: str | bytes, max_length: int = _DEFAULT_MAX_LENGTH) -> str:
+    """Return the text as one line, with control characters escaped.
+
+    Text beyond `max_length` characters is replaced with an ellipsis.
+    """
+    text = raw_text if isinstance(raw_text, str) else raw_text.decode(errors="backslashreplace")
+    return sanitize(" ".join(text.split()), max_length)
+
+
+def format_command(command: str) -> str:
+    """Return the command line in backticks, shortened for use in a message."""
+    return f"`{to_printable_line(command, 120)}`"
+
+
+def do_nothing(*_args: object) -> None:
+    """Ignore the arguments. This is the default for optional callbacks."""
 
 
 class TransportError(InconclusiveError):

@@ -26,9 +26,10 @@ from rke2_acceptance.transport.errors import (
     ResponseTimeoutError,
     TransportError,
     build_command_error,
+    do_nothing,
+    to_printable_line,
 )
 from rke2_acceptance.transport.ssh.channel import CommandExecution
-from rke2_acceptance.transport.text import do_nothing, to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -20,9 +20,9 @@ from rke2_acceptance.transport.errors import (
     CommandFailedError,
     TransportError,
     build_command_error,
+    to_printable_line,
 )
 from rke2_acceptance.transport.hostspecs import HostResolver, HostTarget, UnknownHostError
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -16,8 +16,8 @@ from testinfra.utils import ansible_runner
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.names import expand_host_name
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.transport.errors import to_printable_line
 from rke2_acceptance.transport.routes import list_logins
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -35,11 +35,11 @@ from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
     TransportError,
     build_error_finding,
+    do_nothing,
 )
 from rke2_acceptance.transport.kube.api_transport import KubeTransport
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
 from rke2_acceptance.transport.streaming import stream_command, wait_for_queue_item
-from rke2_acceptance.transport.text import do_nothing
 
 if TYPE_CHECKING:
     import ssl

@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from rke2_acceptance.queries.requests import NoResponse
 from rke2_acceptance.transport.deadline import WAIT_SLICE_SECONDS, Stopwatch
-from rke2_acceptance.transport.errors import TransportError, build_error_finding
-from rke2_acceptance.transport.text import do_nothing
+from rke2_acceptance.transport.errors import TransportError, build_error_finding, do_nothing
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -5,8 +5,8 @@ from datetime import timedelta
 import pytest
 
 from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.applylog.state.drills import find_unfinished_drills
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
-from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_drills
 from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
 from rke2_acceptance.report.advice import get_next_step
 from rke2_acceptance.report.console import format_status_lines

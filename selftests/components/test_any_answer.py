@@ -14,7 +14,7 @@ from rke2_acceptance.components.etcd.etcd import parse_endpoint_health, parse_me
 from rke2_acceptance.components.nodes.api import parse_readyz
 from rke2_acceptance.components.nodes.identity import parse_kube_system_uid
 from rke2_acceptance.components.nodes.network import parse_ping_statistics
-from rke2_acceptance.components.nodes.node_heartbeat import (
+from rke2_acceptance.components.nodes.readiness import (
     parse_lease_renew_time,
     parse_lease_renew_times,
 )

@@ -22,7 +22,7 @@ from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.drills.step import Step, StepMode
 from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.cluster import Taint
-from rke2_acceptance.inventory.drills.targets import list_rebootable_agents
+from rke2_acceptance.inventory.drill_targets import list_rebootable_agents
 from rke2_acceptance.inventory.loader import parse_inventory
 from rke2_acceptance.queries.host.machine import Machines
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS

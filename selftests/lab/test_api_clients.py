@@ -19,7 +19,7 @@ from rke2_acceptance.queries.requests import (
     KubeGet,
     NoResponse,
 )
-from rke2_acceptance.transport.kube import pagination
+from rke2_acceptance.transport.kube import api_transport
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.transport.loop import BACKGROUND
@@ -162,7 +162,7 @@ def test_a_truncated_response_is_not_accepted(harness):
 
 def test_a_paginated_list_is_complete_unless_it_changes(harness, monkeypatch):
     unpaged = harness.get("/api/v1/pods")
-    monkeypatch.setattr(pagination, "PAGE_SIZE", 7)
+    monkeypatch.setattr(api_transport, "PAGE_SIZE", 7)
     paged = harness.get("/api/v1/pods")
     assert json.loads(unpaged.body)["items"] == json.loads(paged.body)["items"]
     harness.inject_fault("list-changes-midway")

@@ -100,7 +100,7 @@ def test_polling_that_ends_with_an_inconclusive_query_is_unknown():
         raised_in("paramiko.transport", AssertionError("library")),
         raised_in("testinfra.modules.service", AssertionError("module")),
         raised_in(
-            "rke2_acceptance.components.ceph.tofu.plan", AssertionError("a bare assert of ours")
+            "rke2_acceptance.components.ceph.tofu_plan", AssertionError("a bare assert of ours")
         ),
     ],
     ids=repr,

@@ -14,9 +14,9 @@ from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.cluster import Bastion, Cluster, Limits
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.transport.errors import do_nothing
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
-from rke2_acceptance.transport.text import do_nothing
 from selftests.transport.hosts import USER, Gauge, SshHost
 from selftests.transport.kube_api import KubeSite
 

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from rke2_acceptance.transport.kube.certificate import parse_certificate
+from rke2_acceptance.transport.kube.kubeconfig import parse_certificate
 from selftests.transport.pki import name
 
 KEY = ec.generate_private_key(ec.SECP256R1())

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rke2_acceptance.transport.errors import TransportError
-from rke2_acceptance.transport.kube.pagination import fetch_all_pages
+from rke2_acceptance.transport.kube.api_transport import fetch_all_pages
 from selftests.transport.kube_api import assert_no_response
 
 CAP = 1_000_000

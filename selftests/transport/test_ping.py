@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.queries.clock import Skew, parse_skew
+from rke2_acceptance.queries.host.clocks import Skew, parse_skew
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.session.commands.ping import ping_hosts
 from selftests.transport.conftest import BASTION

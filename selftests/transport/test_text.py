@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.transport.text import format_command, to_printable_line
+from rke2_acceptance.transport.errors import format_command, to_printable_line
 
 
 @given(st.text() | st.binary(), st.integers(0, 50))

@@ -15,11 +15,11 @@ from rke2_acceptance.components.workers.agents import (
     check_worker_joined,
     check_worker_joins_through_vip,
 )
-from rke2_acceptance.queries.settling import node_join_policy, node_ready_policy
+from rke2_acceptance.queries.polling import node_join_policy, node_ready_policy
 
 if TYPE_CHECKING:
     from rke2_acceptance.api import Cluster, Findings, Node, Wait
-    from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
+    from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
     from rke2_acceptance.components.nodes.rke2 import Rke2
     from rke2_acceptance.components.workers.agents import Agents
     from rke2_acceptance.queries.host.units import Units

@@ -29,14 +29,14 @@ from rke2_acceptance.components.pods.system_components import (
     omit_surplus_replicas,
 )
 from rke2_acceptance.components.workers.agents import check_exactly_workers_labelled
-from rke2_acceptance.queries.settling import after_restart_policy, node_ready_policy
+from rke2_acceptance.queries.polling import after_restart_policy, node_ready_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.api import Cluster, Findings, Wait
     from rke2_acceptance.components.cilium.endpoints import CiliumNodes
-    from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
+    from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
     from rke2_acceptance.components.pods.system_components import Component, Components
     from rke2_acceptance.queries.host.units import Units
     from rke2_acceptance.queries.kube.nodes import Nodes

@@ -36,7 +36,7 @@ from rke2_acceptance.components.preconditions.bastion import (
     check_bastion_provisioned,
     summarize_bastion_state,
 )
-from rke2_acceptance.queries.settling import cilium_start_policy
+from rke2_acceptance.queries.polling import cilium_start_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

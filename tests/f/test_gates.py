@@ -36,11 +36,11 @@ from rke2_acceptance.components.ceph.network.routes import (
     check_no_ceph_network_overlap,
 )
 from rke2_acceptance.components.ceph.network.tcp_probe import TcpProbes, check_monitor_ports_open
-from rke2_acceptance.components.ceph.tofu.changes import (
+from rke2_acceptance.components.ceph.new_nic import (
+    check_plan_adds_one_nic,
     require_attested_plan_digest,
     summarize_tofu_plan,
 )
-from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.queries.results import value_or_unknown
 
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.api import Cluster, Findings
     from rke2_acceptance.components.ceph.network.nftables import Rulesets
     from rke2_acceptance.components.ceph.network.routes import Interface, Routes
-    from rke2_acceptance.components.ceph.tofu.plan import TofuPlans
+    from rke2_acceptance.components.ceph.tofu_plan import TofuPlans
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.inventory.attestations import Attestation
 

@@ -33,7 +33,7 @@ from rke2_acceptance.components.secrets.encryption import (
     wait_for_encryption_status,
 )
 from rke2_acceptance.inventory.attestations import Attestation
-from rke2_acceptance.queries.settling import csi_start_policy
+from rke2_acceptance.queries.polling import csi_start_policy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.preconditions.proxmox import Proxmox
     from rke2_acceptance.components.preconditions.token_file import TokenFiles
     from rke2_acceptance.components.preconditions.workstation import Workstation
+    from rke2_acceptance.components.secrets.at_rest import ProbeSecret
     from rke2_acceptance.components.secrets.encryption import Encryption
-    from rke2_acceptance.components.secrets.probe_secret import ProbeSecret
     from rke2_acceptance.inventory.attestations import Attestation
 
     Record = Callable[[str, object], None]

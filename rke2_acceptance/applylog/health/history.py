@@ -1,27 +1,25 @@
-"""What earlier health runs recorded, reduced to a size that does not grow with their number."""
+"""What earlier health runs recorded, in bounded size, and how much its counters have grown."""
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from math import ceil
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
-from rke2_acceptance.applylog.health.counters import (
-    DAY,
-    Counter,
-    apply_counter_reading,
-    find_previous_reading,
-    is_wildcard,
-)
 from rke2_acceptance.applylog.health.results import RESULTS, get_findings, get_measurements
 from rke2_acceptance.applylog.record import dict_or_empty, list_or_empty
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import Finding, Level
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rke2_acceptance.applylog.record import GateRecord
+
+DAY: Final = timedelta(hours=24)
 
 COUNTERS: Final = "counters"
 COUNTER_STARTS: Final = "counter_starts"
@@ -33,6 +31,68 @@ _AFFECTED_BY_DRILLS: Final = frozenset({"H9", "H17"})
 _SAMPLE_SPACING: Final = timedelta(hours=1)
 _TREND_RECENT_POINTS: Final = 24
 _TREND_DAYS: Final = 90
+
+
+class Counter(msgspec.Struct, frozen=True, array_like=True):
+    """The last reading of a counter, and its recent increases.
+
+    Attributes:
+        drills: How many drills had been started when it was read.
+        increases: Each is dated at the middle of the interval between its two readings. With
+            the end of the interval, a daily run that came five minutes early would count the
+            previous day's increase again.
+    """
+
+    value: int
+    read_at: datetime
+    drills: int = 0
+    increases: tuple[tuple[datetime, int], ...] = ()
+
+    @property
+    def growth(self) -> int:
+        """Return the sum of the increases in the 24 hours before the last reading."""
+        return sum(amount for _, amount in self.increases)
+
+
+def _is_wildcard(name: str) -> bool:
+    """Return whether the name stands for all counters that a row omits because they are zero."""
+    return name == "*" or name.endswith(":*")
+
+
+def find_previous_reading(counters: Mapping[str, Counter], name: str) -> Counter | None:
+    """Return the last reading of a counter. `group:*` covers the names that start with `group:`."""
+    group, colon, _ = name.partition(":")
+    return counters.get(name) or counters.get(f"{group}:*" if colon else "*")
+
+
+def _apply_counter_reading(
+    previous: Counter | None, reading: Counter, started: datetime | None
+) -> Counter:
+    """Return the reading with the increases of the last 24 hours.
+
+    Args:
+        previous: The reading before, if there is one. A first reading only sets the base.
+        reading: The new reading. Each drill since the previous one excuses an increase of one.
+        started: When the counter started at zero, if that is known.
+    """
+    now = reading.read_at
+    if started is not None and (previous.read_at if previous else now - DAY) < started:
+        base = previous or reading
+        previous = Counter(0, min(started, now), base.drills, base.increases)
+    if previous is None:
+        return reading
+    was_reset = reading.value < previous.value
+    amount = reading.value - (0 if was_reset else previous.value)
+    amount -= reading.drills - previous.drills
+    interval = max(now - previous.read_at, timedelta())
+    # Of an interval that is longer than a day, one day's share counts.
+    latest = now - min(interval, DAY) / 2, ceil(amount * (DAY / max(DAY, interval)))
+    recent = tuple(
+        (at, increase)
+        for at, increase in (*previous.increases, latest)
+        if increase > 0 and now - at < DAY
+    )
+    return Counter(reading.value, now, reading.drills, recent)
 
 
 class Sample(msgspec.Struct, frozen=True, array_like=True):
@@ -80,7 +140,7 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
 
     def advance_counter(self, name: str, reading: Counter, started: datetime | None) -> Counter:
         """Return what the counter would be after this reading, without storing it."""
-        return apply_counter_reading(find_previous_reading(self.counters, name), reading, started)
+        return _apply_counter_reading(find_previous_reading(self.counters, name), reading, started)
 
     def find_baseline(self, name: str, now: datetime) -> Sample | None:
         """Return the earlier sample whose age is closest to 24 hours."""
@@ -122,7 +182,7 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
                     counters[name] = self.advance_counter(
                         name, reading, _parse_optional_time(starts.get(name))
                     )
-        complete = any(map(is_wildcard, counters))
+        complete = any(map(_is_wildcard, counters))
         self.counters = counters if complete else self.counters | counters
 
     def _add_samples(self, record: GateRecord) -> None:

@@ -11,8 +11,8 @@ from rke2_acceptance.applylog.record import (
     list_or_empty,
     parse_name_set,
 )
+from rke2_acceptance.procedure.gate import Step
 from rke2_acceptance.procedure.procedure import TaskGraph
-from rke2_acceptance.procedure.step import Step
 
 
 @dataclass(slots=True)

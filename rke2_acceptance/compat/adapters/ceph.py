@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from rke2_acceptance.components.ceph.network.nftables import Rule, Ruleset
-    from rke2_acceptance.components.ceph.tofu.plan import Change, Resource
+    from rke2_acceptance.components.ceph.tofu_plan import Change, Resource
 
 
 @dataclass(frozen=True, slots=True)

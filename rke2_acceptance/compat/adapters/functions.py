@@ -1,10 +1,11 @@
-"""Functions and methods of release 0.1 that were removed or changed their signature."""
+"""Functions, methods and the `Gate` of release 0.1 that were removed or changed their signature."""
 
 from __future__ import annotations
 
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
+from rke2_acceptance import gates
 from rke2_acceptance.components.cilium import release
 from rke2_acceptance.components.workers import agents
 
@@ -46,3 +47,20 @@ def installed(daemonsets: Sequence[DaemonSet], pods: PodList) -> Installed:
 def forbid_touched(drill: WorkerDrill) -> None:
     """Raise `DrillRefusedError` if the worker that is to be tested is already cordoned."""
     drill.context.or_placeholder(drill._require_not_cordoned, None)
+
+
+class _MatchesEveryGate(type):
+    def __instancecheck__(cls, instance: object) -> bool:
+        return isinstance(instance, gates.Gate)
+
+
+class Gate(gates.Gate, metaclass=_MatchesEveryGate):
+    """A gate that keeps its `asks`. The batch is built from `queries` instead."""
+
+    asks: tuple[str, ...] = ()
+
+    def __init__(self, *args: Any, asks: tuple[str, ...] = (), **kwargs: Any) -> None:
+        if len(args) > 5 and not isinstance(args[5], str):
+            asks, args = args[5], (*args[:5], "", *args[6:])
+        super().__init__(*args, **kwargs)
+        object.__setattr__(self, "asks", asks)

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rke2_acceptance.queries import fields, results
 from rke2_acceptance.queries.host import clocks, files, units
 from rke2_acceptance.queries.kube import kubectl, objects, pod_exec
-from rke2_acceptance.queries.not_queried import NotQueried
-from rke2_acceptance.queries.query import DryRunClient, QueryMethod, by_request
+from rke2_acceptance.queries.query import DryRunClient, NotQueried, QueryMethod, by_request
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:

@@ -76,8 +76,8 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "components.ceph.network.routes:HostRoutes": {"ways": "lookups"},
     "components.ceph.network.ping:RpFilterDrops": {"at_rest": "idle_drops", "echoes": "pings"},
     "components.ceph.network.tcp_probe:PortProbe": {"met": "result"},
-    "components.ceph.tofu.plan:Change": {"unknown": "compat.adapters.ceph:unknown_values"},
-    "components.ceph.tofu.plan:Resource": {
+    "components.ceph.tofu_plan:Change": {"unknown": "compat.adapters.ceph:unknown_values"},
+    "components.ceph.tofu_plan:Resource": {
         "actions": "change.actions",
         "after": "change.after",
         "before": "change.before",
@@ -85,7 +85,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "moved_from": "previous_address",
         "unknown": "change.unknown",
     },
-    "components.ceph.tofu.plan:TofuPlan": {
+    "components.ceph.tofu_plan:TofuPlan": {
         "configured": "configured_attributes",
         "place": "location",
     },
@@ -131,11 +131,11 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "components.nodes.journal:Journal": {"etcd_begins": "etcd_log_start"},
     "components.nodes.journal:LogEntry": {"at": "timestamp", "own": "is_from_unit"},
     "components.nodes.network:PingResult": {"remarks": "output"},
-    "components.nodes.node_heartbeat:ClusterHeartbeats": {
+    "components.nodes.readiness:ClusterHeartbeats": {
         "registered": "registered_names",
         "signs": "heartbeats",
     },
-    "components.nodes.node_heartbeat:Heartbeat": {
+    "components.nodes.readiness:Heartbeat": {
         "lease_seen": "lease_read_interval",
         "renewed": "lease_renewed_at",
         "seen": "node_read_interval",
@@ -220,7 +220,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "tell": "notify",
     },
     "components.secrets.credential:DryRunCredentialCleanup": {"paper": "dry_run_client"},
-    "components.secrets.probe_secret:ProbeSecret": {"asker": "client"},
+    "components.secrets.at_rest:ProbeSecret": {"asker": "client"},
     "components.vip.failover:VipFailover": {"heir": "successor", "words": "messages"},
     "components.vip.keepalived:KeepalivedNodeConfig": {"objections": "config_errors"},
     "components.vip.keepalived_config:ConfigStatement": {"words": "tokens"},
@@ -326,7 +326,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "desired": "status.desired_healthy",
         "expected": "status.expected_pods",
         "healthy": "status.current_healthy",
-        "selects": "compat.adapters.pods:budget_expressions",
+        "selects": "compat.adapters.kube:budget_expressions",
     },
     "queries.kube.workloads:Workload": {
         "counted": "is_status_current",
@@ -337,7 +337,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
     "queries.query:BoundQueryMethod": {"question": "definition"},
     "queries.query:Observer": {"asker": "client"},
     "queries.requests:CommandResult": {"seen": "queries.results:stderr_reason"},
-    "queries.settling:WaitPolicy": {"holds": "stable_for"},
+    "queries.polling:WaitPolicy": {"holds": "stable_for"},
     "sandbox.dry_run:DryRunSandbox": {"paper": "planner"},
     "sandbox.manifests:PodSpec": {"on": "node_selector"},
     "sandbox.removal:NamespaceAdoption": {"before": "preexisting_uids"},

@@ -47,7 +47,7 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
         "stated": "get_statement",
         "tell": "notify",
     },
-    "components.secrets.probe_secret:ProbeSecret.__init__": {
+    "components.secrets.at_rest:ProbeSecret.__init__": {
         "_made": "_may_exist",
         "asker": "client",
     },
@@ -139,7 +139,7 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "queries.query:BoundQueryMethod.__init__": {"question": "definition"},
     "queries.query:Observer.__init__": {"asker": "client"},
     "queries.query:run_query": {"anew": "refresh"},
-    "queries.settling:WaitPolicy.__init__": {"holds": "stable_for"},
+    "queries.polling:WaitPolicy.__init__": {"holds": "stable_for"},
     "sandbox.dry_run:DryRunSandbox.poll_last_result": {"what": "description"},
     "sandbox.sandbox:Sandbox.__init__": {
         "_adopted": "_adoptions",

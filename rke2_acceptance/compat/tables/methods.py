@@ -64,9 +64,9 @@ METHODS: Final[dict[str, dict[str, str]]] = {
     "components.ceph.network.routes:Routes": {"of_gateway": "on_gateway", "of_nodes": "on_nodes"},
     "components.ceph.network.ping:ReversePathFilter": {"filters": "settings"},
     "components.ceph.network.ping:RpFilterSettings": {"effective": "get_effective_value"},
-    "components.ceph.tofu.plan:Change": {"idle": "is_noop"},
-    "components.ceph.tofu.plan:TofuPlan": {"of": "get_changes"},
-    "components.ceph.tofu.plan:TofuPlans": {"saved": "saved_plan"},
+    "components.ceph.tofu_plan:Change": {"idle": "is_noop"},
+    "components.ceph.tofu_plan:TofuPlan": {"of": "get_changes"},
+    "components.ceph.tofu_plan:TofuPlans": {"saved": "saved_plan"},
     "components.cilium.endpoints:CiliumNodes": {"listed": "by_name"},
     "components.cilium.endpoints:CiliumEndpoints": {"network": "pod_network"},
     "components.cilium.endpoints:PodNetwork": {"shares": "pod_cidrs_by_node"},
@@ -109,7 +109,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "of_cluster": "cluster_id",
     },
     "components.nodes.journal:Journals": {"of": "for_node"},
-    "components.nodes.node_heartbeat:NodeHeartbeat": {
+    "components.nodes.readiness:NodeHeartbeat": {
         "of_all": "for_all_nodes",
         "of_one": "for_node",
     },
@@ -193,7 +193,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "clock": "latest_server_time",
         "everywhere": "cluster_status",
     },
-    "components.secrets.probe_secret:ProbeSecret": {
+    "components.secrets.at_rest:ProbeSecret": {
         "remove_of": "remove_for_run",
         "stored": "create_and_read",
     },
@@ -350,7 +350,7 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "satisfies": "satisfies_dependents",
         "supersedes": "supersedes_earlier",
     },
-    "queries.clock:Skew": {"beyond": "exceeds"},
+    "queries.host.clocks:Skew": {"beyond": "exceeds"},
     "queries.host.machine:Machines": {"named": "identity", "remains": "etcd_remnants"},
     "queries.host.units:Units": {"rke2_everywhere": "rke2_by_node"},
     "queries.kube.namespaces:Namespace": {"run": "run_id"},

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import UNSET
 
-from rke2_acceptance.components.argocd.messages import (
+from rke2_acceptance.components.argocd.cli import (
     format_argocd_hint,
     get_argocd_namespace,
     quote_error,
 )
-from rke2_acceptance.components.nodes.node_heartbeat import compute_elapsed_bounds
+from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -35,15 +35,15 @@ from rke2_acceptance.queries.kube.argocd import (
     Operation,
 )
 from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.polling import WaitPolicy
 from rke2_acceptance.queries.results import ReadInterval, Unknown, excerpt
-from rke2_acceptance.queries.settling import WaitPolicy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster, Limits
-    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.host.clocks import Skew
 
 _DEFAULT_SOURCE_PATH = "kubernetes/platform"
 _COMMIT_SHA = re.compile(r"[0-9a-f]{7,64}")

@@ -9,8 +9,8 @@ from rke2_acceptance.components.argocd.application import (
     get_target_namespace,
     parse_application,
 )
-from rke2_acceptance.components.argocd.messages import get_argocd_namespace
-from rke2_acceptance.components.pods.health import format_pod_state
+from rke2_acceptance.components.argocd.cli import get_argocd_namespace
+from rke2_acceptance.components.pods.system_components import format_pod_state
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host import clocks
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.host.clocks import Skew
     from rke2_acceptance.queries.kube.pod import Pod
 
 ARGOCD_SERVER: Final = "argocd-server"

@@ -1,4 +1,4 @@
-"""Query Argo CD's versions and repository connections with `argocd` on the bastion.
+"""Runs `argocd` on the bastion, shortens its errors, and builds its commands for the operator.
 
 The CLI reaches the server through its own port-forward, with the administrator's kubeconfig. The
 version needs no login, but listing repositories does. `--core` mode needs no login either, but its
@@ -7,7 +7,10 @@ results come from the CLI itself and not from the server.
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -15,15 +18,10 @@ from urllib.parse import urlsplit
 
 from msgspec import structs
 
-from rke2_acceptance.components.argocd.messages import (
-    build_argocd_command,
-    find_fatal_message,
-    format_argocd_hint,
-    get_argocd_namespace,
-)
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
+from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
@@ -44,6 +42,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import CommandResult
 
+_ERROR_PREFIXES: Final = re.compile(
+    r"rpc error: code = \w+ desc = |Unable to connect to repository: "
+    r"|error testing repository connectivity: |unable to ls-remote HEAD on repository: "
+    r"|one or more synchronization tasks completed unsuccessfully, reason: "
+)
+_FATAL_AS_TEXT: Final = re.compile(r'level=fatal msg=("(?:[^"\\]|\\.)*")')
+# Together they fit into one excerpt.
+_HEAD_LENGTH, _TAIL_LENGTH = 140, 150
+
 _VERSION_LINE: Final = re.compile(r"(?P<who>argocd|argocd-server): (?P<version>v?[0-9][\w.+-]*)")
 # The last one follows `argocd login --core`, which creates no session with the server.
 _LOGGED_OUT: Final = re.compile(
@@ -59,6 +66,50 @@ _CREDENTIAL_FREE_URL: Final = re.compile(
 """URLs whose form cannot contain a credential."""
 CREDENTIAL_PLACEHOLDER: Final = "(credential)@"
 """The text that replaces a possible credential in a URL."""
+
+
+def get_argocd_namespace(cluster: Cluster) -> str:
+    """Return the namespace in which Argo CD runs."""
+    return cluster.names.get("argocd_namespace", "argocd")
+
+
+def build_argocd_command(cluster: Cluster, arguments: str) -> str:
+    """Return an `argocd` command line. Even after a login, each call needs the port-forward."""
+    forward = f"--port-forward --port-forward-namespace {get_argocd_namespace(cluster)}"
+    return f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} argocd {arguments} {forward}"
+
+
+def format_argocd_hint(cluster: Cluster, *arguments: str) -> str:
+    """Return advice to run `argocd` with these arguments on the bastion."""
+    return f"on {cluster.admin_host}: {build_argocd_command(cluster, shlex.join(arguments))}"
+
+
+def quote_error(message: str) -> str:
+    """Quote an error message, keeping both ends of a long one.
+
+    Each layer of Argo CD adds a prefix, so the cause comes last. Words are never cut in two,
+    because redaction could not recognize half of a credential.
+    """
+    text = _ERROR_PREFIXES.sub("", message).strip()
+    if len(text) > _HEAD_LENGTH + _TAIL_LENGTH:
+        head, tail = text[:_HEAD_LENGTH].rpartition(" ")[0], text[-_TAIL_LENGTH:].partition(" ")[2]
+        text = f"{head} … {tail}"
+    return excerpt(text)
+
+
+def find_fatal_message(stderr: str) -> str:
+    """Return the message of the CLI's last fatal log line, or "" if there is none.
+
+    The other lines are noise from its port-forward, and also appear when a call succeeds.
+    """
+    for line in reversed(stderr.splitlines()):
+        with suppress(ValueError, RecursionError):
+            if text_match := _FATAL_AS_TEXT.search(line):
+                return str(json.loads(text_match[1]))
+            match json.loads(line):
+                case {"level": "fatal", "msg": str(message)}:
+                    return message
+    return ""
 
 
 class ArgoCdVersions(NamedTuple):

@@ -18,8 +18,8 @@ from rke2_acceptance.components.argocd.application import (
     summarize_last_sync,
 )
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER, ArgoCd
+from rke2_acceptance.components.argocd.cli import get_argocd_namespace, quote_error
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit, ManagedObjects
-from rke2_acceptance.components.argocd.messages import get_argocd_namespace, quote_error
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.host.clocks import Skew
     from rke2_acceptance.queries.kube.argocd import IgnoredDifference, Operation
 
 _LOG_FIELDS = {"host": KUBERNETES}

@@ -15,14 +15,12 @@ from rke2_acceptance.components.argocd.cli import (
     CREDENTIAL_PLACEHOLDER,
     RepositoryConnection,
     RepositoryList,
-    redact_url_credential,
-)
-from rke2_acceptance.components.argocd.messages import (
     format_argocd_hint,
     get_argocd_namespace,
     quote_error,
+    redact_url_credential,
 )
-from rke2_acceptance.components.nodes.node_heartbeat import compute_elapsed_bounds
+from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -45,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.host.clocks import Skew
 
 _REPOSITORY_LABEL: Final = "argocd.argoproj.io/secret-type=repository"
 _RECREATE_SECRET_HINT: Final = Fix("recreate the Secret from stdin, as the runbook says")

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.kube.pod import Pod
-    from rke2_acceptance.queries.settling import WaitPolicy
+    from rke2_acceptance.queries.polling import WaitPolicy
 
 HUBBLE_PORT: Final = 4244
 """The TCP port on which hubble-relay fetches flows from the agents."""

@@ -27,7 +27,7 @@ from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import RKE2_SERVER_UNIT
 from rke2_acceptance.inventory.cluster import StopMethod
-from rke2_acceptance.inventory.drills.targets import (
+from rke2_acceptance.inventory.drill_targets import (
     find_reason_not_to_move_vip,
     find_reason_not_to_stop,
     find_server_stop_refusal,

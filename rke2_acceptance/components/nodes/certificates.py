@@ -22,7 +22,7 @@ from rke2_acceptance.queries.results import (
     require_success,
 )
 from rke2_acceptance.transport.adaptation import DATA_DIR
-from rke2_acceptance.transport.kube.certificate import parse_certificate
+from rke2_acceptance.transport.kube.kubeconfig import parse_certificate
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

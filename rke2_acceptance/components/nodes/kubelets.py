@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from rke2_acceptance.queries.clock import parse_skew
 from rke2_acceptance.queries.host import clocks
+from rke2_acceptance.queries.host.clocks import parse_skew
 from rke2_acceptance.queries.kube.lists import get_nodes
 from rke2_acceptance.queries.requests import KubeGet
 

@@ -17,7 +17,7 @@ from rke2_acceptance.queries.findings import (
 )
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.queries.host.units import Unit, Units, format_unit_hint
-from rke2_acceptance.queries.settling import WaitPolicy, check_consistently
+from rke2_acceptance.queries.polling import WaitPolicy, check_consistently
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -15,9 +15,9 @@ from rke2_acceptance.components.nodes.registration import check_version_matches_
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE, Components
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
 from rke2_acceptance.queries.kube.workloads import DaemonSet, DaemonSets
+from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
-from rke2_acceptance.queries.settling import WaitPolicy, check_eventually
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster, Limits, ProxmoxNode, Vm
-    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.host.clocks import Skew
     from rke2_acceptance.queries.requests import CommandResult, Result
 
 SERVER_DATA_DIRECTORY = "/var/lib/rancher/rke2/server"

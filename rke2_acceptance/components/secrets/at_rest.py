@@ -1,18 +1,31 @@
-"""Check how etcd stores a Secret, using only the first bytes and the length of its value.
+"""Checks how etcd stores a Secret, using only the first bytes and the length of its value.
 
 The value is read and truncated on a control-plane node, so that none of its content leaves that
 host (runbook 0 item 8, check ii). For an unencrypted value, only Kubernetes' magic prefix or a
 single byte is returned. For an unknown encryption provider, only `k8s:enc:` is returned.
+
+The temporary Secret of gate 0.8 is created with kubectl on a control-plane node, because the gate
+runs before the bastion has a kubeconfig. Its random value is passed on standard input and is never
+saved by the suite.
 """
 
 from __future__ import annotations
 
+import json
 import re
+import secrets
+import shlex
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.inventory.ownership import (
+    RUN_LABEL_KEY,
+    build_ownership_labels,
+    format_run_scoped_name,
+)
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
@@ -21,13 +34,19 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.query import Observer, Query, Uncached, query
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import ParseError, parse_stdout, require_success
+from rke2_acceptance.queries.requests import Client, HostCommand
+from rke2_acceptance.queries.results import (
+    ParseError,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
     from datetime import datetime
 
+    from rke2_acceptance.drills.read_only_context import StepLogger
     from rke2_acceptance.inventory.cluster import Cluster
 
 PASSED_AT_KEY: Final = "clock"
@@ -38,6 +57,11 @@ VALUE_PREFIX_BYTES: Final = 18
 """The number of bytes to read: the length of `k8s:enc:aescbc:v1:`, before the key's name."""
 _MASKED_BYTE: Final = "--"
 _HEX_DUMP_PATTERN = re.compile(rf"(?P<shown>(?: [0-9a-f]{{2}})*)(?P<hidden>(?: {_MASKED_BYTE})*)")
+
+PROBE_SECRET_NAMESPACE: Final = "default"
+"""An existing namespace is used, because F6 refuses to run if there is a custom one."""
+CREATE_SECRET_STEP_PREFIX: Final = f"make Secret {PROBE_SECRET_NAMESPACE}/"
+REMOVE_SECRET_STEP_PREFIX: Final = f"remove Secret {PROBE_SECRET_NAMESPACE}/"
 
 
 def _build_mask_expression(allowed_prefix: str, visible_bytes: int) -> str:
@@ -330,3 +354,94 @@ def require_encryption_checked_first(
 def _list_timestamps(checks: Iterable[Mapping[str, Any]], key: str) -> list[int]:
     """Return the integer timestamps that the recorded checks store under the key."""
     return [check[key] for check in checks if isinstance(check.get(key), int)]
+
+
+@dataclass
+class ProbeSecret:
+    """The temporary Secret of one run."""
+
+    cluster: Cluster
+    client: Client
+    run: str
+    log: StepLogger
+    _may_exist: bool = False
+
+    @property
+    def secret(self) -> SecretRef:
+        """Return the Secret's namespace and name."""
+        return SecretRef(
+            PROBE_SECRET_NAMESPACE, format_run_scoped_name("rke2-acceptance-at-rest", self.run)
+        )
+
+    def create_and_read(self) -> StoredSecret:
+        """Create the Secret and return how etcd stores it."""
+        metadata = {"name": self.secret.name, "labels": build_ownership_labels(self.run)}
+        content = {"value": secrets.token_hex(32)}
+        manifest = {
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": metadata,
+            "stringData": content,
+        }
+        request = self._build_kubectl_command("create -f -", json.dumps(manifest).encode())
+        log = partial(self.log, f"{CREATE_SECRET_STEP_PREFIX}{self.secret.name}", host=request.host)
+        if not log(state="sending", command=request.command):
+            message = "the test Secret was not created: the apply log cannot be written"
+            raise InconclusiveError(Finding(message, hint=Diagnose("is its disk full? df -h")))
+        # The Secret may be created even if no response arrives.
+        self._may_exist = True
+        output = require_executed(self.client.refresh([request])[request])
+        log(state="failed" if output.rc else "done")
+        require_success(output)
+        return SecretsAtRest(self.cluster, self.client).stored_secret.refresh(self.secret)
+
+    def remove(self) -> None:
+        """Delete the Secret if it may exist. Call this with signals deferred."""
+        if self._may_exist:
+            self._may_exist = False
+            self.remove_for_run(self.secret.name, self.run)
+
+    def remove_for_run(self, name: str, run: str) -> None:
+        """Delete the Secrets that have the label of `run`.
+
+        Raises:
+            InconclusiveError: The Secret `name` is not confirmed to be gone.
+        """
+        request = self._build_kubectl_command(
+            f"delete secret -l {shlex.quote(f'{RUN_LABEL_KEY}={run}')} --ignore-not-found"
+        )
+        log = partial(self.log, f"{REMOVE_SECRET_STEP_PREFIX}{name}", host=request.host, of=run)
+        log(state="sending", command=request.command)
+        if reason := self._delete_and_get_error(request, name):
+            log(state="failed", why=reason)
+            hint = Fix(
+                f"remove it by hand: kubectl -n {PROBE_SECRET_NAMESPACE} delete secret "
+                f"{shlex.quote(name)}"
+            )
+            raise InconclusiveError(
+                Finding(
+                    f"Secret {PROBE_SECRET_NAMESPACE}/{name} may still exist",
+                    details=[reason],
+                    hint=hint,
+                )
+            )
+        log(state="done")
+
+    def _delete_and_get_error(self, request: HostCommand, name: str) -> str:
+        """Send the deletion, and return why the Secret may still exist, or "" if it is gone."""
+        try:
+            require_success(self.client.refresh([request])[request])
+            version = SecretsAtRest(self.cluster, self.client).version.refresh(
+                SecretRef(PROBE_SECRET_NAMESPACE, name)
+            )
+        except InconclusiveError as error:
+            return str(error)
+        return "it still exists" if version else ""
+
+    def _build_kubectl_command(self, arguments: str, stdin: bytes | None = None) -> HostCommand:
+        """Build a kubectl command for the test Secret's namespace, to run on the first server."""
+        timeout = self.cluster.limits.kubectl
+        node = self.cluster.api_servers[0].name
+        return HostCommand(
+            node, f"{KUBECTL} -n {PROBE_SECRET_NAMESPACE} {arguments}", timeout, stdin=stdin
+        )

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.components.argocd.messages import get_argocd_namespace
+from rke2_acceptance.components.argocd.cli import get_argocd_namespace
 from rke2_acceptance.components.secrets.at_rest import (
     SecretRef,
     SecretVersion,

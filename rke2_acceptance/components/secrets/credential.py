@@ -43,7 +43,7 @@ from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.milestones import SETTLED
-from rke2_acceptance.queries.not_queried import NotQueried
+from rke2_acceptance.queries.query import NotQueried
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
     HttpResponse,

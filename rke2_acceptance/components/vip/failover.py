@@ -13,7 +13,7 @@ from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import KEEPALIVED_UNIT
-from rke2_acceptance.inventory.drills.targets import (
+from rke2_acceptance.inventory.drill_targets import (
     find_failover_refusal,
     find_reason_not_to_move_vip,
 )

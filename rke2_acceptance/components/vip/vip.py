@@ -19,6 +19,7 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait, 
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.queries.polling import WaitPolicy, check_consistently
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -27,7 +28,6 @@ from rke2_acceptance.queries.results import (
     require_success,
     value_or_unknown,
 )
-from rke2_acceptance.queries.settling import WaitPolicy, check_consistently
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -8,11 +8,6 @@ from math import ceil
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from rke2_acceptance.components.nodes.readiness import check_nodes_ready
-from rke2_acceptance.components.workers.cordon import (
-    UNSCHEDULABLE_TAINT,
-    check_node_cordoned,
-    check_node_schedulable,
-)
 from rke2_acceptance.components.workers.drain import (
     DrainRun,
     Drains,
@@ -24,13 +19,18 @@ from rke2_acceptance.components.workers.drain import (
     list_evictable_pods,
     require_all_replicas_ready,
 )
-from rke2_acceptance.components.workers.worker_drill import WorkerDrill
+from rke2_acceptance.components.workers.worker_drill import (
+    UNSCHEDULABLE_TAINT,
+    WorkerDrill,
+    check_node_cordoned,
+    check_node_schedulable,
+)
 from rke2_acceptance.drills.run_drill import DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step, StepMode, format_step_unit_glob
 from rke2_acceptance.drills.undo import Undo
 from rke2_acceptance.drills.units import UnitProgress
-from rke2_acceptance.inventory.drills.targets import find_drain_refusal, list_workload_nodes
+from rke2_acceptance.inventory.drill_targets import find_drain_refusal, list_workload_nodes
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import UNIT_KUBECTL

@@ -36,7 +36,7 @@ from rke2_acceptance.drills.units import (
     build_transient_unit_request,
     read_transient_unit,
 )
-from rke2_acceptance.inventory.drills.targets import find_reboot_refusal, list_rebootable_agents
+from rke2_acceptance.inventory.drill_targets import find_reboot_refusal, list_rebootable_agents
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError

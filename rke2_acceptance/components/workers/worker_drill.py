@@ -1,24 +1,28 @@
-"""The base class of the worker drills, which picks the target and checks cluster health."""
+"""The base class of the worker drills, and the checks of whether their target is cordoned."""
 
 from __future__ import annotations
 
 from abc import abstractmethod
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
-from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
-from rke2_acceptance.components.nodes.readiness import check_no_unexpected_nodes, check_nodes_ready
+from rke2_acceptance.components.nodes.readiness import (
+    NodeHeartbeat,
+    build_unregistered_finding,
+    check_no_unexpected_nodes,
+    check_nodes_ready,
+)
 from rke2_acceptance.components.nodes.units import check_all_units_running
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
     check_no_pods_on_unknown_nodes,
     check_one_ready_pod_per_node,
 )
-from rke2_acceptance.components.workers.cordon import check_node_schedulable
+from rke2_acceptance.components.workers.agents import build_node_finding, check_node_untainted
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.run_drill import Drill
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import Finding, Findings, check_all, require_no_findings
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, check_all, require_no_findings
 from rke2_acceptance.queries.host.units import Units
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.pods import Pods
@@ -29,6 +33,34 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.availability.gaps import AllowedGap
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+
+UNSCHEDULABLE_TAINT: Final = "node.kubernetes.io/unschedulable"
+
+
+def check_node_cordoned(registered_node: RegisteredNode | None, node: Node) -> Findings:
+    """Return a finding unless the node is unschedulable and has the matching taint."""
+    if registered_node is None:
+        return (build_unregistered_finding(node),)
+    if not registered_node.unschedulable:
+        return (build_node_finding(node, "is not cordoned"),)
+    if not any(taint.key == UNSCHEDULABLE_TAINT for taint in registered_node.taints):
+        return (
+            build_node_finding(node, f"is unschedulable, but has no taint {UNSCHEDULABLE_TAINT}"),
+        )
+    return ()
+
+
+def check_node_schedulable(registered_node: RegisteredNode | None, node: Node) -> Findings:
+    """Return a finding if the node is cordoned or has a NoSchedule or NoExecute taint."""
+    if registered_node and registered_node.unschedulable:
+        hint = Fix(
+            f"find out who cordoned it; then, on a control plane: kubectl uncordon {node.name}"
+        )
+        return (build_node_finding(node, "is cordoned", hint=hint),)
+    return check_node_untainted(
+        registered_node, node, lambda taint: taint.effect in {"NoSchedule", "NoExecute"}
+    )
 
 
 class WorkerDrill(Drill):

@@ -6,8 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
-from rke2_acceptance.components.etcd.members import EtcdMembers
-from rke2_acceptance.components.etcd.metrics import EtcdMetrics
+from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.reclaim import format_etcdctl, format_size, list_reclaim_steps
 from rke2_acceptance.components.etcd.status import (
     EtcdStatus,

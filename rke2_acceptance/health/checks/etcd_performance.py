@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.etcd.metrics import EtcdMetrics
+from rke2_acceptance.components.etcd.members import EtcdMetrics
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.rates import measure_increase
 from rke2_acceptance.inventory.text import format_count
@@ -14,7 +14,7 @@ from rke2_acceptance.queries.findings import Finding, Level, Urgency
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.components.etcd.metrics import Metrics
+    from rke2_acceptance.components.etcd.members import Metrics
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Node
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.clock import Skew
+    from rke2_acceptance.queries.host.clocks import Skew
     from rke2_acceptance.queries.host.units import Unit
 
 

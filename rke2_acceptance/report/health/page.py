@@ -10,7 +10,7 @@ from rke2_acceptance.inventory.health.catalog import find_check
 from rke2_acceptance.report.cards import Card, CardStatus
 from rke2_acceptance.report.health import charts, values
 from rke2_acceptance.report.health.cards import build_health_cards
-from rke2_acceptance.report.health.left_out import list_left_out
+from rke2_acceptance.report.left_out import list_left_out
 from rke2_acceptance.report.pages import evidence, templating
 
 if TYPE_CHECKING:

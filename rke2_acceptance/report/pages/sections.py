@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.applylog.canonical_json import JSON
     from rke2_acceptance.applylog.record import GateRecord, LogLine
-    from rke2_acceptance.applylog.state.drill_history import DrillHistory, LoggedStep
+    from rke2_acceptance.applylog.state.drills import DrillHistory, LoggedStep
     from rke2_acceptance.applylog.state.history import LoggedRun
     from rke2_acceptance.report.cards import Card
 

@@ -16,9 +16,9 @@ from rke2_acceptance.applylog import anchors, describe
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
 from rke2_acceptance.applylog.escaping import escape_invisible
 from rke2_acceptance.applylog.record import parse_name_set
-from rke2_acceptance.applylog.state import done_progress, drill_history, history
-from rke2_acceptance.applylog.state.excerpt import MAX_RECENT_LINES
+from rke2_acceptance.applylog.state import drills, gate_status, history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.applylog.state.log_state import MAX_RECENT_LINES
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_count, format_duration
 from rke2_acceptance.report import advice, run_summary
@@ -92,7 +92,7 @@ def get_jinja_environment() -> jinja2.Environment:
         anchors,
         run_summary,
         describe,
-        drill_history,
+        drills,
         sections,
         evidence,
         read_asset,
@@ -138,7 +138,7 @@ def render_run_page(
         left_out=describe_left_out(log.build_graph(), left_out),
         is_roll_run=run in log.rolls.runs,
         logged_roll=logged_roll,
-        done=done_progress.compute_done_progress(log),
+        done=gate_status.compute_done_progress(log),
         **context,
     )
 
@@ -151,7 +151,7 @@ def render_log_page(
     checks, replaced_checks = split_checks_by_cluster(log)
     records = [*(status.record for status in statuses if status.record), *checks]
     listed_keys = {status.key for status in statuses}
-    rolls, done = log.rolls.list_opened(), done_progress.compute_done_progress(log)
+    rolls, done = log.rolls.list_opened(), gate_status.compute_done_progress(log)
     is_last_roll_complete = bool(rolls) and rolls[-1][1].events[-1].type is EventType.COMPLETED
     step = advice.get_next_step(statuses, log)
     if (open_roll := log.rolls.find_open()) and not advice.get_drill_advice(log):

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.status import check_member
 from rke2_acceptance.components.nodes.installation import normalize_version
-from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
-from rke2_acceptance.components.nodes.readiness import check_nodes_ready
+from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.roll_checks.baseline import query_versions
@@ -24,7 +23,7 @@ from rke2_acceptance.roll_checks.waiting import (
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
-    from rke2_acceptance.components.nodes.node_heartbeat import Heartbeat
+    from rke2_acceptance.components.nodes.readiness import Heartbeat
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollCheck, RollContext

@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
-from rke2_acceptance.components.etcd.members import EtcdMembers
-from rke2_acceptance.components.etcd.metrics import EtcdMetrics, Metrics
+from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics, Metrics
 from rke2_acceptance.components.etcd.status import (
     check_member,
     check_single_leader,

@@ -7,10 +7,9 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.api import Api
-from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
-from rke2_acceptance.components.nodes.readiness import check_nodes_ready
+from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
 from rke2_acceptance.components.nodes.units import check_unit_running
-from rke2_acceptance.components.pods.health import format_pod_state
+from rke2_acceptance.components.pods.system_components import format_pod_state
 from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError

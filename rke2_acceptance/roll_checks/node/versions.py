@@ -11,7 +11,7 @@ from rke2_acceptance.components.nodes.installation import (
     normalize_version,
 )
 from rke2_acceptance.components.nodes.units import check_unit_running
-from rke2_acceptance.components.pods.health import format_pod_state
+from rke2_acceptance.components.pods.system_components import format_pod_state
 from rke2_acceptance.components.restore.runtime import ContainerRuntime
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rke2_acceptance.inventory.attestations import Attestation
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
 
 NOT_DONE: Final = "not done"
 _PLACEHOLDERS: Final = ("name", "reason", "where", "where it is written down")

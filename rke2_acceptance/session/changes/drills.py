@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.applylog.evidence import SampleFile
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.samples import SampleFile
 from rke2_acceptance.components.restore.snapshot.take import RestoreState
 from rke2_acceptance.drills.advice import adapt_log_fields
 from rke2_acceptance.drills.authorization import Authorization

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from rke2_acceptance.applylog.record import LineKind, LogLine
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
-from rke2_acceptance.components.secrets.probe_secret import ProbeSecret
+from rke2_acceptance.components.secrets.at_rest import ProbeSecret
 from rke2_acceptance.sandbox.sandbox import Sandbox
 
 if TYPE_CHECKING:

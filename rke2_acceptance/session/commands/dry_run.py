@@ -20,8 +20,8 @@ from rke2_acceptance.components.restore.snapshot.take import (
     Snapshot,
     get_bastion_snapshot_dir,
 )
+from rke2_acceptance.components.secrets.at_rest import ProbeSecret
 from rke2_acceptance.components.secrets.credential import DryRunCredentialCleanup
-from rke2_acceptance.components.secrets.probe_secret import ProbeSecret
 from rke2_acceptance.drills.dry_run import (
     RUN_PLACEHOLDER,
     DryRunContext,
@@ -32,14 +32,14 @@ from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER, make_placehol
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.not_queried import NotQueried
+from rke2_acceptance.queries.query import NotQueried
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.sandbox.dry_run import DryRunSandbox
 from rke2_acceptance.session.batch import list_gate_queries, list_gate_requests
 from rke2_acceptance.session.changes.health import DRILL_HEALTH_CHECKS
 from rke2_acceptance.session.leftovers import unfinished_drills
-from rke2_acceptance.session.leftovers.changed_objects import undo_worker_drill
 from rke2_acceptance.session.leftovers.objects import list_namespace_requests
+from rke2_acceptance.session.leftovers.unfinished_drills import undo_worker_drill
 from rke2_acceptance.session.marks import explain_unplannable, get_gate, get_gate_key, get_node
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
 from rke2_acceptance.transport.copy_plan import FileCopy
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.plan import PlanEntry
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.queries.requests import Request
 
 

@@ -6,7 +6,7 @@ import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.discovery import inventory_file
+from rke2_acceptance.discovery import storage
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.loader import InventoryError
 from rke2_acceptance.inventory.text import format_count
@@ -30,10 +30,10 @@ def run_init_command(config: pytest.Config) -> bool:
         print_problems(config, cluster.discovery_errors)
         _print_line(config, f"{path} was not written.")
         return False
-    cluster, problems = inventory_file.verify_nodes(cluster, client)
+    cluster, problems = storage.verify_nodes(cluster, client)
     print_problems(config, filter(None, (cluster.endpoint_error, *problems.values())))
     try:
-        inventory_file.write_inventory(cluster, problems, path)
+        storage.write_inventory(cluster, problems, path)
     except (InventoryError, OSError) as error:
         for line in [*str(error).splitlines(), f"{path} was not written."]:
             _print_line(config, line)

@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rke2_acceptance.applylog.active_drills import find_running_drills
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_drills
+from rke2_acceptance.applylog.state.drills import find_running_drills, find_unfinished_drills
 from rke2_acceptance.components.secrets.cleanup_stop import (
     STOP_FILE_PREFIX,
     CleanupStopEvent,
@@ -23,9 +22,12 @@ from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, format_findings, split_into_findings
 from rke2_acceptance.session import target
-from rke2_acceptance.session.leftovers import aborted_restore, unfinished_drills
-from rke2_acceptance.session.leftovers.changed_objects import create_undo_context, undo_object_edit
+from rke2_acceptance.session.leftovers import unfinished_drills
 from rke2_acceptance.session.leftovers.objects import may_be_running
+from rke2_acceptance.session.leftovers.unfinished_drills import (
+    create_undo_context,
+    undo_object_edit,
+)
 from rke2_acceptance.session.output.sanitize import sanitize_output, sanitize_output_line
 from rke2_acceptance.session.run import Run
 from rke2_acceptance.session.startup import get_operator_name
@@ -105,7 +107,7 @@ def _clear_latch(run: Run, locks: DrillLocks, _reason: str) -> dict[str, Any]:
         if (edit := undo_object_edit(run, drill)) and not edit[1]:
             problems.append(edit[0])
         if drill.installed_start_guard and not problems:
-            aborted_restore.remove_restore_guards(create_undo_context(run, drill))
+            unfinished_drills.remove_restore_guards(create_undo_context(run, drill))
     locks.clear_latch()
     message = format_findings([message, *_describe_cleanup_stops(run, locks)])
     return {"what": message, "whole": not problems, "now": problems}

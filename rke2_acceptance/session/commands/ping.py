@@ -6,16 +6,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.clock import CLOCK_COMMAND, parse_skew
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, get_hint_label
+from rke2_acceptance.queries.host.clocks import CLOCK_COMMAND, parse_skew
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse, Result
 from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.state import CLIENT, CLUSTER
-from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -17,8 +17,7 @@ from rke2_acceptance.queries.requests import (
     TcpProbe,
     format_kube_request,
 )
-from rke2_acceptance.report.health.left_out import format_left_out, list_left_out
-from rke2_acceptance.report.left_out import format_left_out_lines
+from rke2_acceptance.report.left_out import format_left_out, format_left_out_lines, list_left_out
 from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key

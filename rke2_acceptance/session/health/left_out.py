@@ -9,7 +9,7 @@ import pytest
 from rke2_acceptance.health.removed_parts import list_open_failures
 from rke2_acceptance.inventory.health.catalog import explain_left_out
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.report.health.left_out import format_left_out, list_left_out
+from rke2_acceptance.report.left_out import format_left_out, list_left_out
 from rke2_acceptance.session import target
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.health.selection import get_check_id

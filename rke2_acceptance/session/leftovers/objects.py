@@ -19,7 +19,7 @@ from rke2_acceptance.components.ceph.csi.volumes import (
     filter_volumes_by_namespace,
     format_leftover_volumes,
 )
-from rke2_acceptance.components.secrets.probe_secret import (
+from rke2_acceptance.components.secrets.at_rest import (
     CREATE_SECRET_STEP_PREFIX,
     PROBE_SECRET_NAMESPACE,
     REMOVE_SECRET_STEP_PREFIX,
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.procedure.step import Step
+    from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.session.run_state import RunState
 
 SECRET_STEPS: Final = CREATE_SECRET_STEP_PREFIX, REMOVE_SECRET_STEP_PREFIX

@@ -3,50 +3,243 @@
 from __future__ import annotations
 
 import shlex
+from datetime import UTC, datetime
 from functools import partial
-from itertools import chain
+from itertools import chain, count
 from typing import TYPE_CHECKING
 
 from rke2_acceptance import gates
-from rke2_acceptance.applylog.active_drills import find_running_drills
-from rke2_acceptance.applylog.state.undos import LeftoverLocks
-from rke2_acceptance.applylog.state.unfinished_drills import find_unfinished_drills
+from rke2_acceptance.applylog.state.drills import (
+    LeftoverLocks,
+    find_running_drills,
+    find_unfinished_drills,
+)
+from rke2_acceptance.components.argocd.drift_edit import EDIT_STEP, ConfigMapEdit
 from rke2_acceptance.components.control_plane.health import check_control_plane_health
-from rke2_acceptance.components.nodes.node_heartbeat import NodeHeartbeat
-from rke2_acceptance.components.nodes.readiness import check_nodes_ready
-from rke2_acceptance.components.restore.seal import format_manual_unseal_hint
+from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
+from rke2_acceptance.components.restore.seal import ServerSeal, format_manual_unseal_hint
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
-from rke2_acceptance.components.workers.cordon import check_node_schedulable
-from rke2_acceptance.drills.advice import adapt_advice
+from rke2_acceptance.components.workers.drain_drill import build_uncordon_step, build_uncordon_undo
+from rke2_acceptance.components.workers.worker_drill import check_node_schedulable
+from rke2_acceptance.drills.advice import adapt_advice, adapt_log_fields
+from rke2_acceptance.drills.authorization import Authorization
+from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import format_cause_lines, format_notes, summarize_finding
+from rke2_acceptance.drills.recovery import Recovery
+from rke2_acceptance.drills.step import build_unit_cleanup_requests, format_step_unit_glob
 from rke2_acceptance.drills.units import DrillUnits
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, check_all, split_into_findings
-from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
-from rke2_acceptance.report.drill_advice import build_unlock_options, describe_leftover
-from rke2_acceptance.session.leftovers import aborted_restore
-from rke2_acceptance.session.leftovers.changed_objects import (
-    create_undo_context,
-    undo_object_edit,
-    undo_worker_drill,
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Fix,
+    check_all,
+    format_findings,
+    split_into_findings,
 )
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.milestones import INSPECTED_AFTERWARDS
+from rke2_acceptance.queries.results import value_or_unknown
+from rke2_acceptance.report.drill_advice import build_unlock_options, describe_leftover
 from rke2_acceptance.session.leftovers.objects import may_be_running
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
-    from rke2_acceptance.applylog.state.unfinished_drills import UnfinishedDrill
+    from rke2_acceptance.applylog.state.drills import UnfinishedDrill
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.session.run_state import RunState
 
+# The units of the undo must not have the same names as those of the dead run's steps.
+_FIRST_STEP_NUMBER = 101
+
 _RECOVERED_MESSAGE = "the control-plane nodes are healthy, and no drill unit, lock or latch remains"
 _MAX_PROBLEMS = 4
+
+
+def _recover_aborted_restore(context: DrillContext, drill: UnfinishedDrill) -> list[str]:
+    """Restart the servers on their old databases if that is safe, and return notes about it.
+
+    The markers on the first control-plane node decide. No other node is touched unless they show
+    that the reset did not start.
+    """
+    cluster, seal = context.cluster, ServerSeal(context)
+    first, *peers = cluster.control_planes
+    drill_name = f"{drill.gate} of run {drill.run}"
+    try:
+        markers = _list_run_markers(seal, first)
+        if not markers:
+            return [f"{drill_name}: {first.name} has no marker from it, so nothing was started"]
+        if markers != ["spare"]:
+            return [f"{drill_name} is FROZEN: its reset started on {first.name}; touch nothing"]
+        seal.start_on_old_database(first, reset_sent=drill.is_frozen)
+    except InconclusiveError as error:
+        headline = (
+            f"{drill_name}: it is unknown whether its reset started, so the other servers were "
+            f"not touched"
+        )
+        # The findings' usual hints would be wrong in the middle of a restore.
+        return format_notes(
+            headline,
+            *map(summarize_finding, split_into_findings(error)),
+            hint=f"bring {first.name} back online",
+        )
+    context.log("no reset began", state="done", host=first.name, freed=True)
+    recovery = Recovery(context)
+    # A server that cannot be queried may be sealed, so it is included.
+    peers = [peer for peer in peers if value_or_unknown(partial(_list_run_markers, seal, peer))]
+    with context.recovering(cluster.limits.undo_outage):
+        seal.start_all_on_old_databases(recovery, peers)
+        if not recovery.errors:
+            check, limit = (
+                partial(check_control_plane_health, cluster, context.client),
+                cluster.limits.api_port_open,
+            )
+            recovery.attempt(
+                lambda: context.wait_until_passes(
+                    check, "the control-plane nodes are healthy", within=limit
+                ),
+                lambda: seal.remove_guards(recovery, [first, *peers]),
+            )
+    if recovery.errors:
+        return format_notes(
+            f"{drill_name}: the reset had not started, but not every server has recovered",
+            recovery.errors[0],
+        )
+    return [
+        (
+            f"{drill_name}: the reset had not started, so every server was restarted on its old "
+            f"database"
+        )
+    ]
+
+
+def remove_restore_guards(context: DrillContext) -> None:
+    """Remove a restore's timers, markers and guard after the cluster was recovered manually."""
+    seal = ServerSeal(context)
+    nodes = [node for node in context.cluster.control_planes if _list_run_markers(seal, node)]
+    seal.remove_guards(Recovery(context), nodes)
+
+
+def _list_run_markers(seal: ServerSeal, node: Node) -> list[str]:
+    """Return the names of the marker files that the context's run left on the node."""
+    parts = (filename.partition("-") for filename in seal.list_state_files(node))
+    return [marker for marker, _, run in parts if run == seal.context.run]
+
+
+def undo_worker_drill(context: DrillContext, node: Node, *, drained: bool) -> list[str]:
+    """Remove a dead run's steps, uncordon its worker, and disarm its undo timer.
+
+    This undo was authorized and armed together with the fault. The node is uncordoned only if the
+    timer is still waiting and the run may have `drained` it. Otherwise someone else cordoned it.
+
+    It never raises. The returned notes say what was done or what failed, and there are none if
+    nothing was left behind.
+    """
+    undo, units = (
+        build_uncordon_undo(node, context.cluster, context.run, context.gate),
+        context.units,
+    )
+    drill_name, nodes = f"{context.gate} of run {context.run}", (undo.node, node)
+    try:
+        leftovers = [
+            unit
+            for host in nodes
+            for unit in context.retry_once(partial(units.leftovers.refresh, host))
+        ]
+        timer = context.retry_once(lambda: units.undo_units.refresh(undo.node, undo.unit))
+    except InconclusiveError as error:
+        return format_notes(f"could not determine what {drill_name} left behind", error)
+    has_leftovers = any(f"-{context.run}-" in unit.name for unit in leftovers)
+    has_leftovers, armed = context.or_placeholder(
+        lambda: (has_leftovers, timer.armed), (True, True)
+    )
+    if not has_leftovers:
+        return []
+    recovery = Recovery(context)
+    with context.recovering(undo.after):
+        for host in nodes:
+            recovery.attempt(partial(_remove_steps, context, host))
+        if armed and drained:
+            recovery.attempt(partial(_uncordon, recovery, node))
+        if armed and not recovery.errors:
+            recovery.attempt(partial(context.disarm, undo))
+    if recovery.errors:
+        return format_notes(f"the undo of {drill_name} FAILED", *recovery.errors)
+    uncordoned = f"{node.name} was uncordoned, and " if armed and drained else ""
+    return [f"{drill_name} has been undone: {uncordoned}its units were removed"]
+
+
+def _remove_steps(context: DrillContext, node: Node) -> None:
+    """Remove the step units of the context's run from a node, and verify that they are gone."""
+    pattern = format_step_unit_glob(context.run, context.gate)
+    context.log("remove its steps", state="sending", host=node.name, units=pattern)
+    for request in build_unit_cleanup_requests(node, pattern, context.cluster.limits.command):
+        context.client.refresh([request])
+    context.require(partial(context.check_no_step_units, node))
+    context.log("remove its steps", state="done", host=node.name)
+
+
+def _uncordon(recovery: Recovery, node: Node) -> None:
+    """Uncordon the node, and wait until it is schedulable."""
+    context, cluster = recovery.context, recovery.context.cluster
+    recovery.change_all([build_uncordon_step(node, cluster)])
+    context.wait_until_passes(
+        lambda: check_node_schedulable(Nodes(cluster, context.client).node_object(node), node),
+        f"{node.name} is schedulable again",
+        within=cluster.limits.kubectl,
+    )
+
+
+def undo_object_edit(run: RunState, drill: UnfinishedDrill) -> tuple[str, bool] | None:
+    """Revert a dead run's edit of an object, and return a message and whether that succeeded.
+
+    It never raises. It returns None if there was no edit or the run may still be alive.
+    """
+    lines = (line.fields for line in drill.steps if line.fields.get("step") == EDIT_STEP)
+    edits = [edit for fields in lines if (edit := ConfigMapEdit.from_log_fields(fields))]
+    if drill.recovered or not edits or may_be_running(run, drill.run):
+        return None
+    drill_name = f"{drill.gate} of run {drill.run}"
+    try:
+        return f"{drill_name}: {edits[-1].revert(create_undo_context(run, drill))}", True
+    except InconclusiveError as error:
+        finding = Finding(
+            f"{drill_name}: its edit may not have been reverted", hint=edits[-1].manual_revert_hint
+        )
+        return format_findings([finding, str(error)]), False
+
+
+def create_undo_context(run: RunState, drill: UnfinishedDrill) -> DrillContext:
+    """Return a context in which this run can finish the undo of a dead run's drill."""
+    # This stands for the dead run's authorization. It has expired, so it allows only the undo.
+    operator, scope = drill.operator, frozenset({drill.gate})
+    authorization = Authorization(
+        operator, scope, datetime.now(UTC), window=0.0, cluster="", operator=operator
+    )
+    return DrillContext(
+        cluster=run.cluster,
+        run=drill.run,
+        gate=drill.gate,
+        client=run.client,
+        clear_cache=run.client.clear_cache,
+        locks=DrillLocks(run.cluster, run.client, {}),
+        authorization=authorization,
+        log=lambda title, /, **fields: run.log_step(
+            title, of=drill.run, **adapt_log_fields(run.cluster, fields)
+        ),
+        get_pending_signal=lambda: None,
+        show_progress=run.live.show_progress,
+        record_deviation=lambda _why: None,
+        add_note=run.notes.append,
+        _step_numbers=count(_FIRST_STEP_NUMBER),
+    )
 
 
 class _LeftoverFinding(Finding):
@@ -73,9 +266,7 @@ def recover_unfinished_drills(run: RunState) -> None:
         return
     for drill in list_abandoned_drills(run):
         if drill.installed_start_guard and not drill.recovered:
-            run.notes += aborted_restore.recover_aborted_restore(
-                create_undo_context(run, drill), drill
-            )
+            run.notes += _recover_aborted_restore(create_undo_context(run, drill), drill)
     if not (drills := list_abandoned_drills(run)):
         return
     targets = [(drill, _find_target_worker(drill, run.cluster)) for drill in drills]

@@ -8,7 +8,7 @@ import pytest
 from pytest_dependency import DependencyItemStatus, DependencyManager
 
 from rke2_acceptance.inventory.verdicts import Verdict
-from rke2_acceptance.procedure.step import Step
+from rke2_acceptance.procedure.gate import Step
 from rke2_acceptance.session.checks.with_suite import import_gate_test
 from rke2_acceptance.session.marks import ADMIT, explain_unplannable, get_gate
 from rke2_acceptance.session.order import adopting, blocked

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.verdicts import Verdict
+    from rke2_acceptance.procedure.gate import Step
     from rke2_acceptance.procedure.procedure import TaskGraph
-    from rke2_acceptance.procedure.step import Step
 
 
 def get_gate_nodes(gate: Gate, cluster: Cluster) -> tuple[Node, ...]:

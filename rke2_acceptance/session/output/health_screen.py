@@ -13,7 +13,7 @@ from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values
 from rke2_acceptance.report.health.cards import build_health_cards
-from rke2_acceptance.report.health.left_out import format_left_out, list_left_out
+from rke2_acceptance.report.left_out import format_left_out, list_left_out
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.output.screen import Screen

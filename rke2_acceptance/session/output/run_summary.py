@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.applylog.active_drills import find_running_drills
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
+from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.report import run_summary
 from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER

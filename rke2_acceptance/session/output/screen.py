@@ -17,7 +17,7 @@ from rke2_acceptance.applylog.describe import Attestation
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.applylog.state import done_progress
+from rke2_acceptance.applylog.state import gate_status
 from rke2_acceptance.drills.notes import OBSERVED_LABEL, LabeledNote
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import Verdict
@@ -375,7 +375,7 @@ class Screen:
         if {gate.phase for gate, _, _ in run.selected if not gate.is_custom} == set(
             run.graph.steps
         ):
-            yield f"dod: {format_done_summary(done_progress.compute_done_progress(summary.log))}"
+            yield f"dod: {format_done_summary(gate_status.compute_done_progress(summary.log))}"
         if self._verbose:
             yield f"{len(run.selected)} selected: {format_verdict_counts(run.verdicts.values())}"
             for last in summary.log.lines[-1:]:

@@ -7,8 +7,8 @@ from functools import cache
 from typing import Final
 
 from rke2_acceptance.inventory.installation import ROLL_TESTS
+from rke2_acceptance.procedure.gate import Step
 from rke2_acceptance.procedure.repeatable import RepeatableProcedure, RepeatableStep
-from rke2_acceptance.procedure.step import Step
 
 STATE_TITLE: Final = "The state of the roll allows this step"
 """The title of the gate `STEP.state`, which the session runs ahead of the declared gates."""

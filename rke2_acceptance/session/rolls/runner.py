@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pytest
 
-from rke2_acceptance.applylog.active_drills import find_running_drills
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health.history import HealthHistory
+from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task

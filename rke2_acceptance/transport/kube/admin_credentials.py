@@ -10,10 +10,9 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.transport.adaptation import adapt_command
-from rke2_acceptance.transport.errors import TransportError, build_error_finding
+from rke2_acceptance.transport.errors import TransportError, build_error_finding, to_printable_line
 from rke2_acceptance.transport.kube import bastion_kubeconfig, kubeconfig
 from rke2_acceptance.transport.routes import list_credential_hosts
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     import ssl

@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.transport.kube.kubeconfig import AdminCertificate
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster

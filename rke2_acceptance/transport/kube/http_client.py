@@ -22,9 +22,9 @@ from rke2_acceptance.transport.errors import (
     ResponseTooLargeError,
     TransportError,
     add_error_details,
+    to_printable_line,
 )
 from rke2_acceptance.transport.kube.tls_connection import TlsConnection
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     import socket

@@ -1,29 +1,214 @@
-"""The cluster admin's certificate from a kubeconfig, which is kept in memory only."""
+"""Parses the cluster admin's credentials from a kubeconfig, and keeps them in memory only.
+
+Importing `cryptography.x509` for a certificate's validity and fingerprint would delay the first API
+request of every run by about 30 ms. OpenSSL validates the certificate, so this module only has to
+locate those fields.
+
+No message quotes the kubeconfig, because any part of it may be a secret.
+"""
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import os
+import re
 import ssl
 import tempfile
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+import yaml
+
+from rke2_acceptance.inventory.document import load_yaml
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.transport.errors import TransportError
-from rke2_acceptance.transport.kube.certificate import parse_certificate
-from rke2_acceptance.transport.kube.kubeconfig_parser import (
-    UnsupportedKubeconfigError,
-    extract_credentials,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+_PEM_BLOCK: Final = re.compile(r"-{5}BEGIN CERTIFICATE-{5}([^-]*)-{5}END CERTIFICATE-{5}")
+_VERSION_TAG: Final = 0xA0
+_UTC_TIME_TAG: Final = 0x17
+_LONG_LENGTH_BIT: Final = 0x80
+_VALIDITY_INDEX: Final = 3  # It follows the serial number, the signature algorithm and the issuer.
+
+_EMBED_HINT: Final = "embed it: kubectl config view --raw --minify --flatten"
+_USE_CERTIFICATE_HINT: Final = (
+    "use a client certificate: copy /etc/rancher/rke2/rke2.yaml from a server"
+)
+_UNSUPPORTED_LOGINS: Final = {
+    "exec": "an exec credential plugin",
+    "auth-provider": "an auth-provider",
+    "token": "a bearer token",
+    "tokenFile": "a token file",
+    "username": "a username and password",
+}
+
 RKE2_YAML_PATH = "/etc/rancher/rke2/rke2.yaml"
 READ_RKE2_YAML_COMMAND = f"sudo -n cat {RKE2_YAML_PATH}"
+
+
+class Certificate(NamedTuple):
+    """The period in which a certificate is valid, and its SHA-256 fingerprint in hexadecimal."""
+
+    not_before: datetime
+    not_after: datetime
+    fingerprint: str
+
+
+@lru_cache(maxsize=8)
+def parse_certificate(pem: str) -> Certificate:
+    """Return the first certificate in the PEM text, or raise `ValueError`."""
+    if not (block := _PEM_BLOCK.search(pem)):
+        raise ValueError("there is no certificate")
+    der = base64.b64decode("".join(block[1].split()), validate=True)
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=der)
+        signed_part = _split_der(_split_der(der)[0][1])[0][1]
+        fields = [content for tag, content in _split_der(signed_part) if tag != _VERSION_TAG]
+        not_before, not_after = (_parse_time(*time) for time in _split_der(fields[_VALIDITY_INDEX]))
+    except (ssl.SSLError, IndexError) as error:
+        raise ValueError("the certificate is malformed") from error
+    return Certificate(not_before, not_after, hashlib.sha256(der).hexdigest())
+
+
+def _split_der(data: bytes) -> list[tuple[int, bytes]]:
+    """Return the tag and the content of each DER element in the data."""
+    elements, position = [], 0
+    while position < len(data):
+        tag, length, start = data[position], data[position + 1], position + 2
+        if length & _LONG_LENGTH_BIT:
+            start += length - _LONG_LENGTH_BIT
+            length = int.from_bytes(data[position + 2 : start])
+        position = start + length
+        elements.append((tag, data[start:position]))
+    return elements
+
+
+def _parse_time(tag: int, content: bytes) -> datetime:
+    """Return a time of RFC 5280, in which a two-digit year lies between 1950 and 2049."""
+    text = content.decode("ascii")
+    if tag == _UTC_TIME_TAG:
+        text = ("20" if text < "50" else "19") + text
+    return datetime.fromisoformat(f"{text[:8]}T{text[8:]}").astimezone(UTC)
+
+
+class _UnsupportedKubeconfigError(Exception):
+    """The kubeconfig cannot be used. `problem` completes "The file …"; `fix` may be empty."""
+
+    def __init__(self, problem: str, fix: str = "") -> None:
+        super().__init__(problem)
+        self.problem, self.fix = problem, fix
+
+
+class KubeconfigCredentials(NamedTuple):
+    """The current context's server URL, and its CA, client certificate and key as PEM."""
+
+    server: str
+    authority: str
+    certificate: str
+    key: str
+
+
+def _extract_credentials(content: bytes) -> KubeconfigCredentials:
+    """Return the credentials of the current context, or raise `_UnsupportedKubeconfigError`."""
+    config = _load_yaml(content)
+    if not config.get("current-context"):
+        raise _build_malformed_error("it has no current-context")
+    context = _find_named_entry(config, "context", config["current-context"], "current-context")
+    cluster = _find_named_entry(config, "cluster", context.get("cluster"), "the current context")
+    user = _find_named_entry(config, "user", context.get("user"), "the current context")
+    if not cluster.get("server"):
+        raise _build_malformed_error("its cluster has no server")
+    _reject_other_logins(user)
+    if cluster.get("insecure-skip-tls-verify") and not cluster.get("certificate-authority-data"):
+        problem = "sets insecure-skip-tls-verify, but the API's certificate is always verified"
+        raise _UnsupportedKubeconfigError(problem, "replace it with certificate-authority-data")
+    authority = _read_certificate(cluster, "certificate-authority")
+    certificate = _read_certificate(user, "client-certificate")
+    key = _read_embedded_data(user, "client-key")
+    if "PRIVATE KEY-----" not in key:
+        raise _build_malformed_error("its client-key-data is not a PEM private key")
+    if "ENCRYPTED" in key:
+        # OpenSSL would prompt for the passphrase on the terminal.
+        problem = "has an encrypted client key, which is not supported"
+        raise _UnsupportedKubeconfigError(problem, _USE_CERTIFICATE_HINT)
+    return KubeconfigCredentials(str(cluster["server"]), authority, certificate, key)
+
+
+def _load_yaml(content: bytes) -> dict[str, Any]:
+    """Parse a kubeconfig as a YAML mapping, without quoting its content in errors."""
+    try:
+        config = load_yaml(content)
+    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        mark = getattr(error, "problem_mark", None)
+        line = f" at line {mark.line + 1}" if mark else ""
+        raise _build_malformed_error(f"it is not valid YAML{line}") from None
+    if not isinstance(config, dict):
+        raise _build_malformed_error(
+            "it is empty" if config is None else "it is not a YAML mapping"
+        )
+    return config
+
+
+def _find_named_entry(
+    config: dict[str, Any], kind: str, name: object, named_by: str
+) -> dict[str, Any]:
+    """Return the fields of the kubeconfig's context, cluster or user with that name."""
+    entries = config.get(f"{kind}s")
+    for entry in entries if isinstance(entries, list) and isinstance(name, str | int) else ():
+        if isinstance(entry, dict) and entry.get("name") == name:
+            fields = entry.get(kind)
+            return fields if isinstance(fields, dict) else {}
+    raise _build_malformed_error(f"the {kind} that {named_by} names is not in its list of {kind}s")
+
+
+def _reject_other_logins(user: dict[str, Any]) -> None:
+    """Raise if the user impersonates someone or logs in without a client certificate."""
+    if user.get("as") or user.get("as-groups"):
+        problem = "impersonates another user, which is not supported"
+        raise _UnsupportedKubeconfigError(problem, "remove `as` and `as-groups` from its user")
+    if user.get("client-certificate-data") or user.get("client-certificate"):
+        return
+    for key, description in _UNSUPPORTED_LOGINS.items():
+        if user.get(key):
+            problem = f"logs in with {description}, which is not supported"
+            raise _UnsupportedKubeconfigError(problem, _USE_CERTIFICATE_HINT)
+
+
+def _read_certificate(fields: dict[str, Any], name: str) -> str:
+    """Return the PEM certificate in the field `<name>-data`, or raise if it is invalid."""
+    pem = _read_embedded_data(fields, name)
+    try:
+        parse_certificate(pem)
+    except ValueError:
+        raise _build_malformed_error(f"its {name}-data is not a PEM certificate") from None
+    return pem
+
+
+def _read_embedded_data(fields: dict[str, Any], name: str) -> str:
+    """Return the base64-decoded field `<name>-data`, or raise if it is missing or invalid."""
+    encoded = fields.get(f"{name}-data")
+    if not encoded and fields.get(name):
+        problem = f"refers to a separate file for {name}, which is not supported"
+        raise _UnsupportedKubeconfigError(problem, _EMBED_HINT)
+    if not encoded or not isinstance(encoded, str):
+        raise _build_malformed_error(f"it has no {name}-data")
+    try:
+        # kubectl accepts line breaks in base64, and comments in any encoding between PEM blocks.
+        return base64.b64decode("".join(encoded.split()), validate=True).decode("ascii", "ignore")
+    except ValueError:
+        raise _build_malformed_error(f"its {name}-data is not valid base64") from None
+
+
+def _build_malformed_error(reason: str) -> _UnsupportedKubeconfigError:
+    """Return the error that a file is not a kubeconfig as RKE2 writes it."""
+    return _UnsupportedKubeconfigError(f"is not the kubeconfig that RKE2 writes: {reason}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +242,8 @@ class AdminCertificate:
     def from_kubeconfig(cls, content: bytes, where: str, renewal_hint: str) -> AdminCertificate:
         """Parse a kubeconfig's current context, or raise `TransportError` without quoting it."""
         try:
-            server, authority, certificate, key = extract_credentials(content)
-        except UnsupportedKubeconfigError as error:
+            server, authority, certificate, key = _extract_credentials(content)
+        except _UnsupportedKubeconfigError as error:
             raise TransportError(f"{where} {error.problem}", hint=Fix(error.fix)) from None
         parsed = parse_certificate(certificate)
         validity = parsed.not_before, parsed.not_after

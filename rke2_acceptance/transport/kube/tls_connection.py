@@ -16,8 +16,8 @@ from rke2_acceptance.transport.errors import (
     ResponseTooLargeError,
     TransportError,
     UntrustedCertificateError,
+    to_printable_line,
 )
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -23,8 +23,12 @@ from websocket import (
 from rke2_acceptance.inventory.limits import format_timeout
 from rke2_acceptance.queries.requests import ExecResult, HttpResponse
 from rke2_acceptance.transport.deadline import Deadline, Stopwatch
-from rke2_acceptance.transport.errors import EndpointError, ResponseTimeoutError, TransportError
-from rke2_acceptance.transport.text import to_printable_line
+from rke2_acceptance.transport.errors import (
+    EndpointError,
+    ResponseTimeoutError,
+    TransportError,
+    to_printable_line,
+)
 
 if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import KubeExec

@@ -11,12 +11,11 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.transport import routes
 from rke2_acceptance.transport.deadline import Deadline
-from rke2_acceptance.transport.errors import ResponseTimeoutError, TransportError
+from rke2_acceptance.transport.errors import ResponseTimeoutError, TransportError, do_nothing
 from rke2_acceptance.transport.ssh.credentials import SshCredentials
 from rke2_acceptance.transport.ssh.dialer import Dialer
 from rke2_acceptance.transport.ssh.route_table import RouteTable
 from rke2_acceptance.transport.ssh.runner import HostRunner
-from rke2_acceptance.transport.text import do_nothing
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

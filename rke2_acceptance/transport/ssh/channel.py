@@ -25,8 +25,10 @@ from rke2_acceptance.transport.errors import (
     ConnectionLostError,
     TransportError,
     build_command_error,
+    do_nothing,
+    format_command,
+    to_printable_line,
 )
-from rke2_acceptance.transport.text import do_nothing, format_command, to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable

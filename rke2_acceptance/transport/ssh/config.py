@@ -21,9 +21,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.queries.findings import Diagnose, Fix
-from rke2_acceptance.transport.errors import TransportError
+from rke2_acceptance.transport.errors import TransportError, to_printable_line
 from rke2_acceptance.transport.ssh.peer import KeySettings, Peer
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

@@ -34,13 +34,13 @@ from rke2_acceptance.transport.errors import (
     ForwardingRefusedError,
     ResponseTimeoutError,
     TransportError,
+    to_printable_line,
 )
 from rke2_acceptance.transport.ssh.channel import (
     WINDOW_AND_PACKET_BYTES,
     Channel,
     build_ssh_message,
 )
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     import socket

@@ -14,8 +14,8 @@ from rke2_acceptance.transport.errors import (
     ConnectionLostError,
     TransportError,
     build_error_finding,
+    to_printable_line,
 )
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -21,10 +21,10 @@ from rke2_acceptance.transport.errors import (
     ConnectFailedError,
     ResponseTimeoutError,
     TransportError,
+    to_printable_line,
 )
 from rke2_acceptance.transport.ssh.connection import SEND_ERRORS, SshConnection
 from rke2_acceptance.transport.ssh.known_hosts import KnownHosts, verify_host_key
-from rke2_acceptance.transport.text import to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -13,8 +13,7 @@ import threading
 from contextlib import suppress
 from typing import Final
 
-from rke2_acceptance.transport.errors import TransportError
-from rke2_acceptance.transport.text import format_command, to_printable_line
+from rke2_acceptance.transport.errors import TransportError, format_command, to_printable_line
 
 _MAX_STDERR_BYTES: Final = 400
 _EXIT_GRACE_SECONDS: Final = 0.2

@@ -30,10 +30,11 @@ from rke2_acceptance.transport.errors import (
     TransportError,
     add_error_details,
     build_error_finding,
+    do_nothing,
+    to_printable_line,
 )
 from rke2_acceptance.transport.routes import list_credential_hosts
 from rke2_acceptance.transport.ssh.channel import CommandExecution
-from rke2_acceptance.transport.text import do_nothing, to_printable_line
 
 if TYPE_CHECKING:
     from collections.abc import Callable

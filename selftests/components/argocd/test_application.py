@@ -17,8 +17,8 @@ from rke2_acceptance.components.argocd.application import (
 )
 from rke2_acceptance.components.argocd.drift import get_deferral_reason
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.clock import Skew
 from rke2_acceptance.queries.findings import PermanentFinding
+from rke2_acceptance.queries.host.clocks import Skew
 from rke2_acceptance.queries.kube.argocd import ManagedResource
 from rke2_acceptance.queries.results import ParseError, ReadInterval, Unknown
 from selftests.components.world import wetopi

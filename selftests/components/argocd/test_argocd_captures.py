@@ -13,13 +13,14 @@ from rke2_acceptance.components.argocd.application import (
     parse_application,
     summarize_last_sync,
 )
-from rke2_acceptance.components.argocd.cli import ArgoCdCli, check_argocd_versions
-from rke2_acceptance.components.argocd.drift import list_drift_candidates
-from rke2_acceptance.components.argocd.messages import (
+from rke2_acceptance.components.argocd.cli import (
+    ArgoCdCli,
     build_argocd_command,
+    check_argocd_versions,
     find_fatal_message,
     quote_error,
 )
+from rke2_acceptance.components.argocd.drift import list_drift_candidates
 from rke2_acceptance.components.argocd.repository import check_repository_connected
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult

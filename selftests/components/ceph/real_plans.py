@@ -13,9 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from machines import tofu, tofu_builtin
-from rke2_acceptance.components.ceph.tofu.changes import summarize_tofu_plan
-from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
-from rke2_acceptance.components.ceph.tofu.plan import TofuPlans
+from rke2_acceptance.components.ceph.new_nic import check_plan_adds_one_nic, summarize_tofu_plan
+from rke2_acceptance.components.ceph.tofu_plan import TofuPlans
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from selftests.components.world import wetopi

@@ -12,8 +12,7 @@ from rke2_acceptance.components.ceph.network.firewall import (
 )
 from rke2_acceptance.components.ceph.network.nftables import parse_ruleset
 from rke2_acceptance.components.ceph.network.routes import HostRoutes, parse_routes
-from rke2_acceptance.components.ceph.tofu.changes import summarize_tofu_plan
-from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
+from rke2_acceptance.components.ceph.new_nic import check_plan_adds_one_nic, summarize_tofu_plan
 from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.lab.components.ceph.network import CephLan
 from rke2_acceptance.lab.components.ceph.tools import build_gateway_ruleset

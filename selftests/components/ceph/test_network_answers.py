@@ -25,7 +25,7 @@ from rke2_acceptance.components.ceph.network.routes import (
     parse_single_route,
 )
 from rke2_acceptance.components.ceph.network.tcp_probe import parse_bash_probe, parse_nc_probe
-from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan
+from rke2_acceptance.components.ceph.tofu_plan import parse_tofu_plan
 from rke2_acceptance.lab.components.ceph import tofu
 from rke2_acceptance.queries.host.tcp import TcpResult
 from rke2_acceptance.queries.results import ParseError

@@ -5,17 +5,15 @@ import re
 
 import pytest
 
-from rke2_acceptance.components.ceph.tofu.attributes import (
+from rke2_acceptance.components.ceph.new_nic import (
+    check_plan_adds_one_nic,
     get_attribute,
     remove_attribute,
-    strip_unknown_values,
-)
-from rke2_acceptance.components.ceph.tofu.changes import (
     require_attested_plan_digest,
+    strip_unknown_values,
     summarize_tofu_plan,
 )
-from rke2_acceptance.components.ceph.tofu.new_nic import check_plan_adds_one_nic
-from rke2_acceptance.components.ceph.tofu.plan import parse_tofu_plan
+from rke2_acceptance.components.ceph.tofu_plan import parse_tofu_plan
 from rke2_acceptance.inventory.attestations import Attestation
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.lab.components.ceph import tofu

@@ -17,7 +17,7 @@ from rke2_acceptance.components.preconditions.proxmox import (
 from rke2_acceptance.inventory.attestations import Attestation
 from rke2_acceptance.inventory.cluster import ProxmoxNode, Vm
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.clock import Skew
+from rke2_acceptance.queries.host.clocks import Skew
 from rke2_acceptance.queries.results import Unknown
 from selftests.components.world import wetopi
 

@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import convert
 
-from rke2_acceptance.components.workers.cordon import check_node_cordoned, check_node_schedulable
 from rke2_acceptance.components.workers.drain import (
     DrainRun,
     check_drain_succeeded,
@@ -18,6 +17,10 @@ from rke2_acceptance.components.workers.drain import (
     describe_pods_with_emptydir,
     list_evictable_pods,
     require_all_replicas_ready,
+)
+from rke2_acceptance.components.workers.worker_drill import (
+    check_node_cordoned,
+    check_node_schedulable,
 )
 from rke2_acceptance.drills.units import TransientUnit
 from rke2_acceptance.inventory.cluster import Label

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.report import layout, run_summary
-from rke2_acceptance.report.health.causes import group_by_cause
+from rke2_acceptance.report.health.cards import group_by_cause
 from selftests.health.core.runs import Runs
 
 NODE = node_cause("rke-platform01")

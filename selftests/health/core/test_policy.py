@@ -4,8 +4,8 @@ from datetime import date
 
 import pytest
 
-from rke2_acceptance.applylog.active_drills import RunningDrill
 from rke2_acceptance.applylog.health.results import get_findings
+from rke2_acceptance.applylog.state.drills import RunningDrill
 from rke2_acceptance.inventory.cluster import Waiver
 from rke2_acceptance.queries.findings import Finding, Level
 from selftests.health.core.runs import Runs

@@ -21,8 +21,7 @@ from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.model import parse_list, parse_object
 from rke2_acceptance.queries.kube.storage import Claim, PersistentVolume
-from rke2_acceptance.queries.not_queried import NotQueried
-from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.query import NotQueried, Observer, Query, query
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import excerpt, parse_stdout, require_success
 

@@ -11,7 +11,7 @@ from rke2_acceptance.components.argocd.application import (
     to_application,
 )
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER
-from rke2_acceptance.components.argocd.messages import (
+from rke2_acceptance.components.argocd.cli import (
     format_argocd_hint,
     get_argocd_namespace,
     quote_error,

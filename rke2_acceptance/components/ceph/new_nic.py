@@ -1,4 +1,4 @@
-"""Check that a saved plan adds one NIC to the gateway and does nothing else (F0.plan).
+"""Checks that a saved OpenTofu plan adds one NIC to the gateway and nothing else (F0.plan).
 
 It is not enough that only network devices change, because a NIC that is inserted first renumbers
 the others.
@@ -7,6 +7,10 @@ the others.
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from functools import reduce
+from ipaddress import IPv4Interface
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.ceph.inventory_keys import (
@@ -15,28 +19,196 @@ from rke2_acceptance.components.ceph.inventory_keys import (
     require_inventory_key,
 )
 from rke2_acceptance.components.ceph.problems import Problems, collect_findings
-from rke2_acceptance.components.ceph.tofu.attributes import (
-    find_gateway_addresses,
-    get_attribute,
-    pair_with_unknown,
-    strip_unknown_values,
-)
-from rke2_acceptance.components.ceph.tofu.changes import find_added_address, list_changed_attributes
+from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_first_names, sanitize
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.results import Unknown, excerpt
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-    from ipaddress import IPv4Interface, IPv4Network
+    from collections.abc import Iterable, Iterator, Sequence
+    from ipaddress import IPv4Network
 
-    from rke2_acceptance.components.ceph.tofu.plan import Change, Resource, TofuPlan
+    from rke2_acceptance.components.ceph.tofu_plan import Change, Resource, TofuPlan
+    from rke2_acceptance.inventory.attestations import Attestation
     from rke2_acceptance.inventory.cluster import Cluster, Gateway, Tofu
 
 _MAX_LISTED_RESOURCES: Final = 8
 _MANUAL_REVIEW_HINT: Final = Diagnose(
     "do not apply yet; read the plan with the lead: tofu show PLAN"
 )
+
+
+def get_attribute(value: Any, path: Sequence[str]) -> Any:
+    """Return the nested value at the path, or None if there is none.
+
+    A list with one entry is traversed implicitly, because that is how a plan shows a single block.
+    True is returned as it is, because in `after_unknown` it applies to everything below it.
+    """
+    for step in path:
+        if value is True:
+            return True
+        if isinstance(value, list) and not step.isdigit():
+            value = value[0] if len(value) == 1 else None
+        if isinstance(value, list) and step.isdigit():
+            value = value[int(step)] if int(step) < len(value) else None
+        elif isinstance(value, dict):
+            value = value.get(step)
+        else:
+            return None
+    return value
+
+
+def remove_attribute(value: Any, path: Sequence[str]) -> Any:
+    """Return a copy of the value without the nested attribute at the path."""
+    if not path:
+        return value
+    step, rest = path[0], path[1:]
+    if isinstance(value, list):
+        index, inner = (int(step), rest) if step.isdigit() else (0, path)
+        return [
+            remove_attribute(item, inner) if position == index else item
+            for position, item in enumerate(value)
+        ]
+    if not isinstance(value, dict) or step not in value:
+        return value
+    others = {key: item for key, item in value.items() if key != step}
+    return others | {step: remove_attribute(value[step], rest)} if rest else others
+
+
+def strip_unknown_values(value: Any, after_unknown: Any) -> Any:
+    """Return the value without nulls and without the parts that `after_unknown` marks."""
+    if isinstance(value, dict):
+        marks = after_unknown if isinstance(after_unknown, dict) else {}
+        return {
+            key: strip_unknown_values(item, marks.get(key))
+            for key, item in value.items()
+            if marks.get(key) is not True and item is not None
+        }
+    if isinstance(value, list):
+        return [
+            None if mark is True else strip_unknown_values(item, mark)
+            for item, mark in pair_with_unknown(value, after_unknown)
+        ]
+    return value
+
+
+def pair_with_unknown(values: list[Any], after_unknown: Any) -> list[tuple[Any, Any]]:
+    """Pair each list entry with the corresponding entry of `after_unknown`."""
+    return list(
+        zip_longest(values, after_unknown[: len(values)] if isinstance(after_unknown, list) else ())
+    )
+
+
+def _walk_values(value: Any) -> Iterator[Any]:
+    """Yield the value and, recursively, every value nested in it."""
+    yield value
+    if isinstance(value, dict | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _walk_values(item)
+
+
+def find_gateway_addresses(variables: Any, gateway: str, bridge: str) -> tuple[IPv4Interface, ...]:
+    """Return the distinct addresses that the plan's variables give the gateway on the bridge.
+
+    If the variables have an entry for the gateway's name, only that entry is searched.
+    """
+    blocks = [value for value in _walk_values(variables) if isinstance(value, dict)]
+    gateway_blocks = [value for value in blocks if value.get("name") == gateway]
+    gateway_blocks += [value[gateway] for value in blocks if gateway in value]
+    nics = [
+        nic
+        for nic in _walk_values(gateway_blocks or variables)
+        if isinstance(nic, dict) and bridge in nic.values()
+    ]
+    addresses = []
+    for text in (value for nic in nics for value in nic.values() if isinstance(value, str)):
+        with suppress(ValueError):
+            addresses += [IPv4Interface(text)] if "/" in text else []
+    return tuple(dict.fromkeys(addresses))
+
+
+def summarize_tofu_plan(plan: TofuPlan, cluster: Cluster) -> dict[str, Any]:
+    """Return the plan's facts for the apply log: names and addresses, but no other values."""
+    tofu, gateway = cluster.tofu, cluster.gateway
+    addresses = (
+        find_gateway_addresses(plan.variables, gateway.name, tofu.bridge)
+        if tofu and gateway
+        else ()
+    )
+    changed = [
+        resource
+        for resource in plan.changes
+        if not resource.change.is_noop or resource.change.importing is not None
+    ]
+    facts: dict[str, Any] = {
+        "plan": plan.location,
+        "sha256": plan.sha256,
+        "changes": [
+            f"{excerpt(resource.address)}: {', '.join(resource.change.actions)}"
+            for resource in changed
+        ],
+        "address": ", ".join(map(str, addresses)),
+        "drift": [
+            (
+                f"{excerpt(resource.address)}: "
+                f"{', '.join(_list_changed_attributes(resource.change)) or 'nothing that is shown'}"
+            )
+            for resource in plan.drift
+        ],
+    }
+    if moved := [resource for resource in plan.changes if resource.previous_address]:
+        facts["moved"] = [
+            f"{excerpt(resource.previous_address)} → {excerpt(resource.address)}"
+            for resource in moved
+        ]
+    if tofu and len(gateway_changes := plan.get_changes(tofu.resource)) == 1:
+        facts["cloud-init"] = find_added_address(gateway_changes[0], tofu) or "unchanged"
+    return facts
+
+
+def require_attested_plan_digest(statement: Attestation, checked_plan: object) -> None:
+    """Raise `InconclusiveError` unless the attestation names the checked plan's SHA-256."""
+    sha256 = checked_plan.get("sha256") if isinstance(checked_plan, dict) else None
+    if not isinstance(sha256, str):
+        hint = f"{COMMAND.gates} --gate=F0.plan"
+        raise InconclusiveError(Finding("no plan has been checked for this cluster yet", hint=hint))
+    attested = set(re.findall(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", statement.text.lower()))
+    if sha256 not in attested:
+        message = f"the attestation by {statement.name} does not name the plan that F0.plan checked"
+        details = [f"checked {sha256}", f"attested {', '.join(sorted(attested)) or 'no SHA-256'}"]
+        hint = "check which plan was applied, then attest again with its SHA-256"
+        raise InconclusiveError(Finding(message, details=details, hint=hint))
+
+
+def find_added_address(change: Change, tofu: Tofu) -> str | None:
+    """Return the single address that the change adds to the cloud-init configuration.
+
+    Return None if the addresses do not change, and an empty string for any other change.
+    """
+    if not tofu.ip_config:
+        return None
+    mark = get_attribute(change.after_unknown, tofu.ip_config)
+    before = strip_unknown_values(get_attribute(change.before, tofu.ip_config) or [], mark)
+    after = strip_unknown_values(get_attribute(change.after, tofu.ip_config) or [], mark)
+    if before == after or mark is True:
+        return None
+    if not isinstance(after, list) or after[:-1] != before:
+        return ""
+    leaves = [value for value in _walk_values(after[-1]) if not isinstance(value, dict | list)]
+    texts = [str(value) for value in leaves if value not in {None, ""}]
+    return texts[0] if len(texts) == 1 else ""
+
+
+def _list_changed_attributes(change: Change, *ignored_paths: tuple[str, ...]) -> list[str]:
+    """Return the names of the attributes that are known to change, except for ignored paths."""
+    before = strip_unknown_values(
+        reduce(remove_attribute, ignored_paths, change.before or {}), change.after_unknown
+    )
+    after = strip_unknown_values(
+        reduce(remove_attribute, ignored_paths, change.after or {}), change.after_unknown
+    )
+    return sorted(name for name in before | after if before.get(name) != after.get(name))
 
 
 def check_plan_adds_one_nic(
@@ -159,7 +331,7 @@ def _check_gateway_update(change: Change, tofu: Tofu, addresses: set[str]) -> Pr
         }:
             message = f"cloud-init's {'.'.join(tofu.ip_config)} changes"
             yield Finding(message, expected="may only gain the new address")
-        if other_attributes := list_changed_attributes(change, tofu.nics, tofu.ip_config):
+        if other_attributes := _list_changed_attributes(change, tofu.nics, tofu.ip_config):
             yield f"the update also changes {_format_names(other_attributes)} of the gateway"
 
 
@@ -230,7 +402,7 @@ def _check_no_gateway_drift(plan: TofuPlan, tofu: Tofu) -> Problems:
         if "delete" in change.actions:
             yield "the gateway changed outside OpenTofu: it was deleted"
             continue
-        drifted = set(list_changed_attributes(change))
+        drifted = set(_list_changed_attributes(change))
         if managed_drift := sorted(drifted & managed_attributes):
             yield f"the gateway changed outside OpenTofu: {_format_names(managed_drift)} drifted"
         other_attributes = sorted(drifted - managed_attributes)

@@ -71,3 +71,13 @@ def format_scenario_line(name, verdicts):
 def read_golden_lines(name):
     """Return the lines of a golden file."""
     return (GOLDEN_DIR / name).read_text("utf-8").splitlines()
+
+
+def read_golden_verdicts():
+    """Return the verdicts in `scenarios.txt` by the scenario's name and the gate's key."""
+    scenarios = {}
+    for line in read_golden_lines("scenarios.txt"):
+        name, *groups = line.split(" | ")
+        for verdict, *keys in map(str.split, groups):
+            scenarios.setdefault(name, {}).update(dict.fromkeys(keys, verdict))
+    return scenarios

@@ -169,7 +169,7 @@ class HealthLab:
         settings = LabSettings(
             self.directory, scenarios, nodes, Phase.from_name(phase), cluster=played
         )
-        with _serve(settings) as (lab, path):
+        with serve_lab(settings) as (lab, path):
             loaded = load_inventory(path)
             chosen = replace(loaded.limits, **_TIMEOUTS | lab.world.limits | (limits or {}))
             ssh_config = path.with_name("ssh_config") if example else None
@@ -226,7 +226,7 @@ class HealthLab:
 
 
 @contextmanager
-def _serve(settings):
+def serve_lab(settings):
     """Run a lab in a thread, and provide it with the path of its inventory."""
     started = Future()
 

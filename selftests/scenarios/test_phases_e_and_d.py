@@ -1,5 +1,7 @@
 """Tests that the gates of phases E, D and D2 give each scenario's verdicts."""
 
+import pytest
+
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.gates import Phase, list_phase_gates, select_procedure
@@ -7,15 +9,19 @@ from rke2_acceptance.lab.scenario import load_scenario
 from rke2_acceptance.runbook.tables import d2_cilium, phase_d, phase_d2
 from selftests.passed import NODES, pass_also
 from selftests.scenarios.comparing import (
+    cases,
     expected,
+    files,
     ids,
     parametrize_scenarios,
     replay_and_compare,
     steps,
 )
+from selftests.scenarios.in_process import replay_in_process, split_by_need_for_a_run
 from selftests.scenarios.replay import replay
 
 PHASE_E_GATES = ids(list_phase_gates(Phase.E))
+CILIUM_WHOLE_RUNS, CILIUM_REPEATS = split_by_need_for_a_run(files("cilium"))
 GATES_WITH_PODS = [
     gate.id for gate in list_phase_gates(Phase.D2) if gate.creates and gate.id != "D2.connectivity"
 ]
@@ -34,7 +40,12 @@ SCENARIOS_WITH_NAMESPACES = {
 }
 
 
-@parametrize_scenarios("cilium")
+@pytest.mark.parametrize("path", cases(CILIUM_REPEATS))
+def test_cilium_in_process(path, tmp_path):
+    replay_in_process(path, tmp_path, "e")
+
+
+@pytest.mark.parametrize("path", cases(CILIUM_WHOLE_RUNS))
 def test_cilium(path, before):
     def wanted(scenario, key):
         is_blocked = key != "E.0" and expected(scenario, "E.0") != {"PASS"}

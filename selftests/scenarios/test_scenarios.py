@@ -6,15 +6,25 @@ from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import cases, compare, expected
+from selftests.scenarios.in_process import replay_in_process, split_by_need_for_a_run
 from selftests.scenarios.replay import SCENARIOS, needs_phase_b, replay
 
-FILES = sorted(SCENARIOS.glob("*.yaml"))
+WHOLE_RUNS, REPEATS = split_by_need_for_a_run(sorted(SCENARIOS.glob("*.yaml")))
 # The phases whose read-only gates are replayed here; drills have self-tests of their own.
 REPLAYED = {Phase.B, Phase.C}
 READ_ONLY_GATES = [gate for gate in GATES if gate.phase in REPLAYED and not gate.drill]
 
 
-@pytest.mark.parametrize("path", cases(FILES))
+@pytest.mark.parametrize("path", cases(REPEATS))
+def test_scenario_in_process(path, tmp_path):
+    scenario = load_scenario(path)
+    if needs_phase_b(scenario) or not scenario.expect:
+        replay_in_process(path, tmp_path, "c", applied_before=frozenset({"rke-cp01"}))
+    else:
+        replay_in_process(path, tmp_path, "b")
+
+
+@pytest.mark.parametrize("path", cases(WHOLE_RUNS))
 def test_scenario(path, tmp_path, reports_after_b):
     scenario = load_scenario(path)
     after_b = needs_phase_b(scenario)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -21,10 +22,23 @@ settings.register_profile(
 )
 settings.load_profile("seeded")
 
+_SAMPLE_STEP = 8
 _DEFAULT_HANDLERS: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers] = {
     signal.SIGINT: signal.default_int_handler,
     signal.SIGHUP: signal.SIG_DFL,
 }
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Mark the cases of a `sampled` test as thorough, except for every eighth, before `-m` acts."""
+    counts = Counter()
+    for item in items:
+        if item.get_closest_marker("sampled"):
+            test = item.nodeid.partition("[")[0]
+            if counts[test] % _SAMPLE_STEP:
+                item.add_marker(pytest.mark.thorough)
+            counts[test] += 1
 
 
 @pytest.fixture(scope="session", autouse=True)

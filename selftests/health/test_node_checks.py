@@ -153,6 +153,18 @@ CASES = {
         node_args("--etcd-disable-snapshots", "true"),
     ),
     "empty snapshot": ("H5.failed", "FAIL", snapshot({"status": {"size": "0"}})),
+    "size as a number": ("H5", None, snapshot({"status": {"size": 651296}})),
+    "unreadable size": ("H5.unknown", "UNKNOWN", snapshot({"status": {"size": "large"}})),
+    "failure without a reason": (
+        "H5.failed",
+        "FAIL",
+        snapshot({"status": {"error": {"time": "2026-01-01T00:00:00Z"}}}),
+    ),
+    "hash after an incomplete page": (
+        "H5.corrupt",
+        "FAIL",
+        reply(SERVER, "ionice", f"regular file 100 1\n{'0' * 64}  -\n{' 00' * 32}\n"),
+    ),
     "older file gone": ("H5.older", "WARN", extra_snapshot(30)),
     "newest file gone": ("H5.missing", "FAIL", extra_snapshot(0)),
     "damaged file": (
@@ -193,6 +205,11 @@ CASES = {
         "H15.binary",
         "FAIL",
         reply(WORKER, "--version", "rke2 version v1.36.3+rke2r2 (a)\n"),
+    ),
+    "release candidate on disk": (
+        "H15",
+        None,
+        reply(WORKER, "--version", "rke2 version v1.36.3-rc2+rke2r1 (a)\n"),
     ),
     "nopreempt": ("H24.configuration", "FAIL", fault("keepalived-nopreempt", node=SERVER)),
     "no encryption": ("H29.encryption", "FAIL", fault("encryption", enabled=False)),

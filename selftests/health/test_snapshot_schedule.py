@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.health.queries.schedule import find_longest_interval
+from rke2_acceptance.components.etcd.snapshot_schedule import find_longest_interval
 
 
 @pytest.mark.parametrize(

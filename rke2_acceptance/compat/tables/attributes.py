@@ -189,10 +189,10 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "members": "old_member_names",
     },
     "components.restore.server_setup:ServerSetup": {"token": "token_sha256"},
-    "components.restore.snapshot.files:CopyPermissions": {"folder": "directory"},
+    "components.etcd.snapshot_files:CopyPermissions": {"folder": "directory"},
     "components.restore.snapshot.take:RestoreState": {"quorum": "quorum_verified_at"},
-    "components.restore.snapshot.snapshots:SaveResult": {"said": "error_message"},
-    "components.restore.snapshot.snapshots:SnapshotName": {"seconds": "timestamp"},
+    "components.etcd.snapshots:SaveResult": {"said": "error_message"},
+    "components.etcd.snapshots:SnapshotName": {"seconds": "timestamp"},
     "components.restore.snapshot.take:Snapshot": {
         "cluster": "cluster_identity",
         "copy": "copy_path",

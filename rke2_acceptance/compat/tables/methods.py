@@ -159,14 +159,14 @@ METHODS: Final[dict[str, dict[str, str]]] = {
         "unsealed": "check_no_unfinished_restore",
     },
     "components.restore.server_setup:ServerSetups": {"of": "on_node"},
-    "components.restore.snapshot.files:SnapshotFiles": {
+    "components.etcd.snapshot_files:SnapshotFiles": {
         "free": "free_bytes",
         "left_in_tmp": "leftovers_in_tmp",
         "measured": "file_details",
         "privacy": "permissions",
     },
     "components.restore.snapshot.markers:Markers": {"seen_from": "marker"},
-    "components.restore.snapshot.snapshots:Snapshots": {"on": "on_node"},
+    "components.etcd.snapshots:Snapshots": {"on": "on_node"},
     "components.restore.snapshot.take:Snapshot": {"facts": "summarize"},
     "components.restore.workloads_before_restore:ClusterWorkloads": {"seen_from": "contents"},
     "components.secrets.at_rest:RawEtcdValue": {"form": "storage_format"},

@@ -10,6 +10,11 @@ from rke2_acceptance.components.control_plane.outage import (
     NodeMounts,
     check_killall_is_safe,
 )
+from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_enough_space
+from rke2_acceptance.components.etcd.snapshots import (
+    RKE2_DATA_DIR,
+    is_normalized_subpath,
+)
 from rke2_acceptance.components.etcd.status import EtcdStatus, NodeStatusView
 from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.preconditions.proxmox import (
@@ -23,12 +28,7 @@ from rke2_acceptance.components.restore.server_setup import (
     check_setup_allows_reset,
     check_token_matches,
 )
-from rke2_acceptance.components.restore.snapshot.files import SnapshotFiles, check_enough_space
 from rke2_acceptance.components.restore.snapshot.markers import Markers
-from rke2_acceptance.components.restore.snapshot.snapshots import (
-    RKE2_DATA_DIR,
-    is_normalized_subpath,
-)
 from rke2_acceptance.components.restore.verification import check_both_markers_exist
 from rke2_acceptance.components.secrets.encryption import (
     Encryption,

@@ -8,38 +8,40 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.installation import Installation
-from rke2_acceptance.components.restore.snapshot.files import (
+from rke2_acceptance.components.etcd.snapshot_files import (
     PAGE_BYTES,
     TRAILER_BYTES,
-    parse_snapshot_stat,
-    parse_trailer,
+    SnapshotFile,
+    SnapshotFiles,
+    check_snapshot_intact,
+    is_complete_archive,
 )
+from rke2_acceptance.components.etcd.snapshot_schedule import find_longest_interval
+from rke2_acceptance.components.etcd.snapshots import Snapshots
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.causes import API_CAUSE
-from rke2_acceptance.health.queries.schedule import find_longest_interval
-from rke2_acceptance.health.queries.snapshots import Snapshots
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
-from rke2_acceptance.queries.host.files import is_file_missing, parse_sha256sum
 from rke2_acceptance.queries.kube.lists import get_nodes
-from rke2_acceptance.queries.results import require_executed, require_success
+from rke2_acceptance.queries.results import (
+    Unknown,
+    require_known,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from rke2_acceptance.components.etcd.snapshots import ListedSnapshot
     from rke2_acceptance.health.context import HealthContext
-    from rke2_acceptance.health.queries.snapshots import Snapshot
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import Result
 
 _DEFAULT_SCHEDULE: Final = "0 */12 * * *"
 _HOUR: Final = timedelta(hours=1)
 _VERIFIED_FILES_KEY: Final = "sound"
 """The key in H5's facts that lists the verified files, so that each is hashed only once."""
-_ZIP_END: Final = re.compile("504b0506.{36}$")
 _COPY_NAME: Final = re.compile(r"(?P<name>.*-(?P<taken>\d{10}))(?P<extensions>(?:\.\w+){0,2})")
 
 
@@ -60,17 +62,17 @@ def check_snapshot_copies(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the findings about each server's local snapshots, and verify new files."""
-    local = [snapshot for snapshot in ctx.query(Snapshots).api_snapshots() if not snapshot.in_s3]
+    local = [snapshot for snapshot in ctx.query(Snapshots).via_api() if not snapshot.in_s3]
     ctx.facts[_VERIFIED_FILES_KEY] = []
     to_hash: dict[str, str] = {}
 
     def check_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-        node_snapshots = [snapshot for snapshot in local if snapshot.spec.node_name == node.name]
+        node_snapshots = [snapshot for snapshot in local if snapshot.node == node.name]
         yield from _check_newest(ctx, node, node_snapshots[-1] if node_snapshots else None)
         if not node_snapshots or node_snapshots[-1].defect:
             return
-        files = ctx.query(Snapshots).files(node)
-        path = posixpath.normpath(node_snapshots[-1].path)
+        files = ctx.query(SnapshotFiles).on_server(node)
+        path = posixpath.normpath(node_snapshots[-1].path or "")
         file = files.get(path)
         key = file and f"{node.name}:{path}:{file.size}:{file.modified.timestamp():.0f}"
         if key in ctx.previous_facts.get(_VERIFIED_FILES_KEY, ()):
@@ -79,21 +81,23 @@ def _check_servers(ctx: HealthContext) -> Iterator[Finding]:
             to_hash[node.name] = path
         directories = set(map(posixpath.dirname, files))
         for older in node_snapshots[:-1]:
-            gone = posixpath.dirname(older.path) in directories and older.path not in files
+            gone = posixpath.dirname(older.path or "") in directories and older.path not in files
             if problem := older.defect or ("is listed, but its file is gone" if gone else ""):
-                message = f"the older snapshot {older.spec.snapshot_name} {problem}"
+                message = f"the older snapshot {older.name} {problem}"
                 yield _build_finding(ctx, "H5.older", node.name, message, Level.WARN)
 
     yield from ctx.for_each_node(ctx.cluster.etcd_nodes, check_server)
-    for host, result in ctx.query(Snapshots).hash_files(to_hash).items():
-        findings = _check_file(ctx, host, to_hash[host], result)
+    for host, file in ctx.query(SnapshotFiles).details_at_idle_priority(to_hash).items():
+        findings = _check_file(ctx, host, to_hash[host], file)
         yield from ctx.isolate(host, findings, symptom_of=(node_cause(host),))
 
 
-def _check_newest(ctx: HealthContext, node: Node, newest: Snapshot | None) -> Iterator[Finding]:
+def _check_newest(
+    ctx: HealthContext, node: Node, newest: ListedSnapshot | None
+) -> Iterator[Finding]:
     """Yield a finding if the server's newest snapshot failed, is overdue or does not exist."""
     if newest and newest.defect:
-        message = f"the newest snapshot, {newest.spec.snapshot_name}, {newest.defect}"
+        message = f"the newest snapshot, {newest.name}, {newest.defect}"
         yield _build_finding(ctx, "H5.failed", node.name, message)
     disabled = ctx.query(Installation).setting(node, "etcd-disable-snapshots")
     if disabled.lower() in {"true", "yes", "1"}:
@@ -130,18 +134,16 @@ def _awaits_first_snapshot(ctx: HealthContext, node: Node) -> bool:
     return ctx.now - registered.metadata.exists_since < _get_max_age(ctx, node)
 
 
-def _check_file(ctx: HealthContext, host: str, path: str, result: Result) -> Iterator[Finding]:
+def _check_file(
+    ctx: HealthContext, host: str, path: str, result: SnapshotFile | Unknown | None
+) -> Iterator[Finding]:
     """Yield a finding if the snapshot file is missing or corrupt, or record it as verified."""
-    if is_file_missing(require_executed(result)):
+    if (file := require_known(result)) is None:
         yield _build_finding(
             ctx, "H5.missing", host, f"the newest snapshot is listed, but {path} is gone"
         )
-        return
-    stat, digest, end = require_success(result).text.split("\n", 2)
-    (_, size, modified), trailer = parse_snapshot_stat(stat), parse_trailer(end)
-    # A snapshot ends with its own SHA-256. Of an archive, only the end record can be verified.
-    if _ZIP_END.search(trailer) if path.endswith(".zip") else trailer == parse_sha256sum(digest):
-        ctx.facts[_VERIFIED_FILES_KEY].append(f"{host}:{path}:{size}:{modified}")
+    elif is_complete_archive(file) or not check_snapshot_intact(file, host, path):
+        ctx.facts[_VERIFIED_FILES_KEY].append(f"{host}:{path}:{file.size}:{file.modified}")
     else:
         yield _build_finding(
             ctx, "H5.corrupt", host, f"the newest snapshot, {path}, is truncated or corrupt"
@@ -183,11 +185,11 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless S3 or the admin host has a complete copy of a recent snapshot."""
-    snapshots, host = ctx.query(Snapshots).api_snapshots(), ctx.cluster.admin_host
+    snapshots, host = ctx.query(Snapshots).via_api(), ctx.cluster.admin_host
     yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
     uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
     if uploads and uploads[-1].defect:
-        message = f"the newest upload, {uploads[-1].spec.snapshot_name}, {uploads[-1].defect}"
+        message = f"the newest upload, {uploads[-1].name}, {uploads[-1].defect}"
         diagnose = ("kubectl get etcdsnapshotfiles -o wide",)
         yield Finding(
             message, code="H6.upload", where="s3", urgency=Urgency.AT_RISK, diagnose=diagnose
@@ -215,8 +217,8 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     ages = [ctx.now - upload.created for upload in uploads if not upload.defect]
     rejected: list[str] = []
     if has_directory and min(ages, default=timedelta.max) > limit:
-        sizes = {snapshot.spec.snapshot_name: snapshot.size for snapshot in snapshots}
-        for path, file in ctx.query(Snapshots).copies().items():
+        sizes = {snapshot.name: snapshot.size for snapshot in snapshots}
+        for path, file in ctx.query(SnapshotFiles).on_admin_host().items():
             match = _COPY_NAME.fullmatch(name := posixpath.basename(path))
             if not match or name.endswith(".part"):
                 continue
@@ -272,20 +274,14 @@ def _get_cluster_max_age(ctx: HealthContext) -> timedelta:
     return _get_max_age(ctx, last)
 
 
-def _check_tokens(ctx: HealthContext, snapshots: Sequence[Snapshot]) -> Iterator[Finding]:
+def _check_tokens(ctx: HealthContext, snapshots: Sequence[ListedSnapshot]) -> Iterator[Finding]:
     """Yield a finding if the snapshots were not all made with the same server token."""
     hashed = [snapshot for snapshot in snapshots if snapshot.token_hash]
     outdated = [
-        snapshot.spec.snapshot_name
-        for snapshot in hashed
-        if snapshot.token_hash != hashed[-1].token_hash
+        snapshot.name for snapshot in hashed if snapshot.token_hash != hashed[-1].token_hash
     ]
     servers = {node.name for node in ctx.cluster.etcd_nodes}
-    newest = {
-        snapshot.spec.node_name: snapshot.token_hash
-        for snapshot in hashed
-        if snapshot.spec.node_name in servers
-    }
+    newest = {snapshot.node: snapshot.token_hash for snapshot in hashed if snapshot.node in servers}
     if len(set(newest.values())) > 1:
         message, level = "the servers' newest snapshots were made with different tokens", Level.FAIL
     elif outdated:

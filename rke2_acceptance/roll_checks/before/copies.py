@@ -8,7 +8,7 @@ import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.restore.snapshot.files import (
+from rke2_acceptance.components.etcd.snapshot_files import (
     SnapshotFile,
     SnapshotFiles,
     check_copy_matches,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.reclaim import format_size
-from rke2_acceptance.components.restore.snapshot.files import parse_available_bytes
+from rke2_acceptance.components.etcd.snapshot_files import parse_available_bytes
 from rke2_acceptance.queries.findings import Diagnose, Finding, combine_findings
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.query import or_unknown

@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.canonical_json import format_timestamp
+from rke2_acceptance.components.etcd import snapshot_files
+from rke2_acceptance.components.etcd.snapshots import Snapshots
 from rke2_acceptance.components.nodes.installation import Installation, normalize_version
-from rke2_acceptance.components.restore.snapshot import files
-from rke2_acceptance.components.restore.snapshot.snapshots import Snapshots
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.commands import RKE2
@@ -28,7 +28,7 @@ from rke2_acceptance.rolls.state import NodeStatus
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rke2_acceptance.components.restore.snapshot.files import SnapshotFile
+    from rke2_acceptance.components.etcd.snapshot_files import SnapshotFile
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.query import Query
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 # The path ends up in commands that the operator copies, so it may contain only plain characters.
 _PATH: Final = re.compile(r"/[\w./@+-]*/\w[\w.@+-]*-(?P<taken>\d{10})(?:\.zip)?", re.ASCII)
 _SCHEDULED_PREFIX: Final = "etcd-snapshot-"
-_ZIP_END: Final = re.compile("504b0506.{36}$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +96,7 @@ def check_snapshot_copy(roll: RollContext) -> Query[Findings]:
         snapshot = newest
     original = yield _read_file(roll, snapshot)
     if original is None:
-        return files.check_snapshot_intact(None, snapshot.node, snapshot.path)
+        return snapshot_files.check_snapshot_intact(None, snapshot.node, snapshot.path)
     copy, findings = yield from copies.find_copy(roll, original, snapshot.upload)
     roll.facts["copy"] = copy
     if "snapshot" in roll.saved:
@@ -154,7 +153,9 @@ def plan_copy(roll: RollContext) -> Query[Findings]:
     """Show `--plan` the requests that look for the copy of a snapshot."""
     if isinstance(roll.client, DryRunClient):
         node, path = _list_sources(roll)[0].name, f"/{make_placeholder('snapshot')}"
-        yield copies.find_copy(roll, files.SnapshotFile(node, path, "", 0, 0, "", "", ""), None)
+        yield copies.find_copy(
+            roll, snapshot_files.SnapshotFile(node, path, "", 0, 0, "", "", ""), None
+        )
     return ()
 
 
@@ -293,7 +294,9 @@ def _list_on_node(roll: RollContext, node: Node) -> Query[list[LocalSnapshot]]:
 
 def _read_file(roll: RollContext, snapshot: LocalSnapshot) -> Query[SnapshotFile | None]:
     """Return the digests of the snapshot's file, or None if it does not exist."""
-    return roll.query(files.SnapshotFiles).file_details.subquery(snapshot.node, snapshot.path)
+    return roll.query(snapshot_files.SnapshotFiles).file_details.subquery(
+        snapshot.node, snapshot.path
+    )
 
 
 def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Findings]:
@@ -302,9 +305,9 @@ def _verify(roll: RollContext, snapshot: LocalSnapshot, prefix: str) -> Query[Fi
         _read_file(roll, snapshot),
         or_unknown(roll.query(Installation).token_digest.subquery(snapshot.node)),
     )
-    if file and file.path.endswith(".zip") and _ZIP_END.search(file.trailer):
+    if file and snapshot_files.is_complete_archive(file):
         roll.note(f"{snapshot.name} is compressed, so only the end of the archive was verified.")
-    elif defects := files.check_snapshot_intact(file, snapshot.node, snapshot.path):
+    elif defects := snapshot_files.check_snapshot_intact(file, snapshot.node, snapshot.path):
         hint = Fix(_format_save_command(roll, prefix))
         # The last defect is the specific one. Being compressed comes first, and is none here.
         return (Finding(defects[-1], hint=hint),)

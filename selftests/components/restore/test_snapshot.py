@@ -6,7 +6,7 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from rke2_acceptance.components.restore.snapshot.files import (
+from rke2_acceptance.components.etcd.snapshot_files import (
     CopyPermissions,
     SnapshotFile,
     check_bastion_is_not_server,
@@ -17,16 +17,15 @@ from rke2_acceptance.components.restore.snapshot.files import (
     check_snapshot_intact,
     get_colocation_warning,
 )
-from rke2_acceptance.components.restore.snapshot.markers import Marker
-from rke2_acceptance.components.restore.snapshot.snapshots import (
+from rke2_acceptance.components.etcd.snapshots import (
     ListedSnapshot,
     SaveResult,
     SnapshotName,
     check_snapshot_listed,
     check_snapshot_saved,
-    check_taken_after_marker,
     parse_save_output,
 )
+from rke2_acceptance.components.restore.snapshot.markers import Marker, check_taken_after_marker
 from rke2_acceptance.components.restore.snapshot.take import get_bastion_snapshot_dir
 from rke2_acceptance.inventory.cluster import Vm
 from rke2_acceptance.inventory.verdicts import InconclusiveError

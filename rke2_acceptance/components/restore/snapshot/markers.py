@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
 from rke2_acceptance.queries.commands import KUBECTL
+from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube.configuration import ConfigMap
 from rke2_acceptance.queries.kube.model import parse_object
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
+    from rke2_acceptance.components.etcd.snapshots import SnapshotName
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Request, Result
 
@@ -103,3 +105,14 @@ class Markers(Observer):
         ):
             return None
         return parse_stdout(require_success(output), parse_marker)
+
+
+def check_taken_after_marker(snapshot: SnapshotName, marker: Marker) -> Findings:
+    """Return a finding if the snapshot is older than the marker, by the same node's clock."""
+    seconds_early = int(marker.created.timestamp()) - snapshot.timestamp
+    observed = f"{snapshot.name} is {seconds_early} s older than the marker that it must contain"
+    return (
+        (Finding(observed, where=snapshot.node, hint=Fix("save another one")),)
+        if seconds_early > 0
+        else ()
+    )

@@ -9,13 +9,14 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Literal, Protocol
 
+from rke2_acceptance.components.etcd import snapshot_files, snapshots
 from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
+from rke2_acceptance.components.etcd.snapshots import SnapshotName, Snapshots
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.identity import Identity
-from rke2_acceptance.components.restore.snapshot import files, markers, snapshots
-from rke2_acceptance.components.restore.snapshot.files import SnapshotFiles
+from rke2_acceptance.components.restore.snapshot import markers
 from rke2_acceptance.components.restore.snapshot.markers import Marker, Markers
-from rke2_acceptance.components.restore.snapshot.snapshots import SnapshotName, Snapshots
 from rke2_acceptance.components.secrets.encryption import Encryption
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.read_only_context import INTERRUPT_WITHOUT_UNDO
@@ -103,8 +104,8 @@ def take_snapshot(context: DrillContext, copier: Copier) -> Snapshot:
     context.interrupt_message = INTERRUPT_WITHOUT_UNDO
     source = cluster.first_control_plane
     directory = get_bastion_snapshot_dir(cluster)
-    require_no_findings(files.check_bastion_is_not_server(cluster))
-    if warning := files.get_colocation_warning(cluster):
+    require_no_findings(snapshot_files.check_bastion_is_not_server(cluster))
+    if warning := snapshot_files.get_colocation_warning(cluster):
         context.record_deviation(warning)
         context.add_note(f"{context.gate}: {warning}")
     first = _create_marker(context, 1)
@@ -119,13 +120,13 @@ def take_snapshot(context: DrillContext, copier: Copier) -> Snapshot:
         folder=directory,
         name=saved,
     )
-    snapshot_files = SnapshotFiles(cluster, context.client)
+    file_queries = SnapshotFiles(cluster, context.client)
     context.require(
-        lambda: files.check_copy_is_private(
-            snapshot_files.permissions.refresh(cluster.admin_host, directory, saved)
+        lambda: snapshot_files.check_copy_is_private(
+            file_queries.permissions.refresh(cluster.admin_host, directory, saved)
         ),
-        lambda: files.check_no_snapshot_in_tmp(
-            snapshot_files.leftovers_in_tmp(source, snapshots.get_snapshot_base_name(cluster)),
+        lambda: snapshot_files.check_no_snapshot_in_tmp(
+            file_queries.leftovers_in_tmp(source, snapshots.get_snapshot_base_name(cluster)),
             source.name,
         ),
     )
@@ -146,14 +147,14 @@ def verify_snapshot_copies(context: DrillContext, snapshot: Snapshot) -> None:
     Each host computes the digest of the file that it stores.
     """
     cluster = context.cluster
-    snapshot_files = SnapshotFiles(cluster, context.client)
+    file_queries = SnapshotFiles(cluster, context.client)
     source, target = cluster.first_control_plane.name, cluster.admin_host
-    original = snapshot_files.file_details.refresh(source, snapshot.path)
-    copy = snapshot_files.file_details.refresh(target, snapshot.copy_path)
+    original = file_queries.file_details.refresh(source, snapshot.path)
+    copy = file_queries.file_details.refresh(target, snapshot.copy_path)
     context.require(
-        lambda: files.check_snapshot_intact(original, source, snapshot.path),
-        lambda: files.check_snapshot_intact(copy, target, snapshot.copy_path),
-        lambda: files.check_copy_matches(original, copy) if original and copy else (),
+        lambda: snapshot_files.check_snapshot_intact(original, source, snapshot.path),
+        lambda: snapshot_files.check_snapshot_intact(copy, target, snapshot.copy_path),
+        lambda: snapshot_files.check_copy_matches(original, copy) if original and copy else (),
     )
     snapshot.verified_at = time.monotonic()
 
@@ -196,7 +197,7 @@ def _find_snapshot_path(context: DrillContext, snapshot: SnapshotName, marker: M
     )
     require_no_findings(
         snapshots.check_snapshot_listed(entries, snapshot)
-        + snapshots.check_taken_after_marker(snapshot, marker)
+        + markers.check_taken_after_marker(snapshot, marker)
     )
     return next(entry.path for entry in entries if entry.name == snapshot.name and entry.path)
 
@@ -205,7 +206,7 @@ def _verify_and_get_size(context: DrillContext, path: str) -> int:
     """Require the snapshot file on the first server to be intact, and return its size."""
     host = context.cluster.first_control_plane.name
     measured = SnapshotFiles(context.cluster, context.client).file_details.refresh(host, path)
-    require_no_findings(files.check_snapshot_intact(measured, host, path))
+    require_no_findings(snapshot_files.check_snapshot_intact(measured, host, path))
     assert measured is not None
     return measured.size
 
@@ -213,12 +214,12 @@ def _verify_and_get_size(context: DrillContext, path: str) -> int:
 def _require_space_on_bastion(context: DrillContext, size_bytes: int) -> None:
     """Fail unless the bastion has enough free disk space for a copy of the snapshot."""
     bastion = context.cluster.admin_host
-    snapshot_files = SnapshotFiles(context.cluster, context.client)
+    file_queries = SnapshotFiles(context.cluster, context.client)
     # The directory itself may not exist yet, so its parent is measured.
     parent = f"{get_bastion_snapshot_dir(context.cluster).rpartition('/')[0]}/"
     context.require(
-        lambda: files.check_enough_space(
-            snapshot_files.free_bytes.refresh(bastion, parent), size_bytes, bastion, parent
+        lambda: snapshot_files.check_enough_space(
+            file_queries.free_bytes.refresh(bastion, parent), size_bytes, bastion, parent
         )
     )
 

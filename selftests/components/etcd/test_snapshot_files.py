@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.restore.snapshot.files import (
+from rke2_acceptance.components.etcd.snapshot_files import (
     SnapshotFiles,
     parse_available_bytes,
     parse_snapshot_stat,

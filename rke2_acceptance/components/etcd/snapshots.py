@@ -1,4 +1,4 @@
-"""Commands, parsers and checks for `rke2 etcd-snapshot`.
+"""Saves etcd's snapshots with `rke2 etcd-snapshot`, and lists them with it or through the API.
 
 The tool reports on stderr, along with one warning for each value in config.yaml that the subcommand
 does not know. It can fail silently, by exiting 0 without a `saved.` line.
@@ -7,18 +7,19 @@ does not know. It can fail silently, by exiting 0 without a `saved.` line.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.restore.snapshot.files import COMPRESSED_MESSAGE
+from rke2_acceptance.components.etcd.snapshot_files import COMPRESSED_MESSAGE
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import fields
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
+from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import SnapshotFile
-from rke2_acceptance.queries.kube.model import decode_page, require_fields
+from rke2_acceptance.queries.kube.model import LONG_AGO, decode_page, require_fields
 from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
@@ -33,8 +34,8 @@ from rke2_acceptance.queries.results import (
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
+    from datetime import datetime
 
-    from rke2_acceptance.components.restore.snapshot.markers import Marker
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import CommandResult, Request, Result
 
@@ -44,6 +45,7 @@ _SAVED_MESSAGE = re.compile(r"Snapshot (?P<name>\S+) saved\.")
 # These errors say nothing about saving itself: the request was denied or timed out.
 _INCONCLUSIVE_ERRORS = ("Client.Timeout exceeded", "permission denied", "not authorized")
 _LIST_COMMAND = f"sudo -n {RKE2} etcd-snapshot ls"
+_ANNOTATION_PREFIX = "etcd.rke2.cattle.io/snapshot-"
 _FILE_SCHEME = "file://"
 _QUANTITY = re.compile(r"(?P<number>\d{1,18})(?P<unit>[kMGTPE]|[KMGTPE]i)?")
 _BYTES_PER_UNIT: dict[str | None, int] = {
@@ -93,7 +95,14 @@ class SaveResult:
 
 @dataclass(frozen=True, slots=True)
 class ListedSnapshot:
-    """One listed snapshot. Its location is `file:///…` or `s3://…`, or empty if it failed."""
+    """One snapshot, as RKE2's command or the API lists it.
+
+    Attributes:
+        location: `file:///…` or `s3://…`. It is empty if the snapshot failed.
+        created: When it was taken, or `LONG_AGO` if the list does not say.
+        in_s3: Whether it is stored in S3, or its upload has failed.
+        token_hash: The hash of the server token needed to restore it, if RKE2 recorded one.
+    """
 
     name: str
     node: str
@@ -101,6 +110,18 @@ class ListedSnapshot:
     size: int
     ready: bool
     error: str = ""
+    created: datetime = field(default=LONG_AGO, compare=False)
+    in_s3: bool = field(default=False, compare=False)
+    token_hash: str = field(default="", compare=False)
+
+    @property
+    def defect(self) -> str:
+        """Return why it cannot be restored according to the list, or an empty string."""
+        if self.error:
+            return f"failed: {self.error}"
+        if not self.size:
+            return "has 0 bytes"
+        return "" if self.ready else "is not ready to use"
 
     @property
     def path(self) -> str | None:
@@ -147,19 +168,42 @@ def parse_snapshot_list(text: str) -> tuple[ListedSnapshot, ...]:
     document = fields.parse_json(text)
     if isinstance(document, list):
         return tuple(map(_parse_legacy_entry, document))
-    return tuple(map(_convert_snapshot_file, decode_page(text, SnapshotFile, strict=True).items))
+    items = decode_page(text, SnapshotFile, strict=True).items
+    for item in items:
+        require_fields(item, "spec.snapshot_name", "spec.node_name")
+    return tuple(_convert_snapshot_file(item, item.status.size) for item in items)
 
 
-def _convert_snapshot_file(item: SnapshotFile) -> ListedSnapshot:
-    """Return the entry for an ETCDSnapshotFile, or raise `ParseError` if it is incomplete."""
-    require_fields(item, "spec.snapshot_name", "spec.node_name")
+def _parse_api_list(text: str) -> list[ListedSnapshot]:
+    """Parse the API's list of ETCDSnapshotFile objects, and sort it by age."""
+    snapshots = []
+    for item in decode_page(text, SnapshotFile).items:
+        # Unlike RKE2's command, the API may have a size as a number.
+        size = item.status.size
+        snapshots.append(
+            _convert_snapshot_file(item, size if isinstance(size, str) else f"{size:.0f}")
+        )
+    if any(snapshot.created == LONG_AGO for snapshot in snapshots):
+        raise ParseError("a snapshot has no creationTime")
+    return sorted(snapshots, key=lambda snapshot: snapshot.created)
+
+
+def _convert_snapshot_file(item: SnapshotFile, size: object) -> ListedSnapshot:
+    """Return the snapshot that an ETCDSnapshotFile object describes."""
+    location = item.spec.location
+    error = item.status.error
+    # The label has the name of the server otherwise, and a server can be named `s3` too.
+    is_labelled_s3 = item.metadata.labels.get(f"{_ANNOTATION_PREFIX}storage-node") == "s3"
     return ListedSnapshot(
         name=item.spec.snapshot_name,
         node=item.spec.node_name,
-        location=item.spec.location,
-        size=parse_byte_quantity(item.status.size),
+        location=location,
+        size=parse_byte_quantity(size),
         ready=item.status.ready_to_use,
-        error=item.status.error.message,
+        error=error.message or ("RKE2 gives no reason" if error.time else ""),
+        created=item.status.creation_time or item.metadata.exists_since,
+        in_s3=is_labelled_s3 and not location.startswith(_FILE_SCHEME),
+        token_hash=item.metadata.annotations.get(f"{_ANNOTATION_PREFIX}token-hash", ""),
     )
 
 
@@ -225,6 +269,12 @@ class Snapshots(Observer):
         """Return the snapshots that the node's supervisor lists. This works without quorum."""
         result = yield self.command_on(node.name, f"{_LIST_COMMAND} -o json")
         return parse_stdout(require_success(result), parse_snapshot_list)
+
+    @query
+    def via_api(self) -> Query[list[ListedSnapshot]]:
+        """Return the snapshots of all servers, oldest first."""
+        result = yield objects.build_list_request(self.cluster, SnapshotFile.path)
+        return objects.parse_response(result, _parse_api_list)
 
 
 def check_snapshot_saved(result: SaveResult) -> Findings:
@@ -293,14 +343,3 @@ def _check_list_entry(entry: ListedSnapshot, snapshot: SnapshotName) -> Iterator
         )
     if not is_normalized_subpath(entry.path or "", RKE2_DATA_DIR):
         yield f"is at {excerpt(entry.location)}, expected a normalized path under {RKE2_DATA_DIR}"
-
-
-def check_taken_after_marker(snapshot: SnapshotName, marker: Marker) -> Findings:
-    """Return a finding if the snapshot is older than the marker, by the same node's clock."""
-    seconds_early = int(marker.created.timestamp()) - snapshot.timestamp
-    observed = f"{snapshot.name} is {seconds_early} s older than the marker that it must contain"
-    return (
-        (Finding(observed, where=snapshot.node, hint=Fix("save another one")),)
-        if seconds_early > 0
-        else ()
-    )

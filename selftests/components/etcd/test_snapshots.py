@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rke2_acceptance.components.restore.snapshot.snapshots import (
+from rke2_acceptance.components.etcd.snapshots import (
     ListedSnapshot,
     Snapshots,
     build_save_command,

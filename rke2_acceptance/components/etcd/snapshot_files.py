@@ -6,9 +6,11 @@ of 512-byte pages followed by 32 bytes.
 
 from __future__ import annotations
 
+import posixpath
 import re
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.settings import require_setting
@@ -22,7 +24,7 @@ from rke2_acceptance.queries.host.files import (
     read_file_stat,
     require_pipeline_success,
 )
-from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import (
     ParseError,
@@ -31,11 +33,14 @@ from rke2_acceptance.queries.results import (
     require_executed,
     require_success,
 )
+from rke2_acceptance.transport.adaptation import DATA_DIR, lookup_path
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.queries.results import Unknown
 
 TRAILER_BYTES: Final = 32
 PAGE_BYTES: Final = 512
@@ -46,6 +51,7 @@ COMPRESSED_MESSAGE: Final = (
 _STAT_OUTPUT = re.compile(r"(?P<kind>[a-z -]+) (?P<size>\d{1,18}) (?P<modified>\d{1,12})\n?")
 _HEX_BYTES = re.compile(r"[0-9a-f]{2}(?: [0-9a-f]{2})*")
 _DF_OUTPUT = re.compile(r"\s*\S+\n\s*(?P<bytes>\d{1,18})\s*")
+_ZIP_END = re.compile("504b0506.{36}$")
 _REGULAR_FILE_KINDS = frozenset({"regular file", "regular empty file"})
 
 
@@ -71,6 +77,14 @@ class SnapshotFile:
     sha256: str
     body_sha256: str
     trailer: str
+
+
+@dataclass(frozen=True, slots=True)
+class StoredFile:
+    """The size and the modification time of a regular file in a directory of snapshots."""
+
+    size: int
+    modified: datetime
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +151,54 @@ class SnapshotFiles(Observer):
         return SnapshotFile(host, path, kind, size, modified, *digests, trailer_hex)
 
     @query
+    def details_at_idle_priority(
+        self, paths: Mapping[str, str]
+    ) -> Query[dict[str, SnapshotFile | Unknown | None]]:
+        """Return the `file_details` of one file on each host, but with an empty `sha256`.
+
+        This is for routine checks, which must not compete with etcd for its disk. It reads each
+        file only once.
+        """
+        queries = {host: or_unknown(self._hash_once(host, path)) for host, path in paths.items()}
+        return dict((yield queries))
+
+    def _hash_once(self, host: str, path: str) -> Query[SnapshotFile | None]:
+        """Query a file's metadata, the digest of its body and its trailer with one command."""
+        name = shlex.quote(f"/{path.lstrip('/')}")
+        script = (
+            f'stat -c "%F %s %Y" {name} && test -f {name}'
+            f" && head -c -{TRAILER_BYTES} {name} | sha256sum"
+            f" && tail -c {TRAILER_BYTES} {name} | od -An -tx1"
+        )
+        command = f"ionice -c 3 nice -n 19 sh -c {shlex.quote(script)}"
+        result = yield self._build_command(host, command, self.cluster.limits.snapshot_save)
+        if is_file_missing(require_executed(result)):
+            return None
+
+        def parse(text: str) -> SnapshotFile:
+            stat, _, rest = text.partition("\n")
+            body, _, trailer = rest.partition("\n")
+            digests = ("", parse_sha256sum(body), parse_trailer(trailer))
+            return SnapshotFile(host, path, *parse_snapshot_stat(stat), *digests)
+
+        return parse_stdout(require_pipeline_success(result), parse)
+
+    @query
+    def on_server(self, node: Node) -> Query[dict[str, StoredFile]]:
+        """Return the files in a server's default and configured snapshot directories, by path."""
+        script = 'stat -c "%F %s %Y %n" "$1"/server/db/snapshots/* "${2:-/nonexistent}"/*'
+        configured = lookup_path(node, "etcd-snapshot-dir")
+        command = f"sudo -n sh -c '{script}' sh {DATA_DIR} {configured}"
+        return _read_stored_files((yield self.command_on(node.name, command)))
+
+    @query
+    def on_admin_host(self) -> Query[dict[str, StoredFile]]:
+        """Return the files in the admin host's directory for copies, by path."""
+        directory = self.cluster.operations.get("snapshots", "~/rke2-snapshots")
+        command = f"stat -c '%F %s %Y %n' {directory}/*"
+        return _read_stored_files((yield self.command_on(self.cluster.admin_host, command)))
+
+    @query
     def free_bytes(self, host: str, path: str) -> Query[int]:
         """Return the bytes available on the file system that contains `path`."""
         result = yield self._build_command(host, f"df -B1 --output=avail {quote_path(path)}")
@@ -157,6 +219,27 @@ class SnapshotFiles(Observer):
         command = f"sudo -n find /tmp -maxdepth 2 -name {shlex.quote(f'{name_prefix}*')}"
         result = yield self.command_on(node.name, command)
         return parse_path_list(require_success(result).text)
+
+
+def _read_stored_files(result: Result) -> dict[str, StoredFile]:
+    """Return the regular files in the output of `stat`, by path."""
+    output = require_executed(result)
+    # The pattern of an empty directory is passed on as it is, and `stat` does not find it.
+    if not is_file_missing(replace(output, stdout=b"")):
+        require_success(output)
+    rows = re.findall(r"(?m)^regular (?:empty )?file (\d+) (\d{1,11}) (.+)", output.text)
+    return {
+        posixpath.normpath(path): StoredFile(int(size), datetime.fromtimestamp(int(modified), UTC))
+        for size, modified, path in rows
+    }
+
+
+def is_complete_archive(file: SnapshotFile) -> bool:
+    """Return whether the file is a compressed snapshot that ends with a ZIP archive's end record.
+
+    Nothing else can be verified without unpacking it.
+    """
+    return file.path.endswith(".zip") and bool(_ZIP_END.search(file.trailer))
 
 
 def check_snapshot_intact(file: SnapshotFile | None, host: str, path: str) -> Findings:

@@ -7,6 +7,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
+from rke2_acceptance.components.cilium.cluster import (
+    AgentStatus,
+    CiliumCluster,
+    Endpoint,
+    is_component_pod,
+)
 from rke2_acceptance.components.cilium.status import (
     AGENT_DAEMONSET,
     CiliumStatus,
@@ -15,12 +21,6 @@ from rke2_acceptance.components.cilium.status import (
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks import workloads
 from rke2_acceptance.health.checks.addons import cilium_network
-from rke2_acceptance.health.queries.cilium import (
-    AgentStatus,
-    CiliumCluster,
-    Endpoint,
-    is_component_pod,
-)
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency

@@ -1,1 +1,0 @@
-"""Queries and parsers that the health checks use."""

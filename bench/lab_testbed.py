@@ -120,7 +120,7 @@ class BenchLab:
     @cached_property
     def validation_requests(self) -> tuple[Request, ...]:
         """Return the read-only requests that check the nodes and their components (phase D2)."""
-        return self._collect_requests(phase_d2.GATES)
+        return self._collect_requests(phase_d2.BUILT_IN_GATES)
 
     def build_list_command(self, resource: str) -> str:
         """Return the runbook's kubectl command that lists a resource on a control-plane node."""

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import yaml
 
-from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS
 
 TARGET = Path(__file__).with_name("alerts.md")
 _PAGE_HEADER = """\

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.cli.selectors import find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.gates import GATES, STEPS, Gate, GateScope, build_graph
-from rke2_acceptance.inventory.health.catalog import CHECKS, Check, explain_left_out, find_check
+from rke2_acceptance.inventory.health_checks import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import find_similar, quote_argument

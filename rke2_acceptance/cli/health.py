@@ -12,7 +12,7 @@ from typing import Final
 
 from rke2_acceptance.cli.arguments import may_take_value, print_help, select_options, takes_value
 from rke2_acceptance.cli.usage import wants_help
-from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
+from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 from rke2_acceptance.session.commands import launcher

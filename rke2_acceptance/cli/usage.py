@@ -94,7 +94,7 @@ def format_overview() -> str:
 def format_unknown_command(word: str) -> str:
     """Return the error for a word that is neither a subcommand nor a path, with a suggestion."""
     from rke2_acceptance.cli.selectors import find_gate, find_phase
-    from rke2_acceptance.inventory.health.catalog import find_check
+    from rke2_acceptance.inventory.health_checks import find_check
 
     commands = {name: name for name in SUBCOMMANDS} | {"version": "--version", "help": "--help"}
     commands |= {name: f"log {name}" for name in _LOG_COMMANDS} | {"check": "health"}

@@ -18,7 +18,7 @@ from rke2_acceptance.applylog.health.history import (
 )
 from rke2_acceptance.applylog.health.results import LEFT_OUT
 from rke2_acceptance.health import policy, removed_parts, rolls, verdict
-from rke2_acceptance.inventory.health.catalog import explain_left_out, explain_missing_part
+from rke2_acceptance.inventory.health_checks import explain_left_out, explain_missing_part
 from rke2_acceptance.queries.context import (
     Context,
     collect_findings,

@@ -31,7 +31,7 @@ from rke2_acceptance.health.checks import (
 from rke2_acceptance.health.checks.addons import argocd, cilium
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.rolls import OpenRoll
-from rke2_acceptance.inventory.health.catalog import explain_left_out
+from rke2_acceptance.inventory.health_checks import explain_left_out
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.transport.adaptation import PathLookupClient
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
-from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, format_timestamp
 from rke2_acceptance.lab.faults.catalog import FAULTS

@@ -16,6 +16,7 @@ from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import get_hint_label
 from rke2_acceptance.report import advice, drill_advice
+from rke2_acceptance.report.advice import add_target_options
 from rke2_acceptance.report.findings import (
     HINT_LABELS,
     format_finding_headline,
@@ -23,7 +24,6 @@ from rke2_acceptance.report.findings import (
     summarize_findings,
     unique_nonempty,
 )
-from rke2_acceptance.report.target_options import add_target_options
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

@@ -10,7 +10,7 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import LEFT_OUT
 from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import layout
 

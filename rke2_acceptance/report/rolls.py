@@ -24,7 +24,7 @@ from rke2_acceptance.inventory.text import (
 )
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import layout
-from rke2_acceptance.report.advice import Advice
+from rke2_acceptance.report.advice import Advice, parse_target_options
 from rke2_acceptance.report.cards import (
     FAILING_VERDICTS,
     Card,
@@ -33,7 +33,6 @@ from rke2_acceptance.report.cards import (
     build_problem_cards,
 )
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
-from rke2_acceptance.report.target_options import parse_target_options
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL, STATUS_AFTER_EVENT, NodeStatus

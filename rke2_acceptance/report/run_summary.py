@@ -10,7 +10,7 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.state.gate_status import CriterionState, list_gate_statuses
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
-from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.text import format_count, format_times
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from rke2_acceptance.health import registry
 from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.inventory.health.catalog import explain_left_out
+from rke2_acceptance.inventory.health_checks import explain_left_out
 from rke2_acceptance.queries.context import VALUES, Context
 from rke2_acceptance.queries.findings import Finding, Findings, Level, Urgency, get_level
 from rke2_acceptance.queries.polling import WaitPolicy

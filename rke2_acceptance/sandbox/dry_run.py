@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.drills.plan import make_placeholder
 from rke2_acceptance.queries.kube.namespaces import Namespace
 from rke2_acceptance.queries.kube.pod_logs import LogSource
 from rke2_acceptance.queries.query import NotQueried
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.plan import PlanningClient
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.findings import Wait
-    from rke2_acceptance.queries.kube.pod import Pod
     from rke2_acceptance.queries.kube.pod_exec import ExecTarget
+    from rke2_acceptance.queries.kube.pods import Pod
     from rke2_acceptance.queries.requests import Result
     from rke2_acceptance.sandbox.manifests import Manifest
 

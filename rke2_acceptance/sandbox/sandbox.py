@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.drills.read_only_context import StepLogger
     from rke2_acceptance.inventory.cluster import Cluster, Label
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
 
 _IMAGE_PULL_ERRORS: Final = frozenset(
     {

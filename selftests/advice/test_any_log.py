@@ -17,7 +17,7 @@ from rke2_acceptance.gates import GATES
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.session.order import blocked
+from rke2_acceptance.session.order import admission
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes
 from rke2_acceptance.session.records import serialize_findings
 from rke2_acceptance.session.run import Run
@@ -61,7 +61,7 @@ class Simulation:
                 reason = (
                     None
                     if verdict
-                    else blocked.find_blocking_reason(run, gate, node, attest_only=False)
+                    else admission.find_blocking_reason(run, gate, node, attest_only=False)
                 )
                 if gate.id == "F6-3" and not reason:
                     self.add(

@@ -9,10 +9,10 @@ from rke2_acceptance.gates import GATES, Phase
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.findings import Finding, format_findings
 from rke2_acceptance.report import layout
+from rke2_acceptance.report.advice import add_target_options
 from rke2_acceptance.report.cards import build_problem_cards
 from rke2_acceptance.report.console import format_status_lines
 from rke2_acceptance.report.layout import wrap_text
-from rke2_acceptance.report.target_options import add_target_options
 from rke2_acceptance.session.output.reporting import format_explanation
 from rke2_acceptance.session.output.screen import RowBuffer
 from rke2_acceptance.session.records import serialize_findings

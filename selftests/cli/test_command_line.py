@@ -9,7 +9,7 @@ import pytest
 from rke2_acceptance import cli
 from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.gates import GATES
-from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.session.commands import launcher
 

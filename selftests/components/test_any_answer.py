@@ -32,8 +32,7 @@ from rke2_acceptance.queries.host.units import parse_unit
 from rke2_acceptance.queries.kube.events import parse_warning_events
 from rke2_acceptance.queries.kube.namespaces import parse_namespace, parse_namespaces
 from rke2_acceptance.queries.kube.nodes import parse_node, parse_nodes
-from rke2_acceptance.queries.kube.pod import parse_pod
-from rke2_acceptance.queries.kube.pods import parse_pods
+from rke2_acceptance.queries.kube.pods import parse_pod, parse_pods
 from selftests.components.fuzzing import VALUES, ParserFuzzTests
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, build_joined_world

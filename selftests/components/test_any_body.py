@@ -14,7 +14,7 @@ from selftests.components.gate_runner import list_declared_queries, record_queri
 from selftests.components.joined import WORKERS, build_joined_world
 from selftests.components.world import AT, Reply
 
-GATES = [*phase_d.GATES, *phase_d2.GATES]
+GATES = [*phase_d.GATES, *phase_d2.BUILT_IN_GATES]
 each_gate = pytest.mark.parametrize("gate", GATES, ids=lambda gate: gate.id)
 
 

@@ -11,8 +11,8 @@ from rke2_acceptance.components.control_plane.outage import parse_listeners, par
 from rke2_acceptance.components.etcd.snapshots import parse_snapshot_list
 from rke2_acceptance.components.etcd.status import parse_member_statuses
 from rke2_acceptance.components.nodes.journal import parse_journal, parse_pod_log
-from rke2_acceptance.components.restore.runtime import parse_pod_sandboxes
-from rke2_acceptance.components.restore.snapshot.markers import parse_marker
+from rke2_acceptance.components.restore.snapshot import parse_marker
+from rke2_acceptance.components.restore.verification import parse_pod_sandboxes
 from rke2_acceptance.components.restore.workloads_before_restore import (
     parse_cni_daemonsets,
     parse_namespace_names,

@@ -25,7 +25,7 @@ from rke2_acceptance.applylog.health.results import get_findings, get_measuremen
 from rke2_acceptance.applylog.record import GateRecord
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.registry import list_run_checks, require_health_check, with_path_lookups
-from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.lab import scenario

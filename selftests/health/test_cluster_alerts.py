@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 import yaml
 
-from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.health_checks import find_check
 from selftests.health.cluster_changes import (
     WORKER,
     api_answers,

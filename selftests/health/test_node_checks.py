@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
-from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.health_checks import find_check
 from selftests.health.harness import fault, merge, reply, timestamp
 from selftests.health.node_changes import (
     BASTION,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.inventory.health.catalog import CHECKS, explain_left_out
+from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out
 from rke2_acceptance.inventory.parts import DEFAULT_PARTS, Part
 from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.report.health.cards import group_by_cause

@@ -27,7 +27,7 @@ from rke2_acceptance.components.etcd.snapshots import (
     parse_snapshot_list,
 )
 from rke2_acceptance.components.nodes.journal import parse_pod_log
-from rke2_acceptance.components.restore.runtime import parse_pod_sandboxes
+from rke2_acceptance.components.restore.verification import parse_pod_sandboxes
 from rke2_acceptance.components.secrets.encryption import parse_encryption_status
 from rke2_acceptance.queries.log_lines import parse_log_line
 from rke2_acceptance.queries.requests import CommandResult, HostCommand

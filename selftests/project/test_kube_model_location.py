@@ -17,7 +17,7 @@ PACKAGE = "rke2_acceptance.queries.kube"
 SERVERS = ("rke2_acceptance.lab.", "lab.", "machines.")
 EXCEPTIONS = {
     # crictl's sandboxes have metadata too, but they are objects of the container runtime.
-    "rke2_acceptance.components.restore.runtime:PodSandbox",
+    "rke2_acceptance.components.restore.verification:PodSandbox",
     # The transport joins the pages of any list, and passes their items on unparsed.
     "rke2_acceptance.transport.kube.api_transport:['metadata']",
 }

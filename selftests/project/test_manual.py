@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from docs import alert_list, api_reference, gate_list, limit_list
-from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.project.tree import ROOT
 
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.kube.pod import parse_pod
 from rke2_acceptance.queries.kube.pod_logs import LogSource, PodLogs, list_log_sources
+from rke2_acceptance.queries.kube.pods import parse_pod
 from rke2_acceptance.queries.requests import HttpResponse
 from selftests.components.ceph.test_storage import LOG
 from selftests.components.world import AT, wetopi

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from rke2_acceptance.gates import Phase
-from rke2_acceptance.runbook.tables import f1, f2
+from rke2_acceptance.runbook.tables import phase_f
 from selftests.passed import pass_all_before, pass_also
 from selftests.session.suite import log_lines, suite
 
@@ -59,8 +59,10 @@ def sent(reports, run):
 def test_what_is_sent_is_what_was_planned(tmp_path, phase, gates, minimum):
     pass_all_before(tmp_path, phase)
     if phase is Phase.F:
-        before = f2.GATES[: [planned_gate.id for planned_gate in f2.GATES].index("F2.bound")]
-        pass_also(tmp_path, *(gate.id for gate in (*f1.GATES, *before)))
+        before = phase_f.F2_GATES[
+            : [planned_gate.id for planned_gate in phase_f.F2_GATES].index("F2.bound")
+        ]
+        pass_also(tmp_path, *(gate.id for gate in (*phase_f.F1_GATES, *before)))
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", gates)
     assert plan.status == 0, plan.text
     assert "depend on the results" not in plan.text

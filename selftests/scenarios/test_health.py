@@ -2,7 +2,7 @@
 
 import re
 
-from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.health.harness import fault
 from selftests.session.suite import log_lines
 from selftests.session.test_what_counts import run

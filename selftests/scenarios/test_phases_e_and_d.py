@@ -6,7 +6,7 @@ from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.gates import Phase, list_phase_gates, select_procedure
 from rke2_acceptance.lab.scenario import load_scenario
-from rke2_acceptance.runbook.tables import d2_cilium, phase_d, phase_d2
+from rke2_acceptance.runbook.tables import phase_d, phase_d2
 from selftests.passed import NODES, pass_also
 from selftests.scenarios.comparing import (
     cases,
@@ -70,7 +70,7 @@ def test_a_new_restore_blocks_phase_e_until_its_checks_are_repeated(before):
 
 @parametrize_scenarios("join")
 def test_workers_join(path, before):
-    gates = phase_d.GATES if load_scenario(path).phase.name == "D" else phase_d2.GATES
+    gates = phase_d.GATES if load_scenario(path).phase.name == "D" else phase_d2.BUILT_IN_GATES
     reports = before(
         gates[0].phase, worker_registered=0.5, nodes_ready=0.6, ready_holds=0.3, reboot_residue=0.5
     )
@@ -109,7 +109,7 @@ def test_temporary_namespaces_are_removed_whatever_the_verdict(path, before):
 @parametrize_scenarios("acceptance")
 def test_the_namespaces_of_the_connectivity_test_are_removed(path, before):
     reports = before(Phase.D2)
-    replay_and_compare(reports, path, ids(d2_cilium.GATES))
+    replay_and_compare(reports, path, ids(phase_d2.CILIUM_GATES))
     assert steps(reports, "remove Namespace") == (
         TEST_NAMESPACES if path.stem in SCENARIOS_WITH_NAMESPACES else set()
     )

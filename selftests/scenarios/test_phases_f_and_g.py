@@ -7,7 +7,7 @@ import pytest
 
 from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.lab.components.ceph.storage import CEPH_FSID, CEPH_POOL
-from rke2_acceptance.runbook.tables import f1, f2, phase_f
+from rke2_acceptance.runbook.tables import phase_f
 from selftests.passed import pass_all_before
 from selftests.scenarios.comparing import (
     expected_with_prerequisites,
@@ -69,7 +69,7 @@ def test_secrets_of_the_plan_stay_in_the_plan(passed):
 @parametrize_scenarios("ceph-lan")
 def test_ceph_network(path, passed, tmp_path):
     reports = shutil.copytree(passed, tmp_path / "reports")
-    gates = ids(phase_f.GATES) + ([] if path.stem.startswith("plan-") else ids(f1.GATES))
+    gates = ids(phase_f.F0_GATES) + ([] if path.stem.startswith("plan-") else ids(phase_f.F1_GATES))
     options = [] if path.stem == "nobody-states-it" else build_attest_options(reports)
     run = replay_and_compare(
         reports,
@@ -83,7 +83,7 @@ def test_ceph_network(path, passed, tmp_path):
 
 @parametrize_scenarios("storage")
 def test_storage(path, before):
-    reports, gates = before(Phase.F, *ids(f1.GATES)), ids(f2.GATES)
+    reports, gates = before(Phase.F, *ids(phase_f.F1_GATES)), ids(phase_f.F2_GATES)
     attestation = (
         f"--attest=F2.pre=clusterID {CEPH_FSID} is the fsid, pool {CEPH_POOL} is dedicated"
     )

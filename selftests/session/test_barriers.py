@@ -10,7 +10,7 @@ from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import advice
-from rke2_acceptance.session.order.blocked import suggest_unblocking_options
+from rke2_acceptance.session.order.admission import suggest_unblocking_options
 from rke2_acceptance.session.order.prerequisites import describe_unsatisfied
 from rke2_acceptance.session.run import Run
 from selftests.passed import RUN, pass_all_before, write

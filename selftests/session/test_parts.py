@@ -14,7 +14,7 @@ from rke2_acceptance.applylog.state.gate_status import (
 )
 from rke2_acceptance.cli import catalog
 from rke2_acceptance.gates import GATES, Phase, build_graph, select_procedure
-from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import Verdict

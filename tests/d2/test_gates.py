@@ -10,8 +10,8 @@ from rke2_acceptance.components.cilium.endpoints import check_ciliumnodes, summa
 from rke2_acceptance.components.nodes.readiness import (
     StableReadinessCheck,
     check_no_unexpected_nodes,
+    check_nodes_match_inventory,
 )
-from rke2_acceptance.components.nodes.registration import check_nodes_match_inventory
 from rke2_acceptance.components.nodes.units import check_all_units_running, check_units_stay_up
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.components.pods.system_components import (

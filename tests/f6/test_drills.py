@@ -8,9 +8,9 @@ from rke2_acceptance.api import gate, run_drill
 from rke2_acceptance.components.control_plane.outage import ControlPlaneOutage
 from rke2_acceptance.components.restore.reset import clean_up_after_restore
 from rke2_acceptance.components.restore.restore import RestoreDrill
-from rke2_acceptance.components.restore.snapshot import take
-from rke2_acceptance.components.restore.snapshot.take import (
+from rke2_acceptance.components.restore.snapshot import (
     reverify_copies_if_stale,
+    reverify_quorum_if_stale,
     take_snapshot,
     verify_snapshot_copies,
 )
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.api import AvailabilityMonitor, Cluster, DrillContext
-    from rke2_acceptance.components.restore.snapshot.take import Copier, RestoreState, Snapshot
+    from rke2_acceptance.components.restore.snapshot import Copier, RestoreState, Snapshot
 
     Record = Callable[[str, object], None]
 
@@ -69,7 +69,7 @@ def test_one_control_plane_fails_and_the_api_survives(
     """
     drill_context.require_only_control_planes()
     reverify_copies_if_stale(drill_context, snapshot)
-    take.reverify_quorum_if_stale(drill_context, memory)
+    reverify_quorum_if_stale(drill_context, memory)
     run_drill(ControlPlaneOutage(drill_context, cluster.control_planes[1].name), watch)
 
 
@@ -82,7 +82,7 @@ def test_the_snapshot_is_really_restored(
     STOP: reset/restore failure is an immediate STOP-and-escalate condition; never retried.
     """
     drill_context.require_only_control_planes()
-    take.reverify_quorum_if_stale(drill_context, memory)
+    reverify_quorum_if_stale(drill_context, memory)
     RestoreDrill(drill_context, snapshot).run()
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server
 from rke2_acceptance.components.restore.journal import check_journal_becomes_clean
-from rke2_acceptance.components.restore.snapshot.take import verify_quorum
+from rke2_acceptance.components.restore.snapshot import verify_quorum
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.nodes.api import Api
     from rke2_acceptance.components.nodes.journal import Journals
-    from rke2_acceptance.components.restore.snapshot.take import RestoreBaseline, RestoreState
+    from rke2_acceptance.components.restore.snapshot import RestoreBaseline, RestoreState
 
 
 @gate("F6-1")

@@ -8,7 +8,7 @@ from rke2_acceptance.api import gate, require_no_findings
 from rke2_acceptance.components.etcd.etcd import check_etcd_voters_where_applied
 from rke2_acceptance.components.nodes.api import check_api_ready
 from rke2_acceptance.components.nodes.network import check_no_packet_loss
-from rke2_acceptance.components.nodes.registration import (
+from rke2_acceptance.components.nodes.readiness import (
     check_nodes_match_inventory,
     summarize_ready_states,
 )

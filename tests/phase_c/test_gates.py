@@ -8,7 +8,7 @@ from rke2_acceptance.api import check_all, gate, require_no_findings
 from rke2_acceptance.components.etcd.etcd import check_etcd_voter_on_every_server
 from rke2_acceptance.components.etcd.status import check_etcd_version_matches
 from rke2_acceptance.components.nodes.api import check_api_ready
-from rke2_acceptance.components.nodes.registration import (
+from rke2_acceptance.components.nodes.readiness import (
     check_nodes_match_inventory,
     check_nodes_registered,
     summarize_control_plane_taints,

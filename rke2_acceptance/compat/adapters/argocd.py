@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import UNSET
 
-from rke2_acceptance.queries.fields import parse_optional_time
+from rke2_acceptance.queries.json_models import parse_optional_time
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -6,8 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from rke2_acceptance.inventory.cluster import Label
-from rke2_acceptance.queries.fields import JsonObject
-from rke2_acceptance.queries.json_models import as_json, convert_json
+from rke2_acceptance.queries.json_models import JsonObject, as_json, convert_json
 from rke2_acceptance.queries.kube import kubectl
 from rke2_acceptance.queries.kube.kubectl import get_object_field
 from rke2_acceptance.queries.kube.pods import PodList, Pods, parse_pods

@@ -8,7 +8,7 @@ from functools import partial, wraps
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rke2_acceptance.queries import fields, results
+from rke2_acceptance.queries import json_models, results
 from rke2_acceptance.queries.host import clocks, files, units
 from rke2_acceptance.queries.kube import kubectl, objects, pod_exec
 from rke2_acceptance.queries.query import DryRunClient, NotQueried, QueryMethod, by_request
@@ -112,12 +112,14 @@ def is_flag(value: object, what: str) -> bool:
 
 def is_texts(value: object, what: str) -> tuple[str, ...]:
     """Return the value if it is an array of strings, and raise `ParseError` otherwise."""
-    return tuple(fields.require_text(item, what) for item in fields.require_array(value, what))
+    return tuple(
+        json_models.require_text(item, what) for item in json_models.require_array(value, what)
+    )
 
 
 def is_ipv4(value: object, what: str) -> IPv4Address:
     """Return the value as an IPv4 address, or raise `ParseError`."""
     try:
-        return IPv4Address(fields.require_text(value, what))
+        return IPv4Address(json_models.require_text(value, what))
     except ValueError:
         raise ParseError(f"{what} is not an IPv4 address") from None

@@ -188,12 +188,12 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "guarded": "guarded_nodes",
         "members": "old_member_names",
     },
-    "components.restore.server_setup:ServerSetup": {"token": "token_sha256"},
+    "components.restore.preflight:ServerSetup": {"token": "token_sha256"},
     "components.etcd.snapshot_files:CopyPermissions": {"folder": "directory"},
-    "components.restore.snapshot.take:RestoreState": {"quorum": "quorum_verified_at"},
+    "components.restore.snapshot:RestoreState": {"quorum": "quorum_verified_at"},
     "components.etcd.snapshots:SaveResult": {"said": "error_message"},
     "components.etcd.snapshots:SnapshotName": {"seconds": "timestamp"},
-    "components.restore.snapshot.take:Snapshot": {
+    "components.restore.snapshot:Snapshot": {
         "cluster": "cluster_identity",
         "copy": "copy_path",
         "encrypted": "encryption",
@@ -311,7 +311,7 @@ ATTRIBUTES: Final[dict[str, dict[str, str]]] = {
         "revision": "result.revision",
     },
     "queries.kube.namespaces:NamespaceObject": {"phase": "status.phase"},
-    "queries.kube.pod:Pod": {
+    "queries.kube.pods:Pod": {
         "ended_by": "status_reason",
         "known_as": "kubelet_uid",
         "logging": "restart_counts",

@@ -26,8 +26,8 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
     "components.restore.reset:clean_up_after_restore": {"scene": "context"},
     "components.restore.restore:RestoreDrill.__init__": {"scene": "context"},
     "components.restore.seal:ServerSeal.start_on_old_database": {"sent": "reset_sent"},
-    "components.restore.snapshot.take:RestoreState.__init__": {"quorum": "quorum_verified_at"},
-    "components.restore.snapshot.take:Snapshot.__init__": {
+    "components.restore.snapshot:RestoreState.__init__": {"quorum": "quorum_verified_at"},
+    "components.restore.snapshot:Snapshot.__init__": {
         "cluster": "cluster_identity",
         "copy": "copy_path",
         "encrypted": "encryption",
@@ -35,9 +35,9 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
         "proved": "verified_at",
         "second": "marker_after",
     },
-    "components.restore.snapshot.take:reverify_copies_if_stale": {"scene": "context"},
-    "components.restore.snapshot.take:take_snapshot": {"scene": "context"},
-    "components.restore.snapshot.take:verify_snapshot_copies": {"scene": "context"},
+    "components.restore.snapshot:reverify_copies_if_stale": {"scene": "context"},
+    "components.restore.snapshot:take_snapshot": {"scene": "context"},
+    "components.restore.snapshot:verify_snapshot_copies": {"scene": "context"},
     "components.secrets.at_rest:require_encryption_checked_first": {"statement": "get_statement"},
     "components.secrets.credential:CredentialCleanup.__init__": {
         "asker": "client",
@@ -126,7 +126,7 @@ KEYWORDS: Final[dict[str, dict[str, str | None]]] = {
         "fields_": "field_selector",
         "labels": "label_selector",
     },
-    "queries.kube.pod:Pod.__init__": {
+    "queries.kube.pods:Pod.__init__": {
         "ended_by": "status_reason",
         "known_as": "kubelet_uid",
         "logging": "restart_counts",

@@ -18,7 +18,7 @@ from rke2_acceptance.components.argocd.cli import (
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -241,7 +241,9 @@ def _check_status_is_recent(
             else "the time at which it was read is unknown"
         )
         yield format_findings([reason], f"the status of {application} may be stale")
-    elif (reconciled_at := fields.parse_optional_time(application.status.reconciled_at)) is None:
+    elif (
+        reconciled_at := json_models.parse_optional_time(application.status.reconciled_at)
+    ) is None:
         yield Finding(
             f"{application} does not report when it was last compared (reconciledAt)", hint=hint
         )

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.host.clocks import Skew
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
 
 ARGOCD_SERVER: Final = "argocd-server"
 APPLICATION_CONTROLLER: Final = "argocd-application-controller"

@@ -19,9 +19,8 @@ from urllib.parse import urlsplit
 from msgspec import structs
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import commands, json_models
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
-from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand
@@ -76,7 +75,7 @@ def get_argocd_namespace(cluster: Cluster) -> str:
 def build_argocd_command(cluster: Cluster, arguments: str) -> str:
     """Return an `argocd` command line. Even after a login, each call needs the port-forward."""
     forward = f"--port-forward --port-forward-namespace {get_argocd_namespace(cluster)}"
-    return f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} argocd {arguments} {forward}"
+    return f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} argocd {arguments} {forward}"
 
 
 def format_argocd_hint(cluster: Cluster, *arguments: str) -> str:
@@ -216,7 +215,7 @@ def parse_versions(text: str) -> dict[str, str]:
 
 def parse_repositories(text: str) -> tuple[RepositoryConnection, ...]:
     """Parse `argocd repo list -o json`, which prints `null` or `[]` without repositories."""
-    value = fields.parse_json(text)
+    value = json_models.parse_json(text)
     connections = [] if value is None else convert_json(value, list[RepositoryConnection])
     return tuple(
         structs.replace(connection, repo=redact_url_credential(connection.repo))

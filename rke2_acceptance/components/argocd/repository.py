@@ -23,7 +23,7 @@ from rke2_acceptance.components.argocd.cli import (
 from rke2_acceptance.components.nodes.readiness import compute_elapsed_bounds
 from rke2_acceptance.inventory.text import format_times
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -252,7 +252,7 @@ def _check_connection_is_recent(
             details=[quote_error(state.message)],
             hint=Diagnose(f"{logs}/argocd-repo-server"),
         )
-    elif (attempted_at := fields.parse_optional_time(state.attempted_at)) is None:
+    elif (attempted_at := json_models.parse_optional_time(state.attempted_at)) is None:
         yield Finding(
             "argocd does not report when it tested the repository (attemptedAt)", hint=hint
         )

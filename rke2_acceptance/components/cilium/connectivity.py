@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries import commands
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.kube.namespaces import Namespaces
 from rke2_acceptance.queries.requests import HostCommand, NoResponse, StreamCommand
 from rke2_acceptance.queries.results import excerpt, require_executed
@@ -227,9 +227,9 @@ def build_connectivity_command(cluster: Cluster) -> HostCommand:
         # The test's pods use the host's network and raw sockets, which `restricted` forbids.
         flags.append(" --namespace-labels=pod-security.kubernetes.io/enforce=privileged")
     command = (
-        f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout -k "
+        f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} timeout -k "
         f"{limits.connectivity_end:g} "
-        f"{limits.connectivity_test:g} {bastion_tools.get_tool_path(cluster, 'cilium')} "
+        f"{limits.connectivity_test:g} {commands.get_tool_path(cluster, 'cilium')} "
         f"connectivity test --verbose" + "".join(flags)
     )
     timeout = limits.connectivity_test + 2 * limits.connectivity_end

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import CiliumEndpoint, CiliumNodeObject
@@ -212,7 +212,7 @@ def _convert_endpoint(item: CiliumEndpoint) -> Endpoint:
 def _parse_addresses(values: Iterable[object]) -> tuple[str, ...]:
     """Parse a pod's IP addresses, skipping empty values."""
     return tuple(
-        fields.require_address(address, "a pod's address") for address in values if address
+        json_models.require_address(address, "a pod's address") for address in values if address
     )
 
 

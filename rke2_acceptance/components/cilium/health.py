@@ -1,4 +1,4 @@
-"""Run `cilium-health status` in an agent to see which nodes' health endpoints it reaches.
+"""Queries of Cilium's agents: their pods, their identities, and their probes of each other.
 
 A health endpoint is on its node's pod network, so a reply from it has passed through the VXLAN
 tunnel. A reply from the node's own address has not.
@@ -11,22 +11,42 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG
-from rke2_acceptance.components.pods.system_components import CILIUM_AGENT, SYSTEM_NAMESPACE
+from rke2_acceptance.components.pods.system_components import (
+    CILIUM_AGENT,
+    CILIUM_OPERATOR,
+    SYSTEM_NAMESPACE,
+)
+from rke2_acceptance.inventory.cluster import Label
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import commands, json_models
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.model import parse_list_size
 from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
-from rke2_acceptance.queries.results import ParseError, excerpt, require_unique
+from rke2_acceptance.queries.kube.pods import parse_selected_pods
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import (
+    ParseError,
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_success,
+    require_unique,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.queries.kube.model import Reference
+    from rke2_acceptance.queries.kube.pods import Pod
 
 _PROBE_PROTOCOLS: Final = ("icmp", "http")
 _ZERO_TIME_PREFIX: Final = "0001-"
+
+_NO_HEALTH_DAEMON: Final = "health.sock: connect: no such file"
 
 
 def query_agent_health(
@@ -91,8 +111,8 @@ class AgentHealth:
 
 
 class _HealthReport(JsonModel, frozen=True):
-    local: fields.JsonObject
-    nodes: list[fields.JsonObject] | None = None
+    local: json_models.JsonObject
+    nodes: list[json_models.JsonObject] | None = None
 
 
 class _Probe(JsonModel, frozen=True):
@@ -110,14 +130,14 @@ def parse_agent_health(text: str) -> AgentHealth:
     )
 
 
-def _parse_node_name(row: fields.JsonObject) -> str:
+def _parse_node_name(row: json_models.JsonObject) -> str:
     """Return the node's name without the cluster prefix, as in `wetopi/rke-cp01`."""
-    if name := fields.require_text(row.get("name"), "a node's name").rpartition("/")[2]:
+    if name := json_models.require_text(row.get("name"), "a node's name").rpartition("/")[2]:
         return name
     raise ParseError("a node has no name")
 
 
-def _parse_endpoint_probe(row: fields.JsonObject) -> EndpointProbe:
+def _parse_endpoint_probe(row: json_models.JsonObject) -> EndpointProbe:
     """Parse the results of Cilium's probes of one node's health endpoint."""
     path = _get_object(_get_object(row, "health-endpoint"), "primary-address")
     failed, pending, times = [], [], []
@@ -136,10 +156,10 @@ def _parse_endpoint_probe(row: fields.JsonObject) -> EndpointProbe:
     )
 
 
-def _get_object(parent: fields.JsonObject, key: str) -> fields.JsonObject:
+def _get_object(parent: json_models.JsonObject, key: str) -> json_models.JsonObject:
     """Return a nested JSON object, or an empty one if the field is null or missing."""
     value = parent.get(key)
-    return {} if value is None else fields.require_object(value, key)
+    return {} if value is None else json_models.require_object(value, key)
 
 
 def _parse_probe_time(text: str) -> datetime:
@@ -148,3 +168,90 @@ def _parse_probe_time(text: str) -> datetime:
         return datetime.fromisoformat(text)
     except ValueError:
         raise ParseError("lastProbed is not a time") from None
+
+
+class _Ipam(JsonModel, frozen=True):
+    status: str = ""
+
+
+class _Monitor(JsonModel, frozen=True):
+    lost: int = 0
+
+
+class AgentStatus(JsonModel, frozen=True):
+    """The parts of an agent's own status in the report of `cilium status` that health reads."""
+
+    ipam: _Ipam = _Ipam()
+    node_monitor: _Monitor = _Monitor()
+
+
+class _EndpointState(JsonModel, frozen=True):
+    state: str = ""
+
+
+class Endpoint(JsonModel, frozen=True):
+    """One endpoint of an agent in the report of `cilium status`."""
+
+    status: _EndpointState = _EndpointState()
+
+
+class CiliumCluster(Observer):
+    """Queries about Cilium that `cilium status` does not cover."""
+
+    @query
+    def system_pods(self) -> Query[dict[str, Pod]]:
+        """Return the pods of kube-system that have not finished, by name."""
+        result = yield objects.build_list_request(
+            self.cluster, f"/api/v1/namespaces/{SYSTEM_NAMESPACE}/pods"
+        )
+        pods = objects.parse_response(result, parse_selected_pods).pods
+        return {pod.name: pod for pod in pods if not pod.finished}
+
+    @query
+    def count_identities(self) -> Query[int]:
+        """Return the number of CiliumIdentities. One is fetched, and the API counts the rest."""
+        result = yield objects.build_list_request(
+            self.cluster, "/apis/cilium.io/v2/ciliumidentities?limit=1"
+        )
+        return objects.parse_response(result, parse_list_size)
+
+    @query
+    def probes(self) -> Query[AgentHealth | None]:
+        """Return one agent's last probes of all nodes, or None if health checking is disabled.
+
+        kubectl picks a Ready agent itself, so this needs no earlier query and only one kubelet.
+        """
+        cluster, limit = self.cluster, self.cluster.limits.kubectl
+        command = (
+            f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} "
+            f"{commands.get_tool_path(cluster, 'kubectl')} "
+            f"-n {SYSTEM_NAMESPACE} exec daemonset/cilium -c cilium-agent -- cilium-health "
+            f"status -o json"
+        )
+        output = require_executed((yield HostCommand(cluster.admin_host, command, limit)))
+        if output.rc and _NO_HEALTH_DAEMON in output.stderr_text:
+            return None
+        return parse_stdout(require_success(output), parse_agent_health)
+
+    @query
+    def probes_of(self, agent: Reference) -> Query[AgentHealth | None]:
+        """Return the same for this agent through the API, which needs no tool on any host."""
+        target = ExecTarget(agent.namespace, agent.name, "cilium-agent")
+        command, limit = ("cilium-health", "status", "-o", "json"), self.cluster.limits.kubectl
+        output = read_exec_output((yield target.build_request(*command, timeout=limit)))
+        if output.rc and _NO_HEALTH_DAEMON in output.stderr:
+            return None
+        if output.rc:
+            message = f"`cilium-health status` exited with status {output.rc}"
+            raise InconclusiveError(Finding(message, details=[excerpt(output.stderr)]))
+        return parse_agent_health(output.stdout)
+
+
+def is_component_pod(component: str, pod: Pod) -> bool:
+    """Return whether the pod belongs to that component, as `cilium status` names them."""
+    label = (
+        CILIUM_OPERATOR.label
+        if component == "cilium-operator"
+        else Label(CILIUM_AGENT.label.key, component)
+    )
+    return label in pod.labels

@@ -17,10 +17,9 @@ from msgspec import Meta, field
 
 from rke2_acceptance.components.cilium.agents import AGENT_LOGS, SHOW_CILIUM_CONFIG
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.fields import JsonObject
+from rke2_acceptance.queries import commands
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
-from rke2_acceptance.queries.host import bastion_tools
-from rke2_acceptance.queries.json_models import Count, JsonModel, as_json, convert_json
+from rke2_acceptance.queries.json_models import Count, JsonModel, JsonObject, as_json, convert_json
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import CommandResult, HostCommand
 from rke2_acceptance.queries.results import (
@@ -64,11 +63,11 @@ _MAX_EXAMPLE_FLOWS = 5
 def build_hubble_command(cluster: Cluster, arguments: str) -> HostCommand:
     """Build the command that runs `hubble` with these arguments through a port-forward."""
     command = _PORT_FORWARD_SCRIPT.format(
-        kubeconfig=bastion_tools.get_kubeconfig_path(cluster),
+        kubeconfig=commands.get_kubeconfig_path(cluster),
         limit=cluster.limits.hubble,
-        cilium=bastion_tools.get_tool_path(cluster, "cilium"),
+        cilium=commands.get_tool_path(cluster, "cilium"),
         no_forward=PORT_FORWARD_FAILED_STATUS,
-        hubble=bastion_tools.get_tool_path(cluster, "hubble"),
+        hubble=commands.get_tool_path(cluster, "hubble"),
         arguments=arguments,
     )
     return HostCommand(cluster.admin_host, command, cluster.limits.hubble)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
     from rke2_acceptance.queries.polling import WaitPolicy
 
 HUBBLE_PORT: Final = 4244

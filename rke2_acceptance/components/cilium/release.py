@@ -14,6 +14,7 @@ from rke2_acceptance.components.pods.system_components import (
     check_one_ready_pod_per_node,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.queries import commands
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -22,7 +23,6 @@ from rke2_acceptance.queries.findings import (
     PermanentFinding,
     combine_findings,
 )
-from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons, parse_or_unknown
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import objects
@@ -182,8 +182,8 @@ class CiliumRelease(Observer):
         """Return all Helm releases and Cilium's configuration. Either may be `Unknown`."""
         cluster, timeout = self.cluster, self.cluster.limits.kubectl
         helm = (
-            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
-            f"{bastion_tools.get_tool_path(cluster, 'helm')} list -A -a"
+            f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} "
+            f"{commands.get_tool_path(cluster, 'helm')} list -A -a"
         )
         helm_result, config = yield (
             HostCommand(cluster.admin_host, f"{helm} -o json", cluster.limits.command + timeout),

@@ -19,7 +19,7 @@ from rke2_acceptance.components.pods.placement import check_node_names_registere
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import commands, json_models
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -27,7 +27,6 @@ from rke2_acceptance.queries.findings import (
     PermanentFinding,
     combine_findings,
 )
-from rke2_acceptance.queries.host import bastion_tools
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.query import Observer, Query, Uncached, query
@@ -151,9 +150,9 @@ class CiliumStatus(Observer):
         """
         cluster, limits = self.cluster, self.cluster.limits
         command = (
-            f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} timeout "
+            f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} timeout "
             f"{limits.cilium_status_call:g} "
-            f"{bastion_tools.get_tool_path(cluster, 'cilium')} status -o json --interactive=false"
+            f"{commands.get_tool_path(cluster, 'cilium')} status -o json --interactive=false"
         )
         timeout = limits.cilium_status_call + limits.connect
         request = HostCommand(cluster.admin_host, command, timeout)
@@ -220,7 +219,7 @@ def _list_agent_problems(agent_status: object) -> Iterator[str]:
     They only add detail to a finding, so a status that cannot be parsed is ignored.
     """
     with suppress(ParseError):
-        status = fields.require_object(agent_status, "status")
+        status = json_models.require_object(agent_status, "status")
         subsystems = [
             (name, kube.get_object_field(status, name))
             for name in _AGENT_SUBSYSTEMS
@@ -284,9 +283,7 @@ def summarize_cilium_status(status: CiliumStatusReport) -> dict[str, Any]:
 
 def format_cilium_status_hint(cluster: Cluster) -> str:
     """Return a hint to run `cilium status` on the bastion."""
-    return Diagnose(
-        f"on {cluster.admin_host}: {bastion_tools.build_cilium_command(cluster)} status"
-    )
+    return Diagnose(f"on {cluster.admin_host}: {commands.build_cilium_command(cluster)} status")
 
 
 def check_no_reported_problems(status: CiliumStatusReport, cluster: Cluster) -> Iterator[Finding]:
@@ -369,8 +366,8 @@ def is_uninstalled(status: CiliumStatusReport) -> bool:
 def describe_uninstalled(cluster: Cluster) -> Finding:
     """Return the finding for a cluster without the agents' DaemonSet."""
     helm = (
-        f"KUBECONFIG={bastion_tools.get_kubeconfig_path(cluster)} "
-        f"{bastion_tools.get_tool_path(cluster, 'helm')}"
+        f"KUBECONFIG={commands.get_kubeconfig_path(cluster)} "
+        f"{commands.get_tool_path(cluster, 'helm')}"
     )
     hint = f"on {cluster.admin_host}: {helm} list -A"
     if not cluster.has(Part.RUNBOOK_SITE):

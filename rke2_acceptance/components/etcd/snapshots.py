@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.snapshot_files import COMPRESSED_MESSAGE
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.json_models import JsonModel, convert_json
@@ -165,7 +165,7 @@ def parse_save_output(output: CommandResult, node: str, base: str) -> SaveResult
 
 def parse_snapshot_list(text: str) -> tuple[ListedSnapshot, ...]:
     """Parse `etcd-snapshot ls -o json`: a Kubernetes list, or the flat list of older releases."""
-    document = fields.parse_json(text)
+    document = json_models.parse_json(text)
     if isinstance(document, list):
         return tuple(map(_parse_legacy_entry, document))
     items = decode_page(text, SnapshotFile, strict=True).items
@@ -207,7 +207,7 @@ def _convert_snapshot_file(item: SnapshotFile, size: object) -> ListedSnapshot:
     )
 
 
-def _parse_legacy_entry(item: fields.JsonObject) -> ListedSnapshot:
+def _parse_legacy_entry(item: json_models.JsonObject) -> ListedSnapshot:
     """Parse an entry of RKE2's list of etcd snapshots in the older format."""
     entry = convert_json(item, _LegacyEntry)
     ready = entry.status == "successful"

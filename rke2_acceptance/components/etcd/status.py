@@ -16,9 +16,9 @@ from rke2_acceptance.components.etcd.etcdctl import (
     find_server_name_by_url,
     require_valid_etcd_ids,
 )
-from rke2_acceptance.components.nodes.registration import check_version_matches_pin
+from rke2_acceptance.components.nodes.readiness import check_version_matches_pin
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.findings import Finding, Findings, combine_findings
 from rke2_acceptance.queries.host.partial_results import (
     list_unknown_reasons,
@@ -195,7 +195,7 @@ def parse_member_statuses(text: str) -> tuple[MemberStatus, ...]:
 
     etcdctl prints `null` if no endpoint responded, which yields an empty tuple.
     """
-    rows = fields.parse_json(text)
+    rows = json_models.parse_json(text)
     statuses = (
         []
         if rows is None

@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.kube.pod_exec import ExecTarget, read_exec_output
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -105,7 +105,7 @@ def parse_nslookup(stdout: str, stderr: str = "") -> tuple[tuple[DnsRecord, ...]
         if name_match := _NAME_LINE.fullmatch(line):
             name = name_match[1].rstrip(".")
         elif name and (address := _ADDRESS_LINE.fullmatch(line)):
-            answers.append(DnsRecord(name, fields.require_address(address[1], "an answer")))
+            answers.append(DnsRecord(name, json_models.require_address(address[1], "an answer")))
         else:
             name = ""
     lines = [*stdout.splitlines(), *stderr.splitlines()]

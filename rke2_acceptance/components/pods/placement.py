@@ -14,8 +14,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster, Label, Node
     from rke2_acceptance.queries.kube.nodes import NodeList
-    from rke2_acceptance.queries.kube.pod import Pod
-    from rke2_acceptance.queries.kube.pods import PodList
+    from rke2_acceptance.queries.kube.pods import Pod, PodList
 
 # Calico's Deployments tolerate the taints of servers, because the pod network depends on them.
 _CALICO_NAMESPACES = frozenset({"calico-system", "tigera-operator"})

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.components.nodes.registration import check_version_matches_pin
+from rke2_acceptance.components.nodes.readiness import check_version_matches_pin
 from rke2_acceptance.components.pods.system_components import SYSTEM_NAMESPACE, Components
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Wait
 from rke2_acceptance.queries.kube.workloads import DaemonSet, DaemonSets

@@ -19,7 +19,7 @@ from rke2_acceptance.queries.query import Observer, Query, query
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
 
 _MAX_TEXT_LENGTH: Final = 80
 

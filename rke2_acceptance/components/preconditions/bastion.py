@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.components.preconditions import checkouts
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries import commands
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -24,7 +25,7 @@ from rke2_acceptance.queries.findings import (
     check_all,
     combine_findings,
 )
-from rke2_acceptance.queries.host import bastion_tools, files
+from rke2_acceptance.queries.host import files
 from rke2_acceptance.queries.host.files import parse_sha256sum, quote_path
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.queries.host.units import format_unit_hint
@@ -89,7 +90,7 @@ def _query_bastion_tool_versions(cluster: Cluster) -> tuple[Query[ToolVersion], 
     """Return a version query for each tool that phases E to G need (runbook 0 item 9)."""
     query_version, tool_path = (
         partial(query_tool_version, cluster, cluster.admin_host),
-        partial(bastion_tools.get_tool_path, cluster),
+        partial(commands.get_tool_path, cluster),
     )
     default_playbook = "~/wetopi-infrastructure/.venv/bin/ansible-playbook"
     return (

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.restore.snapshot.take import remove_markers
+from rke2_acceptance.components.restore.snapshot import remove_markers
 from rke2_acceptance.drills.step import Step
 from rke2_acceptance.drills.units import DrillUnits, UnitProgress
 from rke2_acceptance.inventory.verdicts import InconclusiveError

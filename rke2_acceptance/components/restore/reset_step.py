@@ -6,6 +6,7 @@ import shlex
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.restore import seal
+from rke2_acceptance.components.restore.preflight import ENVIRONMENT_FILES
 from rke2_acceptance.components.restore.reset import (
     ClusterResets,
     ResetState,
@@ -14,7 +15,6 @@ from rke2_acceptance.components.restore.reset import (
     get_reset_stderr_path,
     get_reset_unit_name,
 )
-from rke2_acceptance.components.restore.server_setup import ENVIRONMENT_FILES
 from rke2_acceptance.drills.step import StepOutcome, build_display_fields
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.commands import RKE2

@@ -24,13 +24,15 @@ from rke2_acceptance.components.nodes.journal import build_timestamp_command, pa
 from rke2_acceptance.components.restore import verification
 from rke2_acceptance.components.restore.preflight import require_restore_preconditions
 from rke2_acceptance.components.restore.reset_step import ResetStep
-from rke2_acceptance.components.restore.runtime import ContainerRuntime, check_runtime_matches_api
 from rke2_acceptance.components.restore.seal import SEAL_DIR, ServerSeal, format_manual_unseal_hint
-from rke2_acceptance.components.restore.snapshot.markers import Markers
-from rke2_acceptance.components.restore.snapshot.take import verify_snapshot_copies
+from rke2_acceptance.components.restore.snapshot import Markers, verify_snapshot_copies
+from rke2_acceptance.components.restore.verification import (
+    ContainerRuntime,
+    check_runtime_matches_api,
+)
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
 from rke2_acceptance.drills.health import require_healthy
-from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER
+from rke2_acceptance.drills.plan import EPOCH_PLACEHOLDER
 from rke2_acceptance.drills.recovery import Recovery, get_error_message
 from rke2_acceptance.drills.run_drill import prove_fault
 from rke2_acceptance.drills.step import build_display_fields
@@ -46,7 +48,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Self
 
-    from rke2_acceptance.components.restore.snapshot.take import Snapshot
+    from rke2_acceptance.components.restore.snapshot import Snapshot
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.drills.units import ServerServices
     from rke2_acceptance.inventory.cluster import Node

@@ -28,7 +28,7 @@ from rke2_acceptance.inventory.ownership import (
 )
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.commands import KUBECTL, TLS
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
@@ -225,7 +225,7 @@ def parse_secret_version(text: str) -> SecretVersion | None:
     if (match := _METADATA_PATTERN.fullmatch(text.strip())) is None:
         raise ParseError("expected a UID, a resourceVersion and a time")
     return SecretVersion(
-        match["uid"], match["version"], fields.require_time(match["created"], "created")
+        match["uid"], match["version"], json_models.require_time(match["created"], "created")
     )
 
 

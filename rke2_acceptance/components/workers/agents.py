@@ -5,8 +5,10 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.readiness import build_unregistered_finding
-from rke2_acceptance.components.nodes.registration import check_node_matches_inventory
+from rke2_acceptance.components.nodes.readiness import (
+    build_unregistered_finding,
+    check_node_matches_inventory,
+)
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
     from rke2_acceptance.queries.kube.workloads import Budget, Workload
 
 _MAX_LISTED_PODS: Final = 3

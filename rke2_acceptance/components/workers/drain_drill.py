@@ -52,7 +52,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.drills.context import DrillContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
 
 _MAX_LOGGED_LINES = 400
 _IN_PROGRESS_STATES = frozenset({UnitProgress.WAITING, UnitProgress.RUNNING})

@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.host.units import Unit
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from rke2_acceptance.components.nodes.certificates import (
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.text import format_count
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
@@ -53,7 +53,7 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
     expiries: dict[str, datetime] = {}
     for row in ctx.query(Certificates).node_certificates(node):
         # A file that holds a chain has one row for each of its certificates.
-        expiry = fields.require_time(row.expiry_time, "ExpiryTime")
+        expiry = json_models.require_time(row.expiry_time, "ExpiryTime")
         expiries[row.filename] = min(expiry, expiries.get(row.filename, expiry))
         if row.status == "NOT YET VALID":
             message = f"{row.filename} is not valid yet"

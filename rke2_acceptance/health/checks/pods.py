@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.kube.pod import PodSummary
     from rke2_acceptance.queries.kube.pod_model import ContainerStatus
+    from rke2_acceptance.queries.kube.pods import PodSummary
 
 _ALL_RESTARTS: Final = "restarts:*"
 # The kubelet resets its back-off once a container has run for this long.

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from rke2_acceptance.components.etcd.status import EtcdStatus, check_etcd_version_matches
 from rke2_acceptance.components.nodes.installation import Installation, normalize_version
-from rke2_acceptance.components.nodes.registration import (
+from rke2_acceptance.components.nodes.readiness import (
     check_node_matches_inventory,
     check_nodes_match_inventory,
 )

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
-    from rke2_acceptance.queries.kube.pod import PodSummary
+    from rke2_acceptance.queries.kube.pods import PodSummary
 
 _COREDNS: Final = "kube-system/rke2-coredns-rke2-coredns"
 # The main workload of each chart that RKE2 bundles.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from rke2_acceptance.inventory import values
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.cluster import GroupVars, Role, StopMethod
-from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.parts import (
     BUNDLED_PARTS,

@@ -1,6 +1,6 @@
 """Writing of a `Cluster` as a short inventory that loads as the same cluster.
 
-This is the inverse of the `builder` module. Values that equal their default are left out, and a
+This is the inverse of the `loader` module. Values that equal their default are left out, and a
 setting that most hosts share is written once.
 """
 

@@ -41,8 +41,8 @@ IMAGES = {
     "busybox": Image(
         _SHELL_PROGRAMS,
         container_programs={
-            "nslookup": "pods.network_tools.run_busybox_nslookup",
-            "wget": "pods.network_tools.run_busybox_wget",
+            "nslookup": "pods.in_container.run_busybox_nslookup",
+            "wget": "pods.in_container.run_busybox_wget",
         },
         default_command=("sh",),
     ),
@@ -50,7 +50,7 @@ IMAGES = {
     "json-mock": Image(_SHELL_PROGRAMS),
     "jessie-dnsutils": Image(
         _SHELL_PROGRAMS,
-        container_programs={"nslookup": "pods.network_tools.run_bind_nslookup"},
+        container_programs={"nslookup": "pods.in_container.run_bind_nslookup"},
         default_command=("sh",),
     ),
     "nginx": Image(

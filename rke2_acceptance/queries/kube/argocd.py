@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from msgspec import UNSET, UnsetType, field
 
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.kube.model import Object, Struct
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ class Operation(Struct, frozen=True):
     @property
     def started(self) -> datetime | None:
         """Return when the sync started, or None if that is not reported."""
-        return fields.parse_optional_time(self.started_at)
+        return json_models.parse_optional_time(self.started_at)
 
     @property
     def finished(self) -> datetime | None:
@@ -127,7 +127,7 @@ class Operation(Struct, frozen=True):
 
         A running sync has this time too, once an attempt has failed.
         """
-        return fields.parse_optional_time(self.finished_at)
+        return json_models.parse_optional_time(self.finished_at)
 
     @property
     def running(self) -> bool:

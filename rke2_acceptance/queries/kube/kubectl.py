@@ -5,10 +5,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.queries.fields import JsonObject
-from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.json_models import JsonModel, JsonObject, as_json
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, Result
 from rke2_acceptance.queries.results import ParseError, parse_stdout, require_success
 
@@ -78,13 +77,14 @@ def parse_list_items(text: str) -> list[JsonObject]:
     return object_list.items
 
 
-def get_object_field(parent: fields.JsonObject, key: str) -> fields.JsonObject:
+def get_object_field(parent: json_models.JsonObject, key: str) -> json_models.JsonObject:
     """Return a nested object such as `spec`, or an empty one if the key is missing."""
-    return fields.require_object(parent.get(key, {}), key)
+    return json_models.require_object(parent.get(key, {}), key)
 
 
-def get_object_list(parent: fields.JsonObject, key: str) -> list[fields.JsonObject]:
+def get_object_list(parent: json_models.JsonObject, key: str) -> list[json_models.JsonObject]:
     """Return an array of objects, or an empty list if the key is missing."""
     return [
-        fields.require_object(item, key) for item in fields.require_array(parent.get(key, []), key)
+        json_models.require_object(item, key)
+        for item in json_models.require_array(parent.get(key, []), key)
     ]

@@ -11,8 +11,8 @@ from urllib.parse import quote
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.model import ObjectT, decode_page
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
-from rke2_acceptance.queries.kube.pod import PodSummary, summarize_pod
 from rke2_acceptance.queries.kube.pod_model import PodObject
+from rke2_acceptance.queries.kube.pods import PodSummary, summarize_pod
 from rke2_acceptance.queries.kube.services import Endpoint, EndpointSlice
 from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ParseError

@@ -11,7 +11,7 @@ from msgspec import field
 
 from rke2_acceptance.inventory.cluster import Cluster, Label, Node, Role, Taint
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries import fields
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.json_models import as_json
 from rke2_acceptance.queries.kube import kubectl as kube
@@ -232,7 +232,7 @@ class RegisteredNode(Object, frozen=True):
         addresses = []
         for text in self.internal_addresses:
             with suppress(ParseError):
-                addresses.append(fields.require_address(text, "address"))
+                addresses.append(json_models.require_address(text, "address"))
         return tuple(addresses)
 
     @property

@@ -21,7 +21,7 @@ from rke2_acceptance.queries.results import ParseError, excerpt
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
 
 _TIMESTAMPED_LINE_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)) (.*)"

@@ -1,19 +1,28 @@
-"""Queries of pods: all of them, those on a node, or individual ones by name."""
+"""The queries of pods, and their views: `Pod` for gates, and the small `PodSummary` for health."""
 
 from __future__ import annotations
 
 import json
 import re
 from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import lru_cache
+from sys import intern
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.queries import fields
+from rke2_acceptance.inventory.cluster import Label
+from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.kube import kubectl as kube
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.model import parse_unique_list
-from rke2_acceptance.queries.kube.pod import Pod, convert_pod, parse_pod
-from rke2_acceptance.queries.kube.pod_model import PodObject
+from rke2_acceptance.queries.kube.model import (
+    LONG_AGO,
+    OwnerReference,
+    Reference,
+    parse_object,
+    parse_unique_list,
+)
+from rke2_acceptance.queries.kube.pod_model import FINISHED_PHASES, PodObject, StateDetails
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.queries.results import ParseError
@@ -22,6 +31,14 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.kube.model import Condition
+    from rke2_acceptance.queries.kube.pod_model import ContainerStatus
+
+_MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
+# Kubernetes allows more than a day, but that is never intended and could overflow a date.
+_MAX_GRACE_PERIOD_SECONDS = 86400
+# A CronJob appends the scheduled time, in minutes since 1970, to the name of each Job.
+_SCHEDULED_TIME = re.compile(r"-\d{8}$")
 
 # Only these fields leave the node, because environment variables and annotations may be secret.
 _STRING_FIELDS = (
@@ -35,6 +52,307 @@ _JSON_FIELDS = (
     "spec.nodeSelector",
     "spec.affinity.nodeAffinity",
 )
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """The status of a regular container (not an init container), as the kubelet reports it.
+
+    Attributes:
+        reason: Why the container is waiting or terminated, such as `ImagePullBackOff` or
+            `Completed`. It is empty while the container runs.
+        message: The detailed message for `reason`.
+        exit_code: The exit code, or None until the container has terminated.
+    """
+
+    name: str
+    ready: bool
+    image: str = ""
+    reason: str = ""
+    message: str = ""
+    exit_code: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Pod:
+    """The view of a Pod that gates and fixtures use.
+
+    Attributes:
+        node: The node that the pod is bound to, or empty if it is not scheduled.
+        mirror: Whether this is the mirror pod of a static pod.
+        owners: The kinds of its owners, such as `DaemonSet` or `ReplicaSet`.
+        requested_node_labels: The node labels in its nodeSelector and in the `In` expressions of
+            its node affinity.
+        deleting: Whether it has a deletionTimestamp.
+        accepted_by_kubelet: Whether the kubelet of its node has accepted it.
+        kubelet_uid: The UID that the kubelet uses. A static pod's UID differs from its mirror's.
+        since: When it entered its current state, or None if the API does not report that.
+        reason: The Kubernetes reason why it is not Ready, such as `CrashLoopBackOff`, `Evicted` or
+            `Unschedulable`, or empty if there is none.
+        status_reason: Why the whole pod was terminated or rejected, such as `Evicted` or
+            `NodeAffinity`.
+        message: The detailed message for `status_reason`.
+        restart_counts: The name and restart count of every container that may have a log, including
+            init and ephemeral containers.
+        controller: Its controller, or None for a bare pod.
+        empty_dir_volumes: The names of its emptyDir volumes, whose data is deleted with the pod.
+    """
+
+    namespace: str
+    name: str
+    uid: str
+    node: str
+    phase: str
+    mirror: bool
+    owners: tuple[str, ...]
+    labels: tuple[Label, ...]
+    requested_node_labels: tuple[Label, ...]
+    containers: tuple[Container, ...]
+    conditions: tuple[Condition, ...]
+    deleting: bool
+    accepted_by_kubelet: bool = True
+    kubelet_uid: str = ""
+    since: datetime | None = None
+    reason: str = ""
+    status_reason: str = ""
+    message: str = ""
+    restart_counts: tuple[tuple[str, int], ...] = ()
+    controller: OwnerReference | None = None
+    empty_dir_volumes: tuple[str, ...] = ()
+    images: tuple[str, ...] = ()
+
+    @property
+    def finished(self) -> bool:
+        """Return whether the pod is in a terminal phase, Succeeded or Failed."""
+        return self.phase in FINISHED_PHASES
+
+    @property
+    def healthy(self) -> bool:
+        """Return whether the pod is Running and Ready, and is not being deleted.
+
+        It must also have at least one container, and all its containers must be ready. The
+        containers on a dead node stay ready in the API, so only the Ready condition reveals that
+        case.
+        """
+        ready = self.get_condition("Ready")
+        return (
+            self.phase == "Running"
+            and not self.deleting
+            and bool(self.containers)
+            and all(container.ready for container in self.containers)
+            and ready is not None
+            and ready.status == "True"
+        )
+
+    @property
+    def restarts(self) -> int:
+        """Return the total restart count of all containers."""
+        return sum(restarts for _, restarts in self.restart_counts)
+
+    @property
+    def unready_containers(self) -> tuple[Container, ...]:
+        """Return the containers that are not ready."""
+        return tuple(container for container in self.containers if not container.ready)
+
+    def get_condition(self, condition_type: str) -> Condition | None:
+        """Return the condition of the given type, or None if the pod does not have it."""
+        return next(
+            (condition for condition in self.conditions if condition.type == condition_type), None
+        )
+
+    def __str__(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+
+class PodSummary(Reference, frozen=True, kw_only=True):
+    """The view of a Pod that health keeps in memory. It is small, as there can be very many.
+
+    Attributes:
+        workload: `namespace/name` of its Deployment, CronJob or other controller. A static pod
+            and a pod without a controller stand for themselves.
+        owner: The kind of its direct owner, which is `Node` for a static pod.
+        working: Whether it is meant to end, as a Job's pod is, and has a running container.
+        since: When its readiness last changed, or else when it was created.
+        deletion_due: The end of its grace period, if it is terminating.
+        reason: Why it is not scheduled or not running, in Kubernetes' words.
+        containers: Only those that are not ready, have restarted or have terminated.
+        programs: The names of its containers' images, without registry and tag.
+        cpu: The cores that it requests.
+        memory: The bytes that it requests.
+    """
+
+    uid: str
+    workload: str
+    owner: str
+    node: str
+    phase: str
+    ready: bool
+    working: bool
+    started: datetime | None
+    since: datetime
+    deletion_due: datetime | None
+    reason: str
+    containers: tuple[ContainerStatus, ...]
+    claims: tuple[str, ...]
+    programs: frozenset[str]
+    cpu: float
+    memory: float
+
+    @property
+    def finished(self) -> bool:
+        """Return whether it has succeeded or failed, and so will never run again."""
+        return self.phase in FINISHED_PHASES
+
+
+def parse_pod(text: str) -> Pod:
+    """Parse a Pod object in JSON."""
+    return _convert_pod(parse_object(text, PodObject))
+
+
+def _convert_pod(pod: PodObject) -> Pod:
+    """Return the view of a pod that gates and fixtures use."""
+    metadata = pod.metadata
+    spec = pod.spec
+    status = pod.status
+    started_containers = status.init_container_statuses + status.container_statuses
+    # The most specific reason comes first: a container's, then the pod's, then a condition's.
+    reasons = [
+        *(_get_state(container).reason for container in started_containers if not container.ready),
+        status.reason,
+        *(condition.reason for condition in status.conditions if condition.status != "True"),
+    ]
+    affinity_labels = (
+        Label(expression.key, value)
+        for expression in spec.node_expressions
+        if expression.operator == "In"
+        for value in expression.values
+    )
+    return Pod(
+        namespace=pod.namespace,
+        name=pod.name,
+        uid=pod.uid,
+        node=spec.node_name,
+        phase=status.phase,
+        mirror=_MIRROR_ANNOTATION in metadata.annotations,
+        owners=tuple(owner.kind for owner in metadata.owner_references),
+        labels=tuple(Label(*pair) for pair in metadata.labels.items()),
+        requested_node_labels=(
+            *(Label(*pair) for pair in spec.node_selector.items()),
+            *affinity_labels,
+        ),
+        containers=tuple(map(_convert_container, status.container_statuses)),
+        conditions=status.conditions,
+        deleting=pod.deleting,
+        accepted_by_kubelet=status.start_time is not None,
+        kubelet_uid=metadata.annotations.get(_MIRROR_ANNOTATION, pod.uid),
+        since=_find_last_change_time(pod),
+        reason=next(filter(None, reasons), ""),
+        status_reason=status.reason,
+        message=status.message,
+        restart_counts=tuple(
+            (container.name, container.restart_count)
+            for container in started_containers + status.ephemeral_container_statuses
+        ),
+        controller=pod.controller,
+        images=(
+            *(container.image for container in spec.containers),
+            *(container.image for container in status.container_statuses),
+        ),
+        empty_dir_volumes=tuple(
+            volume.name for volume in spec.volumes if volume.empty_dir is not None
+        ),
+    )
+
+
+def _get_state(container: ContainerStatus) -> StateDetails:
+    """Return why a container is waiting or terminated. The details are empty while it runs."""
+    return container.state.waiting or container.state.terminated or StateDetails()
+
+
+def _convert_container(status: ContainerStatus) -> Container:
+    """Return the view of one entry of a pod's container statuses."""
+    state = _get_state(status)
+    return Container(
+        status.name, bool(status.ready), status.image, state.reason, state.message, state.exit_code
+    )
+
+
+def _find_last_change_time(pod: PodObject) -> datetime | None:
+    """Return when the pod entered its current state.
+
+    This is the time of its deletion request, or else the last transition of its Ready or
+    PodScheduled condition, or else its creation time.
+    """
+    due = pod.metadata.deletion_due
+    if due and due.year >= 1970:
+        grace = min(pod.metadata.deletion_grace_period_seconds, _MAX_GRACE_PERIOD_SECONDS)
+        return due - timedelta(seconds=max(0, grace))
+    since = {condition.type: condition.since for condition in pod.status.conditions}
+    return since.get("Ready") or since.get("PodScheduled") or pod.metadata.created
+
+
+def summarize_pod(pod: PodObject) -> PodSummary:
+    """Return the view of a pod that health keeps in memory."""
+    metadata = pod.metadata
+    spec = pod.spec
+    status = pod.status
+    owner = metadata.owner_references[0] if metadata.owner_references else OwnerReference()
+    condition = status.find("Ready") or status.find("PodScheduled")
+    created = metadata.created or status.start_time or LONG_AGO
+    is_ready = condition is not None and (condition.type, condition.status) == ("Ready", "True")
+    reason = "SchedulingGated" if spec.scheduling_gates else status.reason
+    if condition and not reason and condition.type == "PodScheduled":
+        reason = ": ".join(filter(None, (condition.reason, condition.message)))
+    containers = status.init_container_statuses + status.container_statuses
+    return PodSummary(
+        name=metadata.name,
+        namespace=intern(metadata.namespace),
+        uid=metadata.uid,
+        workload=intern(f"{metadata.namespace}/{_name_workload(metadata.name, owner)}"),
+        owner=intern(owner.kind),
+        node=intern(spec.node_name),
+        phase=intern(status.phase),
+        ready=is_ready
+        and status.phase == "Running"
+        and all(container.ready for container in status.container_statuses),
+        working=(owner.kind == "Job" or spec.restart_policy != "Always")
+        and any(container.state.running for container in containers),
+        started=status.start_time,
+        since=(condition and condition.last_transition_time) or created,
+        deletion_due=metadata.deletion_due,
+        reason=reason,
+        containers=tuple(
+            container
+            for container in containers
+            if container.restart_count
+            or not container.ready
+            or container.last_state.terminated
+            or (container.state.terminated and container.state.terminated.reason != "Completed")
+        ),
+        claims=tuple(
+            volume.claim.claim_name if volume.claim else f"{metadata.name}-{volume.name}"
+            for volume in spec.volumes
+            if volume.claim is not None or volume.ephemeral is not None
+        ),
+        programs=_share_names(*(container.program for container in spec.containers)),
+        cpu=pod.get_request("cpu"),
+        memory=pod.get_request("memory"),
+    )
+
+
+def _name_workload(pod: str, owner: OwnerReference) -> str:
+    """Return the name of the pod's Deployment, CronJob or other controller, or else its own."""
+    if owner.kind == "ReplicaSet":
+        return owner.name.rpartition("-")[0] or owner.name
+    if owner.kind == "Job":
+        return _SCHEDULED_TIME.sub("", owner.name)
+    return pod if owner.kind in {"", "Node"} else owner.name
+
+
+@lru_cache(maxsize=1024)
+def _share_names(*names: str) -> frozenset[str]:
+    """Return the names as a set. The cache lets the pods of a workload share one set."""
+    return frozenset(names)
 
 
 class Pods(Observer):
@@ -110,10 +428,10 @@ def parse_selected_pods(text: str) -> PodList:
     if text.endswith("\n") and "\t" in text.partition("\n")[0]:
         items = [_parse_jsonpath_line(line) for line in text.split("\n")[:-1]]
         text = json.dumps({"kind": "List", "items": items})
-    return PodList(tuple(map(convert_pod, parse_unique_list(text, PodObject))))
+    return PodList(tuple(map(_convert_pod, parse_unique_list(text, PodObject))))
 
 
-def _parse_jsonpath_line(line: str) -> fields.JsonObject:
+def _parse_jsonpath_line(line: str) -> json_models.JsonObject:
     """Rebuild a partial Pod object from one tab-separated line of kubectl's JSONPath output."""
     cells = line.split("\t")
     item: dict[str, Any] = {}
@@ -126,6 +444,6 @@ def _parse_jsonpath_line(line: str) -> fields.JsonObject:
             parent = parent.setdefault(parent_key, {})
         if cell:
             parent[key.replace("\\", "")] = (
-                fields.parse_json(cell) if path in _JSON_FIELDS else cell
+                json_models.parse_json(cell) if path in _JSON_FIELDS else cell
             )
     return item

@@ -13,9 +13,9 @@ from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.report import advice
+from rke2_acceptance.report.advice import add_target_options
 from rke2_acceptance.report.cards import FAILING_VERDICTS, Card, CardStatus
 from rke2_acceptance.report.findings import unique_nonempty
-from rke2_acceptance.report.target_options import add_target_options
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.applylog.state import history
-from rke2_acceptance.inventory.health.catalog import find_check
+from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.report.cards import Card, CardStatus
 from rke2_acceptance.report.health import charts, values
 from rke2_acceptance.report.health.cards import build_health_cards

@@ -13,7 +13,7 @@ from rke2_acceptance.components.etcd.snapshot_files import (
     SnapshotFiles,
     check_copy_matches,
 )
-from rke2_acceptance.components.restore.snapshot.take import get_bastion_snapshot_dir
+from rke2_acceptance.components.restore.snapshot import get_bastion_snapshot_dir
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings
 from rke2_acceptance.queries.host.files import quote_path

@@ -31,7 +31,7 @@ from rke2_acceptance.roll_checks.workloads import CNI_AGENT, format_kubectl
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
 

@@ -19,7 +19,7 @@ from rke2_acceptance.roll_checks.waiting import find_first_cause, wait_until
 from rke2_acceptance.roll_checks.workloads import format_kubectl
 
 if TYPE_CHECKING:
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
     from rke2_acceptance.roll_checks.context import RollCheck, RollContext
 
 _HEALTH_CHECKS: Final[tuple[RollCheck, ...]] = (

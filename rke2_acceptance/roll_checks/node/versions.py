@@ -12,7 +12,7 @@ from rke2_acceptance.components.nodes.installation import (
 )
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.components.pods.system_components import format_pod_state
-from rke2_acceptance.components.restore.runtime import ContainerRuntime
+from rke2_acceptance.components.restore.verification import ContainerRuntime
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.host.units import (
@@ -31,9 +31,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rke2_acceptance.components.nodes.installation import Manifest
-    from rke2_acceptance.components.restore.runtime import PodSandbox
+    from rke2_acceptance.components.restore.verification import PodSandbox
     from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
     from rke2_acceptance.roll_checks.context import RollContext
 
 # RKE2 starts them in this order, so the first one that is behind explains the others.

@@ -18,7 +18,7 @@ from rke2_acceptance.roll_checks.plans import Plans, format_word
 
 if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.model import Condition
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.roll_checks.context import RollContext
     from rke2_acceptance.roll_checks.plans import Plan

@@ -4,10 +4,6 @@ from typing import Final
 
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.runbook.tables import (
-    d2_cilium,
-    d2_pods,
-    f1,
-    f2,
     f6,
     phase_0,
     phase_b,
@@ -21,7 +17,7 @@ from rke2_acceptance.runbook.tables import (
 )
 
 _TABLES_UNTIL_JOIN: Final = (phase_0, phase_b, phase_c, f6, phase_e, phase_d)
-_TABLES_AFTER_JOIN: Final = (phase_d2, d2_pods, d2_cilium, phase_w, phase_f, f1, f2, phase_g)
+_TABLES_AFTER_JOIN: Final = (phase_d2, phase_w, phase_f, phase_g)
 GATES: Final[tuple[Gate, ...]] = tuple(
     gate for table in (*_TABLES_UNTIL_JOIN, *_TABLES_AFTER_JOIN) for gate in table.GATES
 )

@@ -13,7 +13,7 @@ from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdi
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.ceph.csi.volumes import Volumes
 from rke2_acceptance.components.nodes.identity import build_identity_requests
-from rke2_acceptance.components.restore.snapshot.take import (
+from rke2_acceptance.components.restore.snapshot import (
     DEFAULT_SNAPSHOT_DIR,
     RestoreBaseline,
     RestoreState,
@@ -28,8 +28,12 @@ from rke2_acceptance.drills.dry_run import (
     DryRunLocks,
     DryRunMonitor,
 )
-from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER, make_placeholder
-from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
+from rke2_acceptance.drills.plan import (
+    EPOCH_PLACEHOLDER,
+    PlannedRequests,
+    PlanningClient,
+    make_placeholder,
+)
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.query import NotQueried

@@ -1,4 +1,4 @@
-"""Admits a gate once its phase has started and its prerequisites have passed on every node."""
+"""Admits a gate once its prerequisites have passed, or explains why it is BLOCKED."""
 
 from __future__ import annotations
 
@@ -7,20 +7,205 @@ from typing import TYPE_CHECKING, Final
 import pytest
 from pytest_dependency import DependencyItemStatus, DependencyManager
 
+from rke2_acceptance.components.nodes.identity import Identity
+from rke2_acceptance.gates import is_about_cluster, is_verdict_reusable
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Step
+from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.report import advice
+from rke2_acceptance.report.advice import find_step_to_adopt, list_adoption_steps
 from rke2_acceptance.session.checks.with_suite import import_gate_test
 from rke2_acceptance.session.marks import ADMIT, explain_unplannable, get_gate
-from rke2_acceptance.session.order import adopting, blocked
+from rke2_acceptance.session.order import adopting
+from rke2_acceptance.session.order.prerequisites import (
+    describe_unsatisfied,
+    find_unsatisfied,
+    lookup_gate_by_key,
+    summarize_unsatisfied,
+)
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError
 from rke2_acceptance.session.output import terminal
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rke2_acceptance.gates import Gate
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.session.run import Run
+
+_ReasonAndAdvice = tuple[str, list[str]]
+"""The reason why a gate is blocked, and the lines that advise how to unblock it."""
 
 REPEAT_PHASE: Final = pytest.StashKey[Step]()
 """The later phase during which a gate is repeated."""
+
+
+def find_blocking_reason(
+    run: Run, gate: Gate, node: Node | None, *, attest_only: bool
+) -> str | None:
+    """Return why a gate is blocked, or None if it may run.
+
+    `attest_only` means that the gate will be attested instead of run, which needs fewer
+    prerequisites.
+    """
+    frozen = run.ledger.read().undo_tracker.frozen
+    if frozen and gate.needs_authorization and not attest_only:
+        return (
+            f"{frozen[0].summary}; do NOT retry: drills are locked until the cluster has recovered"
+        )
+    required_keys = _list_required_keys(run, gate, node, attest_only=attest_only)
+    if not (
+        explanation := _explain_unsatisfied(run, gate, node, required_keys)
+        or _explain_stale(run, gate, required_keys)
+    ):
+        return None
+    reason, steps = explanation
+    return Finding(reason, hint="\n".join(steps)) if steps and not frozen else reason
+
+
+def _waiting_for(description: str) -> Finding:
+    """Return the finding for a gate that is blocked only by the described prerequisites."""
+    return Finding(f"waits for {description}", code=FindingCode.PREREQUISITE)
+
+
+def _format_command_advice(run: Run, options: list[str]) -> list[str]:
+    """Return the command with these options as a line of advice, or no line without options."""
+    return [advice.make_command_formatter(run.ledger.read())(*options)] if options else []
+
+
+def _list_required_keys(run: Run, gate: Gate, node: Node | None, *, attest_only: bool) -> list[str]:
+    """Return the keys of the gate's prerequisites, without those waived for an adopted cluster."""
+    statuses, graph = run.gate_statuses, run.graph
+    keys = graph.list_prerequisite_keys(gate, node.name if node else None)
+    if skippable := run.find_skippable_step(gate.phase):
+        keys = [key for key in keys if graph.get_gate(key).phase is not skippable[0]]
+        for earlier in graph.list_step_prerequisites(skippable[0]):
+            keys += graph.list_keys(earlier)
+    if attest_only:
+        # The gate's direct prerequisites applied when it was done, not when it is attested.
+        keys = [
+            key
+            for key in keys
+            if key not in gate.depends_on or (run.adoption and is_verdict_reusable(key))
+        ]
+    elif run.adoption and (ignored := graph.rules.steps_ignored_in_adoption.get(gate.phase)):
+        keys = [key for key in keys if graph.get_gate(key).phase is not ignored]
+    return [key for key in keys if statuses.can_block(lookup_gate_by_key(key))]
+
+
+def _explain_unsatisfied(
+    run: Run, gate: Gate, node: Node | None, required_keys: list[str]
+) -> _ReasonAndAdvice | None:
+    """Return the reason and advice if a prerequisite has not passed, or else None."""
+    log, verdicts = run.ledger.read(), run.effective_verdicts
+    if not (unsatisfied := find_unsatisfied(required_keys, verdicts)):
+        return None
+    restored = {
+        key
+        for key in unsatisfied
+        if key in log.historical.records and key not in log.current.records
+    }
+    summary = summarize_unsatisfied(describe_unsatisfied(unsatisfied, verdicts, restored))
+    if run.identity_error and any(lookup_gate_by_key(key).about_cluster for key in unsatisfied):
+        return _waiting_for(f"{summary}; earlier verdicts do not count: {run.identity_error}"), []
+    options = suggest_unblocking_options(
+        gate, node, run.graph, verdicts, cluster_running=log.current.has_workers
+    )
+    has_failure = any(
+        verdicts.get(gate_id) is Verdict.FAIL and is_about_cluster(gate_id)
+        for gate_id in run.graph.get_transitive_prerequisites(gate.id)
+    )
+    missing_phase = find_step_to_adopt(log)
+    if has_failure or missing_phase is None or (run.adoption and options):
+        return _waiting_for(summary), _format_command_advice(run, options)
+    description, cilium = Identity(run.cluster, run.client).describe_cluster()
+    missing_part = f"phase {missing_phase.value}" if run.gate_statuses.is_adopted else "its apply"
+    reason = (
+        f"this cluster is already running ({description}), and {missing_part} is not in the log"
+    )
+    return reason, list_adoption_steps(log, advice.make_command_formatter(log), has_cilium=cilium)
+
+
+def _explain_stale(run: Run, gate: Gate, required_keys: list[str]) -> _ReasonAndAdvice | None:
+    """Return the reason and advice if a prerequisite's pass is no longer valid, or else None."""
+    statuses = run.gate_statuses
+    stale = [
+        status
+        for status in map(statuses.get_status, required_keys)
+        if run.identity or status.failed_prerequisite
+    ]
+    # Checking a cluster that has grown is harmless, and shows what is wrong with the new nodes.
+    stale = [status for status in stale if status.invalid_reason and not status.misses_new_nodes]
+    if gate.needs_authorization and run.drills.is_in_scope(gate):
+        stale += statuses.list_coverage_gaps(gate)
+    for status in stale:
+        cause = (
+            run.graph.get_gate(status.failed_prerequisite.gate)
+            if status.failed_prerequisite
+            else status.gate
+        )
+        # A stale verdict must not block the gate that checks the same claim again.
+        if gate.needs_authorization or not run.graph.rules.repeats(gate, cause):
+            reason = _waiting_for(
+                f"{status.key} ({status.invalid_reason or run.effective_verdicts.get(status.key)})"
+            )
+            options = (
+                []
+                if cause.needs_authorization
+                else advice.build_selection_options(run.graph, [cause], entire_phase=False)
+            )
+            return reason, _format_command_advice(run, options)
+    return None
+
+
+def suggest_unblocking_options(
+    gate: Gate,
+    node: Node | None,
+    graph: TaskGraph,
+    verdicts: Mapping[str, Verdict],
+    *,
+    cluster_running: bool = False,
+) -> list[str]:
+    """Return the options that select the first gates to run in order to unblock this one.
+
+    Prerequisites can be blocked themselves, so the earliest phase with a missing gate comes first.
+    The list is empty if a drill did not pass, because repeating it is for a person to decide.
+    """
+    missing: dict[str, Gate] = {}
+    queue = [(gate, node.name if node else None)]
+    while queue:
+        for key in find_unsatisfied(graph.list_prerequisite_keys(*queue.pop()), verdicts):
+            prerequisite = graph.get_gate(key)
+            if prerequisite.id not in missing and graph.rules.can_block(
+                prerequisite.phase, has_workers=cluster_running
+            ):
+                missing[prerequisite.id] = prerequisite
+                queue.append((prerequisite, None))
+    phase = min(
+        (candidate.phase for candidate in missing.values()),
+        key=lambda candidate: candidate.position,
+    )
+    first = [candidate for candidate in graph.list_step_gates(phase) if candidate.id in missing]
+    if any(candidate.needs_authorization and candidate.id in verdicts for candidate in first):
+        return []
+    if not all(
+        graph.rules.can_still_run(candidate, has_workers=cluster_running) for candidate in first
+    ):
+        return []
+    # A verdict that cannot be reused must come from the same run as the gates that need it.
+    needs_same_run = not all(candidate.verdict_reusable for candidate in first)
+    if needs_same_run and phase in graph.rules.whole_steps:
+        return ["-m", graph.rules.whole_steps[phase], "--authorize=NAME"]
+    blocking = {
+        candidate.id
+        for candidate in graph.list_step_gates(phase)
+        if candidate.blocks_next_phase and not candidate.needs_authorization
+    }
+    return advice.build_selection_options(
+        graph, first, entire_phase=needs_same_run or blocking <= missing.keys()
+    )
 
 
 def repeat_before_drill(item: pytest.Item, run: Run) -> None:
@@ -87,7 +272,7 @@ def admit_gate(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
     if gate.needs_authorization:
         run.drills.require_no_latch()
     attest_only = run.is_attested_instead_of_run(gate)
-    if reason := blocked.find_blocking_reason(run, gate, attempt.node, attest_only=attest_only):
+    if reason := find_blocking_reason(run, gate, attempt.node, attest_only=attest_only):
         raise NotRunError(Verdict.BLOCKED, reason)
     if attest_only:
         adopting.attest_instead_of_running(item, run, gate)

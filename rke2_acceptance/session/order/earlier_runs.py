@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from rke2_acceptance.applylog.record import LogLine
-    from rke2_acceptance.components.restore.snapshot.take import RestoreBaseline
+    from rke2_acceptance.components.restore.snapshot import RestoreBaseline
 
 
 def list_gate_history(
@@ -50,7 +50,7 @@ def read_last_restore_start(
         InconclusiveError: The log contains no restore, or lacks these values for a node.
     """
     from rke2_acceptance.components.restore.restore import BEGIN_RESTORE_STEP
-    from rke2_acceptance.components.restore.snapshot.take import RestoreBaseline
+    from rke2_acceptance.components.restore.snapshot import RestoreBaseline
 
     steps: Iterable[Any] = (line.fields for line in lines if line.kind is LineKind.STEP)
     if not (starts := [step for step in steps if step.get("step") == BEGIN_RESTORE_STEP]):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.applylog.escaping import to_single_line
-from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
+from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values

@@ -17,7 +17,7 @@ import pytest
 from rke2_acceptance.applylog.describe import format_utc
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.inventory.health.catalog import are_all_health_checks
+from rke2_acceptance.inventory.health_checks import are_all_health_checks
 from rke2_acceptance.inventory.text import format_duration
 from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.pages import render, templating

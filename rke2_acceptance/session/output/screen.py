@@ -23,6 +23,7 @@ from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import layout
+from rke2_acceptance.report.advice import add_target_options, parse_target_options
 from rke2_acceptance.report.cards import CardStatus, format_gate_names
 from rke2_acceptance.report.findings import as_list, format_finding_headline, get_record_findings
 from rke2_acceptance.report.left_out import format_left_out_lines
@@ -34,7 +35,6 @@ from rke2_acceptance.report.run_summary import (
     format_verdict_counts,
     list_vip_holders,
 )
-from rke2_acceptance.report.target_options import add_target_options, parse_target_options
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.state import INVENTORY_SOURCE, REPORT_ERRORS
 

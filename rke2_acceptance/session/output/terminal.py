@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.inventory.health.catalog import are_all_health_checks
+from rke2_acceptance.inventory.health_checks import are_all_health_checks
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.output import parameter_ids
 from rke2_acceptance.session.state import (

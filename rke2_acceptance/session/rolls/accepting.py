@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 
-from rke2_acceptance.inventory.health.catalog import CHECKS, find_check
+from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import find_similar
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text

@@ -11,7 +11,7 @@ from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.inventory.installation import ROLL_TESTS
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.report import rolls
-from rke2_acceptance.report.target_options import parse_target_options
+from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.roll_checks.maintenance.encryption_key import find_rotated_server
 from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster
 from rke2_acceptance.rolls import rules

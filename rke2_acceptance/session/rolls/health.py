@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.health.rolls import CHART_INSTALLER_PREFIX
-from rke2_acceptance.inventory.health.catalog import CHECKS, explain_left_out, find_check
+from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import WARNINGS

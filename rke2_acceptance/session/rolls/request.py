@@ -19,7 +19,7 @@ from rke2_acceptance.inventory.text import (
     quote_argument,
     sanitize,
 )
-from rke2_acceptance.report.target_options import parse_target_options
+from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.rolls.events import MAINTENANCE_KINDS, RollKind
 from rke2_acceptance.rolls.version import Rke2Version
 from rke2_acceptance.session.arguments.parsing import parse_required_text

@@ -9,12 +9,10 @@ import pytest
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus, MemberStatus, NodeStatusView
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2ClusterConfig, Rke2NodeConfig
 from rke2_acceptance.components.restore.preflight import (
-    check_restore_path,
-    check_space_for_databases,
-)
-from rke2_acceptance.components.restore.server_setup import (
     ServerSetup,
+    check_restore_path,
     check_setup_allows_reset,
+    check_space_for_databases,
     check_token_matches,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError

@@ -6,8 +6,8 @@ import pytest
 
 from rke2_acceptance.components.etcd.etcd import Etcd
 from rke2_acceptance.components.nodes.api import Api
-from rke2_acceptance.components.restore.snapshot import take
-from rke2_acceptance.components.restore.snapshot.take import RestoreState
+from rke2_acceptance.components.restore import snapshot
+from rke2_acceptance.components.restore.snapshot import RestoreState
 from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -38,7 +38,7 @@ class QuorumHarness:
         self.state.quorum_verified_at = None if seconds is None else time.monotonic() - seconds
 
     def reverify(self):
-        take.reverify_quorum_if_stale(self.context, self.state)
+        snapshot.reverify_quorum_if_stale(self.context, self.state)
 
     @property
     def queried(self):
@@ -63,7 +63,7 @@ def test_p1_records_when_it_queried(harness):
     etcd, api = Etcd(cluster, harness.world), Api(cluster, harness.world)
     etcd.membership()
     before = time.monotonic()
-    take.verify_quorum(etcd, api, harness.state)
+    snapshot.verify_quorum(etcd, api, harness.state)
     assert harness.state.quorum_verified_at is not None
     assert before <= harness.state.quorum_verified_at <= time.monotonic()
     assert sorted(harness.queried) == sorted([*ALL_TARGETS, *ALL_TARGETS[:3]])
@@ -72,7 +72,7 @@ def test_p1_records_when_it_queried(harness):
 def test_failed_p1_records_no_time(harness):
     harness.world.readyz(500, b"etcd failed")
     with pytest.raises(AssertionError, match="500"):
-        take.verify_quorum(
+        snapshot.verify_quorum(
             Etcd(wetopi(), harness.world), Api(wetopi(), harness.world), harness.state
         )
     assert harness.state.quorum_verified_at is None
@@ -129,7 +129,7 @@ def test_unreachable_api_is_retried_once_and_then_inconclusive(harness):
 def test_plan_lists_reverification_as_conditional_and_caches_nothing():
     client = PlanningClient(wetopi())
     context = DryRunContext(wetopi(), client, "F6-2")
-    take.reverify_quorum_if_stale(context, RestoreState(quorum_verified_at=time.monotonic()))
+    snapshot.reverify_quorum_if_stale(context, RestoreState(quorum_verified_at=time.monotonic()))
     entries = [entry for entry in client.pop_entries() if isinstance(entry, PlannedRequests)]
     reason = "the verification of quorum and API (P1) is older than 300 s"
     assert {request.only_if for request in entries} == {reason}

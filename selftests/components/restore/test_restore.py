@@ -13,13 +13,14 @@ from rke2_acceptance.components.etcd.etcd import (
     NodeEtcdView,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers
-from rke2_acceptance.components.restore.runtime import ContainerRuntime, check_runtime_matches_api
-from rke2_acceptance.components.restore.snapshot import markers
-from rke2_acceptance.components.restore.snapshot.markers import Marker, Markers
+from rke2_acceptance.components.restore import snapshot
+from rke2_acceptance.components.restore.snapshot import Marker, Markers
 from rke2_acceptance.components.restore.verification import (
+    ContainerRuntime,
     check_both_markers_exist,
     check_markers_restored,
     check_members_rejoined,
+    check_runtime_matches_api,
     check_same_cluster_identity,
     check_services_unchanged,
     check_single_new_member,
@@ -60,12 +61,12 @@ def query_marker(reply):
 
 def test_a_marker_is_made_read_and_removed_by_name():
     world = build_drill_world()
-    request = markers.build_create_marker_command(world.cluster, node(), RUN, 1)
+    request = snapshot.build_create_marker_command(world.cluster, node(), RUN, 1)
     assert request.command == CREATE
     world.say(HOST, CREATE, Reply(config_map()))
-    assert markers.parse_created_marker(world.send([request]), request) == marker()
+    assert snapshot.parse_created_marker(world.send([request]), request) == marker()
     assert query_marker(Reply(config_map())) == marker()
-    assert markers.build_delete_marker_command(world.cluster, node(), RUN, 1).command == DELETE
+    assert snapshot.build_delete_marker_command(world.cluster, node(), RUN, 1).command == DELETE
 
 
 def test_a_marker_that_the_api_does_not_have():
@@ -96,7 +97,7 @@ def test_an_error_is_not_a_missing_marker(reply):
 @pytest.mark.parametrize("run", ["", "a b", "a;b", "ä"])
 def test_invalid_run_id_is_rejected(run):
     with pytest.raises(ValueError, match="not a run id"):
-        markers.build_create_marker_command(wetopi(), node(), run, 1)
+        snapshot.build_create_marker_command(wetopi(), node(), run, 1)
 
 
 def test_restore_keeps_marker_1_and_removes_marker_2():

@@ -25,8 +25,11 @@ from rke2_acceptance.components.etcd.snapshots import (
     check_snapshot_saved,
     parse_save_output,
 )
-from rke2_acceptance.components.restore.snapshot.markers import Marker, check_taken_after_marker
-from rke2_acceptance.components.restore.snapshot.take import get_bastion_snapshot_dir
+from rke2_acceptance.components.restore.snapshot import (
+    Marker,
+    check_taken_after_marker,
+    get_bastion_snapshot_dir,
+)
 from rke2_acceptance.inventory.cluster import Vm
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.files import FileStat

@@ -9,7 +9,7 @@ from rke2_acceptance.applylog.health.history import CheckHistory
 from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.health import rolls
 from rke2_acceptance.health.context import HealthContext
-from rke2_acceptance.inventory.health.catalog import CHECKS
+from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.queries.context import VALUES
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from selftests.components.etcd.test_etcd_status import build_status_world, endpoint, statuses

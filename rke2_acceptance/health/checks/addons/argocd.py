@@ -19,8 +19,8 @@ from rke2_acceptance.components.argocd.cli import (
 from rke2_acceptance.health.causes import API_CAUSE, ETCD_NOSPACE_CAUSE
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement
-from rke2_acceptance.queries.fields import parse_optional_time
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.json_models import parse_optional_time
 from rke2_acceptance.queries.kube import kubectl, objects
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.queries.results import excerpt
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.argocd.application import Application
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.fields import JsonObject
+    from rke2_acceptance.queries.json_models import JsonObject
 
 _INSTALLED: Final = "argocd installed"
 """The key of the fact that records that an earlier run found Argo CD in this cluster."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium import status as cli
 from rke2_acceptance.components.cilium.agents import SHOW_CILIUM_CONFIG, list_joined_nodes
-from rke2_acceptance.components.cilium.cluster import (
+from rke2_acceptance.components.cilium.health import (
     AgentStatus,
     CiliumCluster,
     Endpoint,
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.cilium.status import CiliumStatusReport, ReportedProblems
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.queries.kube.model import Reference
-    from rke2_acceptance.queries.kube.pod import Pod
+    from rke2_acceptance.queries.kube.pods import Pod
 
 _MAX_IDENTITIES: Final = 65_535
 _AGENTS_CAUSE: Final = f"workload kube-system/{AGENT_DAEMONSET}"

@@ -8,8 +8,8 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.cilium.agents import OPERATOR_LOGS, SHOW_CILIUM_CONFIG
-from rke2_acceptance.components.cilium.cluster import CiliumCluster, is_component_pod
 from rke2_acceptance.components.cilium.endpoints import POD_POOL_HINT
+from rke2_acceptance.components.cilium.health import CiliumCluster, is_component_pod
 from rke2_acceptance.components.cilium.lan import HUBBLE_PORT
 from rke2_acceptance.components.cilium.release import parse_cilium_config
 from rke2_acceptance.components.cilium.status import AGENT_DAEMONSET, RELAY_DEPLOYMENT

@@ -1,4 +1,8 @@
-"""Gates P1 to P3: check the quorum, take a snapshot between two markers, and copy it off-node."""
+"""Gates P1 to P3: check the quorum, take a snapshot between two markers, and copy it off-node.
+
+The markers are ConfigMaps created before and after the snapshot. They are the only proof that a
+restore worked.
+"""
 
 from __future__ import annotations
 
@@ -15,30 +19,131 @@ from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles
 from rke2_acceptance.components.etcd.snapshots import SnapshotName, Snapshots
 from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.nodes.identity import Identity
-from rke2_acceptance.components.restore.snapshot import markers
-from rke2_acceptance.components.restore.snapshot.markers import Marker, Markers
 from rke2_acceptance.components.secrets.encryption import Encryption
-from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.drills.plan import make_placeholder
 from rke2_acceptance.drills.read_only_context import INTERRUPT_WITHOUT_UNDO
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.findings import (
     Finding,
+    Findings,
     Fix,
     check_all,
     format_findings,
     require_no_findings,
 )
+from rke2_acceptance.queries.kube import kubectl as kube
+from rke2_acceptance.queries.kube.configuration import ConfigMap
+from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import (
+    ParseError,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rke2_acceptance.components.secrets.encryption import ClusterEncryption
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.requests import HostCommand
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Request, Result
+
+_MARKER_NAME = re.compile(r"rke2-acceptance-marker-[12]-[a-z0-9-]+")
+_RUN_ID = re.compile(r"[A-Za-z0-9-]{1,100}")
+_KUBECTL = f"{KUBECTL} -n default"
 
 _SAFE_PATH = re.compile(r"(?:~/|/)[A-Za-z0-9._/-]*[A-Za-z0-9._-]")
 DEFAULT_SNAPSHOT_DIR = f"{snapshots.RKE2_DATA_DIR}/server/db/snapshots"
 """The directory in which a server keeps its snapshots unless it is configured otherwise."""
+
+
+@dataclass(frozen=True, slots=True)
+class Marker:
+    """A run's ConfigMap in the default namespace. `created` is on the server's clock."""
+
+    name: str
+    uid: str
+    created: datetime
+    run: str
+
+
+def _get_marker_name(run: str, number: Literal[1, 2]) -> str:
+    """Return the name of a run's marker, in lower case as Kubernetes requires."""
+    if not _RUN_ID.fullmatch(run):
+        raise ValueError(f"not a run id: {run!r}")
+    return f"rke2-acceptance-marker-{number}-{run}".lower().rstrip("-")
+
+
+def build_create_marker_command(
+    cluster: Cluster, node: Node, run: str, number: Literal[1, 2]
+) -> HostCommand:
+    """Return the command that creates a marker. `parse_created_marker` reads its result."""
+    name = _get_marker_name(run, number)
+    return _build_kubectl_command(
+        cluster, node, f"create configmap {name} --from-literal=run={run} -o json"
+    )
+
+
+def build_delete_marker_command(
+    cluster: Cluster, node: Node, run: str, number: Literal[1, 2]
+) -> HostCommand:
+    """Return the command that deletes a marker. It exits 0 even if the marker is missing."""
+    return _build_kubectl_command(
+        cluster, node, f"delete configmap {_get_marker_name(run, number)} --ignore-not-found"
+    )
+
+
+def parse_created_marker(results: Mapping[Request, Result], request: HostCommand) -> Marker:
+    """Return the marker from the result of `build_create_marker_command`."""
+    return parse_stdout(require_success(results[request]), parse_marker)
+
+
+def parse_marker(text: str) -> Marker:
+    """Parse the JSON of a marker's ConfigMap."""
+    item = parse_object(text, ConfigMap)
+    if not _MARKER_NAME.fullmatch(item.name) or not item.uid:
+        raise ParseError("it is not a marker, or has no UID")
+    return Marker(item.name, item.uid, item.metadata.require_created(), item.data.get("run", ""))
+
+
+def _build_kubectl_command(cluster: Cluster, node: Node, arguments: str) -> HostCommand:
+    """Build a command that runs kubectl with the given arguments on a node."""
+    return HostCommand(node.name, f"{_KUBECTL} {arguments}", cluster.limits.kubectl)
+
+
+class Markers(Observer):
+    """Queries of a run's markers."""
+
+    @query
+    def marker(self, node: Node, run: str, number: Literal[1, 2]) -> Query[Marker | None]:
+        """Return the marker from the node's API server, or None if that reports NotFound."""
+        name = _get_marker_name(run, number)
+        output = require_executed(
+            (yield _build_kubectl_command(self.cluster, node, f"get configmap {name} -o json"))
+        )
+        absent = f'Error from server (NotFound): configmaps "{name}" not found'
+        if (
+            output.rc == 1
+            and not output.stdout.strip()
+            and kube.filter_kubectl_stderr(output) == (absent,)
+        ):
+            return None
+        return parse_stdout(require_success(output), parse_marker)
+
+
+def check_taken_after_marker(snapshot: SnapshotName, marker: Marker) -> Findings:
+    """Return a finding if the snapshot is older than the marker, by the same node's clock."""
+    seconds_early = int(marker.created.timestamp()) - snapshot.timestamp
+    observed = f"{snapshot.name} is {seconds_early} s older than the marker that it must contain"
+    return (
+        (Finding(observed, where=snapshot.node, hint=Fix("save another one")),)
+        if seconds_early > 0
+        else ()
+    )
 
 
 def get_bastion_snapshot_dir(cluster: Cluster) -> str:
@@ -197,7 +302,7 @@ def _find_snapshot_path(context: DrillContext, snapshot: SnapshotName, marker: M
     )
     require_no_findings(
         snapshots.check_snapshot_listed(entries, snapshot)
-        + markers.check_taken_after_marker(snapshot, marker)
+        + check_taken_after_marker(snapshot, marker)
     )
     return next(entry.path for entry in entries if entry.name == snapshot.name and entry.path)
 
@@ -228,13 +333,11 @@ def _create_marker(context: DrillContext, number: Literal[1, 2]) -> Marker:
     """Create a marker ConfigMap, which later shows what state the restore brought back."""
     cluster = context.cluster
     node = cluster.first_control_plane
-    request = markers.build_create_marker_command(cluster, node, context.run, number)
+    request = build_create_marker_command(cluster, node, context.run, number)
     _announce_change(context, f"make marker {number}", request)
-    placeholder = Marker(
-        markers.get_marker_name(context.run, number), "", datetime.now(UTC), context.run
-    )
+    placeholder = Marker(_get_marker_name(context.run, number), "", datetime.now(UTC), context.run)
     created = context.or_placeholder(
-        lambda: markers.parse_created_marker(context.client.send([request]), request), placeholder
+        lambda: parse_created_marker(context.client.send([request]), request), placeholder
     )
     context.clear_cache()
     read_back = Markers(cluster, context.client).marker(node, context.run, number)
@@ -251,7 +354,7 @@ def remove_markers(context: DrillContext) -> None:
     numbers: tuple[Literal[1, 2], ...] = (1, 2)
     for number in numbers:
         node = context.cluster.first_control_plane
-        request = markers.build_delete_marker_command(context.cluster, node, context.run, number)
+        request = build_delete_marker_command(context.cluster, node, context.run, number)
         context.log(
             f"remove marker {number}", state="sending", host=node.name, command=request.command
         )
@@ -267,7 +370,7 @@ def _check_marker_removed(context: DrillContext, number: Literal[1, 2]) -> Findi
     node = context.cluster.first_control_plane
     if Markers(context.cluster, context.client).marker(node, context.run, number) is None:
         return ()
-    name = markers.get_marker_name(context.run, number)
+    name = _get_marker_name(context.run, number)
     return (Finding(f"configmap {name} in namespace default still exists", where=node.name),)
 
 

@@ -1,1 +1,0 @@
-"""The list of health checks, their limits, and the inventory's `health` table."""

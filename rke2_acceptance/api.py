@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.availability.gaps import AllowedGap
     from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
     from rke2_acceptance.drills.context import DrillContext
-    from rke2_acceptance.drills.plan import make_placeholder_node
+    from rke2_acceptance.drills.placeholders import make_placeholder_node
     from rke2_acceptance.drills.run_drill import Drill, DrillMessages, run_drill
     from rke2_acceptance.drills.step import Step, StepMode
     from rke2_acceptance.drills.undo import NoUndo, Undo
@@ -50,7 +50,7 @@ else:
     _LAZY_MODULES = {
         "AllowedGap": "rke2_acceptance.drills.availability.gaps",
         "DrillContext": "rke2_acceptance.drills.context",
-        "make_placeholder_node": "rke2_acceptance.drills.plan",
+        "make_placeholder_node": "rke2_acceptance.drills.placeholders",
         "Drill": "rke2_acceptance.drills.run_drill",
         "DrillMessages": "rke2_acceptance.drills.run_drill",
         "run_drill": "rke2_acceptance.drills.run_drill",

@@ -87,6 +87,7 @@ INDEX: dict[str, list[tuple[str, str, str]]] = {
     "drills.health": [("attributes", "HealthChecks", "occupied unhealthy")],
     "drills.locks": [("methods", "DrillLocks", "content folder forbid_unless_clear holder latched names release stop_requested stopped"), ("attributes", "DrillLocks", "asker")],
     "drills.notes": [("names", "", "in_short")],
+    "drills.placeholders": [("names", "", "stand_in word")],
     "drills.plan": [("methods", "PlanningClient", "announce ask forget remark repeating taken"), ("attributes", "PlannedRequests", "undoes"), ("attributes", "PlanningClient", "known")],
     "drills.read_only_context": [("keywords", "ReadOnlyContext.read_stdout", "on_paper"), ("keywords", "ReadOnlyContext.recovering", "what"), ("keywords", "ReadOnlyContext.require", "otherwise"), ("keywords", "ReadOnlyContext.reverify_if_stale", "last within"), ("methods", "ReadOnlyContext", "learn left only_control_planes output prove_again recovery see seen stop_if_asked undone_by until_clear until_shown"), ("attributes", "ReadOnlyContext", "asker deviate flags forget note on_interrupt pending say show")],
     "drills.recovery": [("names", "", "plain"), ("methods", "Recovery", "end end_without_undo insist settle"), ("attributes", "Recovery", "about owed patience troubles"), ("attributes", "UndoFailedError", "before known")],

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from rke2_acceptance.drills.plan import make_placeholder
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.queries.kube.namespaces import Namespace
 from rke2_acceptance.queries.kube.pod_logs import LogSource
 from rke2_acceptance.queries.query import NotQueried

@@ -12,14 +12,12 @@ from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.dry_run import DryRunContext, DryRunMonitor
-from rke2_acceptance.drills.plan import (
-    PlannedRequests,
-    PlanningClient,
-    PlanNote,
+from rke2_acceptance.drills.placeholders import (
     make_placeholder,
     make_placeholder_node,
     render_placeholders,
 )
+from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.host.machine import Machines

@@ -12,7 +12,8 @@ from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.dry_run import DryRunContext, DryRunMonitor
 from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import format_notes
-from rke2_acceptance.drills.plan import PlanningClient, render_placeholders
+from rke2_acceptance.drills.placeholders import render_placeholders
+from rke2_acceptance.drills.plan import PlanningClient
 from rke2_acceptance.drills.recovery import UndoFailedError, get_error_message
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.drills.step import StepOutcome

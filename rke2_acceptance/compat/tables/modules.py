@@ -22,7 +22,6 @@ MODULES: Final[dict[str, str | tuple[str, ...]]] = {
     "drills.availability.probes": "drills.availability.sampler",
     "drills.availability.watch": "drills.availability.monitor",
     "drills.observing": "drills.read_only_context",
-    "drills.placeholders": "drills.plan",
     "gates.d2_cilium": "runbook.tables.phase_d2",
     "gates.d2_pods": "runbook.tables.phase_d2",
     "gates.deviations": "runbook.tables.deviations",

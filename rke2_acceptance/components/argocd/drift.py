@@ -20,7 +20,7 @@ from rke2_acceptance.components.argocd.application import (
 from rke2_acceptance.components.argocd.argocd import APPLICATION_CONTROLLER, ArgoCd
 from rke2_acceptance.components.argocd.cli import get_argocd_namespace, quote_error
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap, ConfigMapEdit, ManagedObjects
-from rke2_acceptance.drills.plan import make_placeholder
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.recovery import Recovery
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, format_findings

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from msgspec import structs
 
-from rke2_acceptance.drills.plan import make_placeholder
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, format_findings
 from rke2_acceptance.queries.json_models import JsonModel, as_json, convert_json

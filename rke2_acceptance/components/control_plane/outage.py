@@ -21,7 +21,7 @@ from rke2_acceptance.components.nodes.api import Api, check_api_ready
 from rke2_acceptance.components.vip.vip import Vip
 from rke2_acceptance.drills.availability.gaps import AllowedGap
 from rke2_acceptance.drills.locks import DrillRefusedError
-from rke2_acceptance.drills.plan import make_placeholder_node
+from rke2_acceptance.drills.placeholders import make_placeholder_node
 from rke2_acceptance.drills.run_drill import Drill, DrillMessages
 from rke2_acceptance.drills.safety import refuse_if
 from rke2_acceptance.drills.step import Step

@@ -32,7 +32,7 @@ from rke2_acceptance.components.restore.verification import (
 )
 from rke2_acceptance.components.vip.vip import Vip, check_vip_on_preferred_server
 from rke2_acceptance.drills.health import require_healthy
-from rke2_acceptance.drills.plan import EPOCH_PLACEHOLDER
+from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER
 from rke2_acceptance.drills.recovery import Recovery, get_error_message
 from rke2_acceptance.drills.run_drill import prove_fault
 from rke2_acceptance.drills.step import build_display_fields

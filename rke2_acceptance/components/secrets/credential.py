@@ -39,7 +39,7 @@ from rke2_acceptance.drills.context import NO_UNDO, DrillContext
 from rke2_acceptance.drills.dry_run import DryRunContext
 from rke2_acceptance.drills.locks import DrillRefusedError
 from rke2_acceptance.drills.notes import format_notes
-from rke2_acceptance.drills.plan import make_placeholder
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
 from rke2_acceptance.queries.milestones import SETTLED

@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.components.etcd import snapshot_files
 from rke2_acceptance.components.etcd.snapshots import Snapshots
 from rke2_acceptance.components.nodes.installation import Installation, normalize_version
-from rke2_acceptance.drills.plan import make_placeholder
+from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import Finding, Fix, combine_findings

@@ -20,7 +20,8 @@ from rke2_acceptance.drills.availability.sampler import Sampler
 from rke2_acceptance.drills.context import DrillContext
 from rke2_acceptance.drills.locks import DrillLocks, DrillRefusedError, StopRequestedError
 from rke2_acceptance.drills.notes import summarize_finding
-from rke2_acceptance.drills.plan import PlannedRequests, PlanNote, render_placeholders
+from rke2_acceptance.drills.placeholders import render_placeholders
+from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.drills.step import build_display_fields
 from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict

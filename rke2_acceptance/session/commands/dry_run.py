@@ -28,12 +28,8 @@ from rke2_acceptance.drills.dry_run import (
     DryRunLocks,
     DryRunMonitor,
 )
-from rke2_acceptance.drills.plan import (
-    EPOCH_PLACEHOLDER,
-    PlannedRequests,
-    PlanningClient,
-    make_placeholder,
-)
+from rke2_acceptance.drills.placeholders import EPOCH_PLACEHOLDER, make_placeholder
+from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.query import NotQueried

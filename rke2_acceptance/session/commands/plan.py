@@ -5,7 +5,8 @@ from __future__ import annotations
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.drills.plan import PlannedRequests, PlanNote, render_placeholders
+from rke2_acceptance.drills.placeholders import render_placeholders
+from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.health.registry import list_run_checks
 from rke2_acceptance.queries.prefetch import list_first_requests

@@ -8,7 +8,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.drills.dry_run import RUN_PLACEHOLDER, DryRunLocks
-from rke2_acceptance.drills.plan import PlanningClient, PlanNote, make_placeholder
+from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.drills.plan import PlanningClient, PlanNote
 from rke2_acceptance.health.registry import list_speculative_checks
 from rke2_acceptance.queries.context import collect_findings
 from rke2_acceptance.queries.kube.nodes import Nodes

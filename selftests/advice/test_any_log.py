@@ -7,6 +7,7 @@ next command, are the real functions.
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -82,6 +83,7 @@ class Simulation:
         self.add(LineKind.RUN_END)
 
 
+@pytest.mark.thorough
 @settings(max_examples=30)
 @given(data=st.data())
 def test_the_advice_leads_to_the_end_and_never_repeats_in_vain(data):

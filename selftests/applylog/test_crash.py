@@ -50,6 +50,7 @@ def assert_log_is_usable(reports, acknowledged):
     return verification
 
 
+@pytest.mark.thorough
 def test_a_kill_at_any_system_call_leaves_a_log_that_verifies(tmp_path):
     fatal, killed = 0, True
     while killed:

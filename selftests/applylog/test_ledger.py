@@ -146,6 +146,7 @@ def write_lines(reports, run, count, barrier):
         ledger.append(LineKind.STEP, index=index, padding="x" * (index * 37 % 5000))
 
 
+@pytest.mark.thorough
 def test_two_runs_alternate_and_never_mix(tmp_path):
     context = multiprocessing.get_context("fork")
     barrier = context.Barrier(2)

@@ -6,6 +6,7 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING, ClassVar
 
+import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
@@ -88,17 +89,20 @@ class ParserFuzzTests:
         with suppress(ParseError):
             self.samples[name][0](text)
 
+    @pytest.mark.sampled
     @quick
     @given(text=st.text(max_size=200) | st.lists(PIECES, max_size=40).map("".join))
     @example(text="600 x 99999999999999999999 regular file\n")
     def test_any_text(self, name, text):
         self._parse_or_reject(name, text)
 
+    @pytest.mark.sampled
     @quick
     @given(data=st.data())
     def test_a_damaged_answer(self, name, data):
         self._parse_or_reject(name, corrupt_text(data, self.samples[name][1]))
 
+    @pytest.mark.sampled
     @quick
     @given(data=st.data())
     def test_json_with_one_value_of_another_type(self, name, data):

@@ -89,6 +89,7 @@ def test_a_dead_node_is_one_problem_and_its_kubelet_is_not_queried(lab):
     assert not [r for r in lab.requests if f"{WORKER}/proxy" in getattr(r, "path", "")]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "change",
     [

@@ -220,6 +220,7 @@ CASES = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("case", CASES)
 def test_finding(lab, case):
     code, level, *changes = CASES[case]

@@ -30,6 +30,7 @@ def list_findings(results):
     return [finding for result in results.values() for finding in result.findings]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("example", "checks"),
     [
@@ -90,6 +91,7 @@ BROKEN = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("case", BROKEN)
 def test_a_problem_of_an_example_is_found(lab, case):
     example, expected, *changes = BROKEN[case]

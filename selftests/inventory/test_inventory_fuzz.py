@@ -95,6 +95,7 @@ def test_trees(tree, path):
     assert not loads(path)
 
 
+@pytest.mark.thorough
 @given(data=st.data())
 @RELAXED
 def test_one_value_replaced(data, path, good):
@@ -123,6 +124,7 @@ def test_hosts_json(tree, path, good):
     assert not loads(path, hosts)
 
 
+@pytest.mark.thorough
 @given(data=st.data())
 @RELAXED
 def test_valid_variations_load(data, path, good):

@@ -75,6 +75,7 @@ def test_a_passing_run_streams_its_output_and_leaves_its_namespaces(tmp_path):
     run(test())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "verdict", "text"),
     [

@@ -83,6 +83,7 @@ def test_a_killed_runner_leaves_no_lab(tmp_path):
     os.close(watch)
 
 
+@pytest.mark.thorough
 def test_several_labs_run_concurrently(tmp_path):
     labs = [LabProcess.start([f"--reports={tmp_path}"]) for _ in range(3)]
     try:
@@ -102,6 +103,7 @@ def test_several_labs_run_concurrently(tmp_path):
         labs[0].apply_phase("c")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -122,6 +124,7 @@ def test_usage_errors_print_one_line(arguments, message, tmp_path):
     assert len(stderr.splitlines()) == 1
 
 
+@pytest.mark.thorough
 def test_a_lab_process_that_cannot_start_reports_why(tmp_path):
     with pytest.raises(LabProcessError, match="the scenario cannot be read"):
         LabProcess.start([f"--reports={tmp_path}", "--scenario=/nowhere.yaml"])
@@ -184,6 +187,7 @@ def test_the_faults_are_listed(tmp_path):
     assert "vip-held-by: {nodes}" in text
 
 
+@pytest.mark.thorough
 def test_a_rehearsal_resumes_at_the_applied_phase(tmp_path):
     """Each run starts a new lab, but the cluster does not shrink between runs."""
     for phases, expected in ((["c"], "c"), (["b"], "c"), ([], "c")):

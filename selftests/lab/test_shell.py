@@ -125,6 +125,7 @@ def test_unsupported_syntax_is_reported(line):
     assert not result.known
 
 
+@pytest.mark.thorough
 @given(st.text(alphabet=" \t\na|&;<>()$`\\\"'#*?[]{}~=!0/-", max_size=40))
 def test_any_line_parses_or_is_refused(line):
     with suppress(UnsupportedSyntaxError):

@@ -177,6 +177,7 @@ async def test_an_interactive_shell_is_refused(tmp_path):
         assert result.exit_status == 1
 
 
+@pytest.mark.thorough
 @async_test
 async def test_a_hundred_nodes_respond(tmp_path):
     async with connect_to_lab(tmp_path, "g", nodes=100) as running:

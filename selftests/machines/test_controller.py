@@ -82,6 +82,7 @@ def test_a_healthy_workstation_has_no_findings(gates):
     assert {gate: check() for gate, check in gates.items()} == dict.fromkeys(gates, ())
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("fault", WORKSTATION_FAULTS, ids=lambda fault: fault.name)
 def test_each_fault_fails_only_its_gate_and_can_be_undone(fault, gates):
     fault.activate()

@@ -147,6 +147,7 @@ def test_unchanged_runs_do_not_accumulate_in_memory(tmp_path):
     assert len(LogReader(write_log(tmp_path, 4), "").read().lines) == 2 * 4
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("ending", [b"", b"\n"])
 def test_a_line_of_three_gigabytes_is_refused(tmp_path, capsys, ending):
     folder = write_log(tmp_path, 1)

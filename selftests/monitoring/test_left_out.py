@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 
+import pytest
 import yaml
 
 from rke2_acceptance.lab.child_process import LabProcess
@@ -11,6 +12,7 @@ from selftests.session.suite import ROOT, suite
 REASON = "this cluster has no keepalived"
 
 
+@pytest.mark.thorough
 def test_a_check_is_left_out_everywhere_once_its_failure_has_been_reported(tmp_path):
     scenario, metrics = tmp_path / "scenario.yaml", tmp_path / "health.prom"
     scenario.write_text("name: stopped\nfaults: [{keepalived-stopped: node2.example.com}]\n")

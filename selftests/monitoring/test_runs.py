@@ -73,6 +73,7 @@ def test_another_plugin_may_define_the_same_options(tmp_path):
     assert suite("--format=xml", "--check", "x", cwd=tmp_path).status == 0
 
 
+@pytest.mark.thorough
 def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path, hook):
     (tmp_path / "fault.yaml").write_text(
         "name: crash loop\nfaults:\n  - pods-crash-loop: {label: k8s-app=kube-dns}\n"

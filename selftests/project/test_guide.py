@@ -71,11 +71,13 @@ def assert_pytest_accepts(arguments, reports):
         assert result.status == 0, result.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("command", list_commands("pytest"), ids=str)
 def test_pytest_command_is_accepted(command, tmp_path):
     assert_pytest_accepts(fill_placeholders(command.argv[1:]), tmp_path)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("command", list_commands("rke2-acceptance"), ids=str)
 def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
     checks = tmp_path / "my-checks"

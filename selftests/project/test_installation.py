@@ -6,6 +6,7 @@ import venv
 import zipfile
 from pathlib import Path
 
+import pytest
 from hatchling.builders.wheel import WheelBuilder
 
 from selftests.project.tree import ROOT
@@ -48,6 +49,7 @@ def install_wheel(wheel, home):
     return home / "bin"
 
 
+@pytest.mark.thorough
 def test_the_installed_wheel_runs_gates_and_writes_the_log(tmp_path):
     (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(tmp_path), versions=["standard"])
     with zipfile.ZipFile(wheel) as archive:

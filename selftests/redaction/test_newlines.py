@@ -43,6 +43,7 @@ def test_very_long_text_is_truncated_with_a_note():
     assert cleaned.endswith("the rest of 4,000,000 characters is left out\n")
 
 
+@pytest.mark.thorough
 def test_a_newline_in_the_name_of_an_object_starts_no_line(tmp_path):
     pod = {
         "metadata": {"creationTimestamp": "2020-01-01T00:00:00Z"},

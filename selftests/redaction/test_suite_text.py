@@ -78,6 +78,7 @@ def redactor_that_learned(secrets):
     return redactor
 
 
+@pytest.mark.thorough
 @settings(deadline=None, max_examples=400, derandomize=True)
 @given(st.data(), st.sampled_from(TEMPLATES), st.text(string.ascii_letters, min_size=6, max_size=9))
 def test_a_secret_under_a_known_name_never_survives(data, template, letters):
@@ -101,6 +102,7 @@ def test_no_part_of_a_learned_secret_survives_where_a_rule_takes_another_part(te
     assert not re.search("Kx1|Zq7|Jy2|finish", cleaned), cleaned
 
 
+@pytest.mark.thorough
 def test_no_literal_of_the_product_is_altered():
     assert any(path.parent.name == "health" for path in suite_text.list_source_files())
     assert len(messages()) > 2000
@@ -108,6 +110,7 @@ def test_no_literal_of_the_product_is_altered():
     assert [text for text in literals() if redactor.redact_text(text) != text] == []
 
 
+@pytest.mark.thorough
 @settings(deadline=None, max_examples=400, derandomize=True)
 @given(st.data())
 def test_no_learned_secret_alters_a_message_of_the_product(data):
@@ -117,6 +120,7 @@ def test_no_learned_secret_alters_a_message_of_the_product(data):
     assert redactor_that_learned(learned).redact_text(text) == text
 
 
+@pytest.mark.thorough
 def test_a_message_about_an_object_that_is_named_like_a_secret_is_not_altered():
     redactor = Redactor()
     sentences = [text for text in messages() if re.match(r"[a-z]+ [^\n]*\Z", text)]

@@ -131,6 +131,7 @@ def run_every_command(folder, capsys):
         yield code, *capsys.readouterr()
 
 
+@pytest.mark.thorough
 @settings(
     max_examples=80,
     deadline=None,

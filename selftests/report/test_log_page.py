@@ -205,6 +205,7 @@ def build_large_log(make_record):
     return lines
 
 
+@pytest.mark.thorough
 def test_page_with_ten_thousand_entries_stays_small(make_record):
     """Loading time depends on the bytes, elements, images and initially expanded rows."""
     lines = build_large_log(make_record)

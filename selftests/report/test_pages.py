@@ -189,6 +189,7 @@ def test_full_stream_is_linked(ledger, make_record):
     assert [link for link in links if not link.startswith("#")] == [file]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("text", ["<&>\n", '{"a":"b"}', "\x00\x1b", "\U0001d538"])
 def test_the_largest_run_stays_below_five_megabytes(make_record, text):
     head, lines = EMPTY_HEAD, []

@@ -28,6 +28,7 @@ def test_there_is_a_scenario_for_each_verdict(verdict):
     assert any(load_scenario(path).expect.get("0.8") == verdict for path in FILES)
 
 
+@pytest.mark.thorough
 def test_the_next_run_removes_a_leftover_secret_whichever_gate_it_runs(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     # The lab refuses to delete the Secret, as if the run had been killed before its cleanup.

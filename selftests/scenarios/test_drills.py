@@ -1,5 +1,7 @@
 """Tests that the drills and the restore (C, F6, W) give each scenario's verdicts."""
 
+import pytest
+
 from rke2_acceptance.gates import Phase
 from rke2_acceptance.lab.scenario import load_scenario
 from selftests.scenarios.comparing import parametrize_scenarios, replay_and_compare
@@ -26,6 +28,7 @@ def run_drill(reports, path, gates):
     return replay_and_compare(reports, path, gates, "--authorize=ops", *OPTIONS.get(path.stem, []))
 
 
+@pytest.mark.thorough
 @parametrize_scenarios("drills")
 def test_control_planes(path, reports_after_drills):
     run_drill(
@@ -33,6 +36,7 @@ def test_control_planes(path, reports_after_drills):
     )
 
 
+@pytest.mark.thorough
 @parametrize_scenarios("restore")
 def test_restore(path, reports_after_drills):
     gates = ["F6-1", "P1", "P2", "P3", "P4"]

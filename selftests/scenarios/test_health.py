@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.health.harness import fault
 from selftests.session.suite import log_lines
@@ -44,6 +46,7 @@ def test_a_bastion_that_is_down_is_never_green_and_is_one_card(tmp_path):
     assert (result.status, count_cards(result)) == (1, 1), result.text
 
 
+@pytest.mark.thorough
 def test_a_dead_node_is_one_card(tmp_path):
     dead = fault("host-down", host=WORKER), fault("node-ready", node=WORKER)
     result, rows = run_health(tmp_path, *dead)
@@ -58,6 +61,7 @@ def test_a_waiver_in_the_inventory_turns_a_failure_into_a_warning(tmp_path):
     assert "waived by rehearsal until 2099-01-01" in rows["H1"]["facts"]["remarks"][0]
 
 
+@pytest.mark.thorough
 def test_restarts_are_counted_across_runs(tmp_path):
     def run_with_restarts(times):
         return run_health(tmp_path, fault("unit-restarted", times=times), options=["--check=H13"])

@@ -188,7 +188,7 @@ CASES = {
 @pytest.mark.parametrize(
     "name",
     [
-        pytest.param(name, marks=pytest.mark.thorough if index % 4 else ())
+        pytest.param(name, marks=pytest.mark.thorough if index % 8 else ())
         for index, name in enumerate(CASES)
     ],
 )

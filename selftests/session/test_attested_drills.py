@@ -83,6 +83,7 @@ def test_an_authorized_drill_cannot_be_attested():
     )
 
 
+@pytest.mark.thorough
 def test_an_attested_drill_is_not_run(tmp_path):
     target = ("--lab", f"--reports={tmp_path}")
     before = "gate_0 or gate_b or (gate_c and not drill)"

@@ -222,6 +222,7 @@ def test_phase_0_after_a_rollback_counts_for_the_new_cluster(ledger):
     assert blockers(ledger, identity=OTHER) == []
 
 
+@pytest.mark.thorough
 def test_with_prerequisites_adds_only_the_missing_gates(tmp_path):
     write(Ledger.open(tmp_path, "lab", run=RUN), map(gates.get_gate, ["0.2", "0.9"]))
     plan = suite("--plan", "--lab", f"--reports={tmp_path}", "--gate=B.4", "--with-prerequisites")
@@ -239,6 +240,7 @@ def test_with_prerequisites_adds_only_the_missing_gates(tmp_path):
     assert last == ["C.4"]
 
 
+@pytest.mark.thorough
 def test_a_failed_prerequisite_blocks_its_own_run_and_the_next(tmp_path):
     reports = pass_all_before(tmp_path, gates.Phase.C)
     write(

@@ -3,6 +3,7 @@
 import json
 from contextlib import contextmanager
 
+import pytest
 import yaml
 
 from rke2_acceptance.gates import Phase
@@ -42,6 +43,7 @@ def changes(reports):
     ]
 
 
+@pytest.mark.thorough
 def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with lab_as_real_cluster(tmp_path, 60.0) as target:
@@ -65,6 +67,7 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
         assert text in announcement
 
 
+@pytest.mark.thorough
 def test_the_drill_follows_the_countdown(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with lab_as_real_cluster(tmp_path, 0.5) as target:
@@ -78,6 +81,7 @@ def test_the_drill_follows_the_countdown(tmp_path):
     ]
 
 
+@pytest.mark.thorough
 def test_there_is_no_countdown_without_a_terminal(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     with lab_as_real_cluster(tmp_path, 60.0) as target:
@@ -86,6 +90,7 @@ def test_there_is_no_countdown_without_a_terminal(tmp_path):
     assert "is a real cluster" not in result.text
 
 
+@pytest.mark.thorough
 def test_a_rehearsal_is_not_announced(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     run = TerminalRun.start(
@@ -96,6 +101,7 @@ def test_a_rehearsal_is_not_announced(tmp_path):
     assert "first change in" not in result.text
 
 
+@pytest.mark.thorough
 def test_conditional_changes_are_announced_after_the_cleanup_stop_is_set(
     tmp_path,
 ):

@@ -41,6 +41,7 @@ def drill(tmp_path):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("plugin", RERUN_PLUGINS)
 def test_a_failed_drill_is_not_repeated(with_plugin, drill, tmp_path, plugin):
     scenario = "--scenario=lab/scenarios/drills/vip-moves-to-the-wrong-peer.yaml"
@@ -52,6 +53,7 @@ def test_a_failed_drill_is_not_repeated(with_plugin, drill, tmp_path, plugin):
     assert "another plugin tried to repeat C.5" in result.text
 
 
+@pytest.mark.thorough
 def test_a_timeout_plugin_cannot_abort_a_drill(with_plugin, drill):
     result = with_plugin(TIMEOUT_PLUGIN, *drill)
     assert result.status == 0, result.text

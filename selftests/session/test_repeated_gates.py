@@ -30,6 +30,7 @@ def gates_run(reports):
     ]
 
 
+@pytest.mark.thorough
 def test_phase_c_fails_if_the_servers_that_joined_are_misconfigured(reports):
     assert run(reports, "-m", "gate_b").status == 0
     result = run(reports, "-m", "gate_c", faults=MISCONFIGURED_PEERS)

@@ -36,6 +36,7 @@ def is_in_every_output(text, result, reports):
     return text in result.text and all(text in page.read_text() for page in pages)
 
 
+@pytest.mark.thorough
 def test_phase_by_phase_as_on_a_real_cluster(tmp_path):
     blocked = lab(tmp_path, "-m", "gate_b or gate_c")
     assert blocked.status == 1
@@ -102,6 +103,7 @@ def test_an_internal_error_exits_1_because_3_is_reserved_for_the_log(reports, wi
     assert (last["kind"], last["status"]) == ("run-end", 1)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("when", ["setup", "call", "teardown"])
 def test_an_error_anywhere_is_never_lost(reports, run_with_hook, when):
     options = "--gate=B.6,B.4", f"--junitxml={reports}/junit.xml"
@@ -110,6 +112,7 @@ def test_an_error_anywhere_is_never_lost(reports, run_with_hook, when):
     assert is_in_every_output("boom", result, reports)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
 def test_an_interrupt_makes_the_running_gate_unknown(reports, run_with_hook, name):
     result = run_with_hook(
@@ -137,6 +140,7 @@ def test_a_killed_run_leaves_a_valid_log_and_the_next_run_reports_it(reports, ru
     assert len(list(reports.glob("lab/2*.html"))) == 2
 
 
+@pytest.mark.thorough
 def test_pytests_own_options_work_as_its_users_expect(reports):
     assert lab(reports, "-m", "gate_b", "-q").status == 0
     verbose = lab(reports, "-v", "-m", "gate_b")
@@ -148,6 +152,7 @@ def test_pytests_own_options_work_as_its_users_expect(reports):
     assert "1 of 1 read-only gate PASS" in lab(reports, node_id).text
 
 
+@pytest.mark.thorough
 def test_last_failed_reruns_only_the_failed_gates(tmp_path, reports):
     scenario = tmp_path / "silent.yaml"
     scenario.write_text(
@@ -162,6 +167,7 @@ def test_last_failed_reruns_only_the_failed_gates(tmp_path, reports):
     assert "1 of 1 read-only gate PASS" in rerun.text
 
 
+@pytest.mark.thorough
 def test_junit_carries_verdict_gate_and_node(tmp_path, reports):
     junit = tmp_path / "junit.xml"
     lab(reports, "-m", "gate_b or gate_c", f"--junitxml={junit}")

@@ -34,6 +34,7 @@ def test_a_title_has_sixty_characters_at_most():
     assert [gate.id for gate in GATES if len(gate.short_title or gate.title) > 60] == []
 
 
+@pytest.mark.thorough
 def test_a_passed_phase_lists_the_drills_that_are_due(tmp_path):
     lines = run(tmp_path, None, "-m", "gate_c").screen.splitlines()
     assert lines[0] == "lab (rehearsal) | phase C, 8 read-only gates | operator ops"
@@ -44,6 +45,7 @@ def test_a_passed_phase_lists_the_drills_that_are_due(tmp_path):
     assert lines[-2].startswith("  next    pytest --gate=C.5,C.6 --authorize=NAME --lab")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("columns", [60, 100])
 def test_one_failure_fits_a_screen_and_ends_with_its_consequence(tmp_path, columns, capsys):
     result = run(tmp_path, "c-two-holders", "-m", "gate_c", COLUMNS=str(columns))
@@ -76,6 +78,7 @@ def test_one_cause_is_reported_once(tmp_path, capsys):
     assert "\nnext: pytest --gate=C.1,C.3 --lab" in capsys.readouterr().out
 
 
+@pytest.mark.thorough
 def test_verbose_output_shows_each_node_and_the_evidence(tmp_path):
     text = run(tmp_path, "c-two-holders", "--gate=C.3", "-vv").text
     assert "FAIL  C.3[rke-cp02]" in text
@@ -102,6 +105,7 @@ def test_a_drill_shows_its_steps_the_effect_of_ctrl_c_and_its_undo(tmp_path):
     assert {"allowed", "outage"} <= set(re.findall(r'<rect class="(\w+)"', latest_report(tmp_path)))
 
 
+@pytest.mark.thorough
 def test_a_failed_drill_says_that_it_is_undone_also_when_quiet(tmp_path):
     scenario = tmp_path / "wrong.yaml"
     scenario.write_text("{name: wrong, faults: [vip-moves-to-the-wrong-peer]}")
@@ -112,6 +116,7 @@ def test_a_failed_drill_says_that_it_is_undone_also_when_quiet(tmp_path):
     assert "  next      call the lead" in result.text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("keyword", ["not rke-cp02", "not C.2"])
 def test_a_partial_phase_is_not_reported_as_passed(tmp_path, keyword):
     text = run(tmp_path, None, "-m", "gate_c and not drill", "-k", keyword).text
@@ -124,6 +129,7 @@ def test_a_partial_health_run_is_not_reported_as_healthy(tmp_path):
     assert sum(name.startswith("test_") for name in vars(health)) == HEALTH_CHECK_COUNT
 
 
+@pytest.mark.thorough
 def test_a_frozen_restore_is_fifteen_lines_in_all(tmp_path):
     args = ("-m", "destructive", "--authorize=ops")
     damaged = "restore/reset-finds-a-damaged-file"
@@ -208,6 +214,7 @@ def test_commands_and_usage_errors_print_no_pytest_banners(tmp_path, option, las
     assert "=====" not in text
 
 
+@pytest.mark.thorough
 def test_a_changed_host_key_is_not_lost_among_many_causes(tmp_path):
     text = run(tmp_path, "nodes-we-may-not-enter", "-m", "health").text
     assert "THE HOST KEY OF rke-cp03" in text

@@ -56,6 +56,7 @@ def test_failed_gates_leak_no_secret(planted):
     assert planted.found(result) == []
 
 
+@pytest.mark.thorough
 def test_a_plan_leaks_no_secret(planted):
     scenario = planted.scenario()
     all_phases = " or ".join(phase.marker for phase in Phase)

@@ -25,6 +25,7 @@ def test_a_run_without_a_target_exits_4_and_names_both_options():
     assert "Traceback" not in result.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "args",
     [

@@ -32,6 +32,7 @@ def record_failure(reports, gate):
     write(Ledger.open(reports, "lab", run=RUN), [get_gate(gate)], verdict=Verdict.FAIL)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("phase", "gates"), [(Phase.F6, "F6-1,P1,P2,P3,P4,F6-2"), (Phase.W, "W-1")]
 )
@@ -42,6 +43,7 @@ def test_a_known_failure_blocks_drills(tmp_path, phase, gates):
     assert "it needs B.7, which is FAIL now)\n  next    pytest --gate=B.7" in result.text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("fault", "verdict"),
     [
@@ -56,6 +58,7 @@ def test_gates_that_passed_on_the_first_server_are_repeated_before_a_drill(repor
     assert not [line for line in log_lines(reports) if line["kind"] == "step"]
 
 
+@pytest.mark.thorough
 def test_two_vip_holders_are_reported_before_a_missing_attestation(tmp_path):
     faults = [{"vip-held-by": ["rke-cp01", "rke-cp02"]}]
     run(tmp_path, "-m", "gate_0 and not creates or gate_b", phase="c", faults=faults)
@@ -71,6 +74,7 @@ def test_output_of_a_login_shell_does_not_change_the_cluster_identity(tmp_path):
     assert run(tmp_path, "--ping", faults=["login-prints"]).status == 0
 
 
+@pytest.mark.thorough
 def test_a_manual_restore_is_detected(tmp_path):
     assert run(pass_all_before(tmp_path, Phase.D2), "--gate=D2.labels").status == 0
     renamed = {"metadata": {"annotations": {"etcd.rke2.cattle.io/node-name": "new"}}}
@@ -119,6 +123,7 @@ def test_a_run_in_a_subdirectory_uses_the_projects_log(tmp_path):
     assert not list((tmp_path / "below").iterdir())
 
 
+@pytest.mark.thorough
 def test_a_failed_drill_reports_its_undo_and_a_failed_undo_shows_the_fix(tmp_path):
     drill = (pass_all_before(tmp_path, Phase.F6), "--authorize=Ana")
     result = run(*drill, "--gate=C.5", faults=["vip-moves-to-the-wrong-peer"])

@@ -28,6 +28,7 @@ def test_a_complete_copy_is_left_unchanged(copy_site):
     assert copy_site.progress[-1][:2] == (SIZE, SIZE)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [0, 11, SIZE - 1, SIZE, SIZE + 1])
 def test_a_different_file_with_the_same_name_is_backed_up(copy_site, size):
     """Two snapshots of the same second share a name, and usually a size as well."""
@@ -42,6 +43,7 @@ def test_a_different_file_with_the_same_name_is_backed_up(copy_site, size):
     assert (copy_site.folder / f"{NAME}.~1~").stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("existing_size", [0, 1, 1024 * 1024, SIZE - 1, SIZE])
 def test_a_partial_copy_is_resumed(copy_site, existing_size):
     copy_site.put(copy_site.part, copy_site.original.read_bytes()[:existing_size])

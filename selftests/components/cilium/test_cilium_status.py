@@ -28,6 +28,7 @@ def problems_for(component, pod, **problems):
     return {component: {pod: {**NO_PROBLEMS, **problems}}}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("changes", "verdict", "message"),
     [

@@ -77,6 +77,7 @@ def corrupt_one_response(world, gate, data):
         world.bodies = {chosen: Reply(text)}
 
 
+@pytest.mark.sampled
 @each_gate
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())

@@ -56,6 +56,7 @@ def test_a_selector_that_finds_nothing_fails_and_is_named(gate):
     assert f"no pod in kube-system has the label {selector}; next: " in outcome.text[:400]
 
 
+@pytest.mark.sampled
 @each_gate
 @pytest.mark.parametrize(
     ("status", "expected_text"),

@@ -254,6 +254,7 @@ def test_missing_and_unknown_vms_and_an_open_file_are_named():
     assert "0640" in output
 
 
+@pytest.mark.thorough
 @quick
 @given(
     st.recursive(

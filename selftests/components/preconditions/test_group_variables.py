@@ -129,6 +129,7 @@ def test_any_text_is_parsed_or_rejected(text):
             parse_group_variables(document)
 
 
+@pytest.mark.thorough
 def test_deeply_nested_yaml_is_rejected():
     with pytest.raises(ParseError):
         parse_group_variables("a: " + "[" * 5000)

@@ -109,6 +109,7 @@ def test_the_first_of_two_jump_hosts_wins():
     )
 
 
+@pytest.mark.thorough
 @quick
 @given(st.text(alphabet="-oJiWlp =ssh%:@,'\"\\u0/. ProxyJmCand", max_size=60))
 def test_any_arguments_are_parsed_or_rejected(arguments):

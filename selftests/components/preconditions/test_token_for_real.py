@@ -44,6 +44,7 @@ def test_a_private_token_is_good(content, checkout):
     assert check_token(linked_cluster) == ("PASS", "")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "content",
     [

@@ -263,6 +263,7 @@ def test_quiet_period_is_configurable():
         check_journal_clean(journal, replace(LIMITS, journal_quiet=20.0), 0)
 
 
+@pytest.mark.thorough
 @given(st.text(max_size=60))
 def test_hostile_lines_stay_harmless(text):
     findings = check_entries(entry(logged("error", f"the db {text} is damaged \x1b[2J")))

@@ -54,6 +54,7 @@ def quoted(draw, word):
     return mark + word.replace("\\", "\\\\").replace(mark, f"\\{mark}") + mark
 
 
+@pytest.mark.thorough
 @settings(max_examples=150, deadline=None)
 @given(data=st.data(), tree=st.lists(TREES, max_size=4).map(tuple))
 def test_a_text_of_any_style_gives_its_statements_back(data, tree):

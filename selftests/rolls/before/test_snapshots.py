@@ -128,6 +128,7 @@ def test_an_upload_to_s3_counts_if_its_size_matches(lab, size, failures):
     assert list(check(lab).failures) == failures
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "change",
     [fault("node-upgraded", version=TARGET, node="rke-cp01"), fault("host-down", host="rke-cp01")],

@@ -84,6 +84,7 @@ def pass_all(operator):
     operator.skip_to(*(f"node-passed {name}" for name in operator.roll.nodes))
 
 
+@pytest.mark.thorough
 def test_a_second_upgrade_in_one_log_inherits_nothing(upgrade):
     first_id = upgrade.roll.id
     upgrade.run("upgrade node rke-cp01")
@@ -103,6 +104,7 @@ def test_a_second_upgrade_in_one_log_inherits_nothing(upgrade):
     assert [step["step"] for step in lines[0]["graph"]] == ["before", "next", "node", "after"]
 
 
+@pytest.mark.thorough
 def test_a_server_that_fails_after_the_others_have_passed_blocks_after(upgrade):
     pass_all(upgrade)
     upgrade.run("upgrade node rke-cp01", first="fail(roll)", status=1)

@@ -90,6 +90,7 @@ def test_a_restart_is_not_a_reboot(tmp_path):
         roll.require_pass("node", AGENT)
 
 
+@pytest.mark.thorough
 def test_every_service_must_serve_a_new_certificate_of_the_same_ca(tmp_path):
     def find_problem():
         return roll.find_failures("node", SERVER, "node.certificates")["node.certificates"]
@@ -111,6 +112,7 @@ def test_every_service_must_serve_a_new_certificate_of_the_same_ca(tmp_path):
         assert "the CAs are not the ones from before" in find_problem()
 
 
+@pytest.mark.thorough
 def test_the_server_that_rotated_the_key_goes_first_and_the_others_follow(tmp_path):
     def find_problem(name):
         return roll.find_failures("next", name, "next.key-rotated")["next.key-rotated"]

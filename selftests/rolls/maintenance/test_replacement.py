@@ -19,6 +19,7 @@ def set_setting(key, value):
     return lambda world: replacement.set_setting(world.hosts[FIRST], key, value)
 
 
+@pytest.mark.thorough
 def test_a_dead_first_server_is_replaced(tmp_path):
     with open_maintenance(tmp_path, "replace", [FIRST], fault("node-dead")) as roll:
         assert "kubectl delete node" in roll.find_failures("next", FIRST)["next.removed"]

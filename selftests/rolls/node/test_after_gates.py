@@ -44,6 +44,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("change", "gate", "cause"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_keeps_the_roll_open(lab, change, gate, cause):
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": dict(CLAIM)}

@@ -37,6 +37,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("change", "gate", "cause"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_stops_the_second_server(lab, change, gate, cause):
     lab.open_roll()

@@ -80,6 +80,7 @@ def test_reboots_are_followed_even_if_the_host_that_keeps_the_roll_is_rebooted(o
     assert "blind" in [line["to"] for line in lab.read_log("sample", "watcher")[:-2]]
 
 
+@pytest.mark.thorough
 def test_two_servers_that_are_down_at_once_fail_the_watch_and_stop_the_roll(open_roll):
     lab = open_roll()
     end = begin_watching(lab)
@@ -91,6 +92,7 @@ def test_two_servers_that_are_down_at_once_fail_the_watch_and_stop_the_roll(open
     assert (roll.events[-1].type, roll.before_passed_at) == (EventType.VIOLATION, None)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("example", [None, "load-balancer"], ids=["bastion", "no bastion"])
 def test_reboots_of_the_way_in_are_neither_outages_nor_violations(tmp_path, monkeypatch, example):
     monkeypatch.setattr(continuous, "_REPEAT_SECONDS", 0.3)

@@ -159,6 +159,7 @@ def test_allow_skips_does_not_accept_what_could_not_be_checked(folder):
     assert list(folder.verdicts.values()) == ["UNKNOWN"] * 8 + ["FAIL"] * 2, folder.outcomes
 
 
+@pytest.mark.thorough
 def test_the_command_does_not_impose_strict_settings_or_the_cache_plugin(folder):
     folder.write("""
         testinfra_hosts = ["rke-cp01"]

@@ -22,14 +22,16 @@ release to release. **Every other module is internal** and may change; see
 `pytest --lab --fixtures` describes the fixtures.
 """
 SECTIONS = {
-    "Declaring gates and checks": "gate Gate GateScope Phase check HealthContext Cluster Node",
+    "Declaring gates and checks": (
+        "gate Gate GateScope Phase check Context HealthContext Check Measurement Cluster Node"
+    ),
     "Querying a cluster": (
         "Observer query Query HostCommand CommandResult require_executed require_success "
-        "parse_stdout ParseError JsonModel as_json or_unknown Unknown require_known"
+        "Client parse_stdout ParseError JsonModel as_json or_unknown Unknown require_known"
     ),
     "Findings and verdicts": (
-        "Finding Findings Diagnose Fix require_no_findings check_all combine_findings "
-        "CheckFailedError InconclusiveError"
+        "Finding Findings Level Urgency Diagnose Fix require_no_findings check_all "
+        "combine_findings CheckFailedError InconclusiveError"
     ),
     "Waiting": "Wait WaitPolicy check_eventually",
     "Temporary objects": "Sandbox",
@@ -38,6 +40,12 @@ SECTIONS = {
         "AvailabilityMonitor make_placeholder_node"
     ),
 }
+_SUPPORTING_TYPES_HEADER = """\
+## Supporting types
+
+The signatures above mention these types, so `api` exports them for annotations and arguments.
+Their docstrings describe their members. Any further types that those mention are internal.
+"""
 _ATTRIBUTES = re.compile(r"\n\nAttributes:(?:\n .*)+")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -49,20 +57,42 @@ def render() -> str:
     for title, names in SECTIONS.items():
         parts.append(f"## {title}\n")
         parts += (f"### `{name}`\n\n{_describe(name)}\n" for name in names.split())
-    return "\n".join(parts)
+    items = [f"- `{name}`: {_summarize(name)}\n" for name in list_supporting_types()]
+    return "\n".join([*parts, _SUPPORTING_TYPES_HEADER, "".join(items)])
+
+
+def list_described_names() -> list[str]:
+    """Return the names that have a section of their own."""
+    return " ".join(SECTIONS.values()).split()
+
+
+def list_supporting_types() -> list[str]:
+    """Return the other names that `api` exports."""
+    return sorted(set(api.__all__) - set(list_described_names()))
+
+
+def locate(module: str, name: str) -> tuple[str, str] | None:
+    """Return the package's module that defines a name which `module` uses, and its name there."""
+    for node in ast.walk(ast.Module(parse_module(module), [])):
+        for alias in node.names if isinstance(node, ast.ImportFrom) else ():
+            if name == (alias.asname or alias.name):
+                is_ours = node.module.startswith("rke2_acceptance.")
+                return locate(node.module, alias.name) if is_ours else None
+    return (module, name) if name in map(get_name, parse_module(module)) else None
+
+
+def _summarize(name: str) -> str:
+    """Return the first line of a type's docstring, or else the definition of the alias."""
+    module, original_name = locate(api.__name__, name)
+    node, docstring = find_definition(parse_module(module), original_name)
+    return docstring.partition("\n")[0] or f"`{ast.unparse(node.value)}`"
 
 
 def _describe(name: str) -> str:
     """Return the signature and the docstring of a name, and for a class its public members."""
-    module = next(
-        node.module
-        for node in ast.walk(ast.Module(_parse(api.__name__), []))
-        if isinstance(node, ast.ImportFrom) and name in {alias.name for alias in node.names}
-    )
+    module, _ = locate(api.__name__, name)
     value = getattr(api, name)
-    if getattr(value, "__name__", "") == name:
-        module = value.__module__
-    node, docstring = _find_definition(_parse(module), name)
+    node, docstring = find_definition(parse_module(module), name)
     parts = [f"`{_format_signature(node)}`"] if not isinstance(node, ast.ClassDef) else []
     docstring = docstring or inspect.getdoc(value) or ""
     parts.append(_to_markdown(_ATTRIBUTES.sub("", docstring)))
@@ -76,25 +106,25 @@ def _list_members(cls: type) -> Iterator[tuple[str, str]]:
     """Yield the name and a list item for each public field and method that the class defines."""
     if not cls.__module__.startswith("rke2_acceptance."):
         return
-    definition, class_docstring = _find_definition(_parse(cls.__module__), cls.__name__)
+    definition, class_docstring = find_definition(parse_module(cls.__module__), cls.__name__)
     body, section = definition.body, _ATTRIBUTES.search(class_docstring)
     attributes = dict(
         re.findall(r"(?m)^ {4}(\w+): (.*(?:\n {8}.*)*)", section[0] if section else "")
     )
-    for name in dict.fromkeys(filter(None, map(_get_name, body))):
+    for name in dict.fromkeys(filter(None, map(get_name, body))):
         if not name.startswith("_") or name in {"__new__", "__call__"}:
-            node, docstring = _find_definition(body, name)
+            node, docstring = find_definition(body, name)
             summary = " ".join((docstring or attributes.get(name, "")).split("\n\n")[0].split())
             yield name, f"- `{_format_signature(node)}`{summary and ': '}{summary}"
 
 
 @cache
-def _parse(module: str) -> list[ast.stmt]:
+def parse_module(module: str) -> list[ast.stmt]:
     """Return the statements of a module."""
     return ast.parse(inspect.getsource(import_module(module))).body
 
 
-def _get_name(node: ast.stmt) -> str:
+def get_name(node: ast.stmt) -> str:
     """Return the name that a statement defines, or an empty string."""
     match node:
         case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.ClassDef(name):
@@ -104,9 +134,9 @@ def _get_name(node: ast.stmt) -> str:
     return ""
 
 
-def _find_definition(body: list[ast.stmt], name: str) -> tuple[ast.stmt, str]:
+def find_definition(body: list[ast.stmt], name: str) -> tuple[ast.stmt, str]:
     """Return the statement that defines the name, and its docstring."""
-    index = max(index for index, node in enumerate(body) if _get_name(node) == name)
+    index = max(index for index, node in enumerate(body) if get_name(node) == name)
     node = body[index]
     if isinstance(node, _Function | ast.ClassDef):
         return node, ast.get_docstring(node) or ""

@@ -7,15 +7,37 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.gates import Gate, GateScope, Phase
-from rke2_acceptance.inventory.cluster import Cluster, Node
-from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
-from rke2_acceptance.queries.context import Context
+from rke2_acceptance.inventory.access import Endpoint, HostAddress, IpAddress, Login, Rke2Paths
+from rke2_acceptance.inventory.cluster import (
+    Bastion,
+    Ceph,
+    Cluster,
+    Gateway,
+    GroupVars,
+    Keepalived,
+    Label,
+    Network,
+    Node,
+    ProxmoxNode,
+    Role,
+    StopMethod,
+    Taint,
+    Tofu,
+    Vm,
+    Waiver,
+)
+from rke2_acceptance.inventory.limits import Limits
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.procedure.gate import Step as ProcedureStep
+from rke2_acceptance.queries.context import Check, Context, Measurement
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
     Findings,
     Fix,
     Level,
+    Urgency,
     Wait,
     check_all,
     combine_findings,
@@ -24,7 +46,24 @@ from rke2_acceptance.queries.findings import (
 from rke2_acceptance.queries.json_models import JsonModel, as_json
 from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.queries.requests import (
+    ApiGet,
+    Client,
+    CommandResult,
+    ConnectionRejected,
+    ExecResult,
+    HostCommand,
+    HttpResponse,
+    KubeChange,
+    KubeExec,
+    KubeGet,
+    KubeRequest,
+    NoResponse,
+    Request,
+    Result,
+    TcpConnected,
+    TcpProbe,
+)
 from rke2_acceptance.queries.results import (
     ParseError,
     Unknown,
@@ -36,73 +75,166 @@ from rke2_acceptance.queries.results import (
 from rke2_acceptance.session.marks import check, gate
 
 if TYPE_CHECKING:
-    from rke2_acceptance.drills.availability.gaps import AllowedGap
-    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor
+    from rke2_acceptance.applylog.health.history import CheckHistory, Sample
+    from rke2_acceptance.applylog.state.drills import RunningDrill
+    from rke2_acceptance.drills.authorization import Authorization
+    from rke2_acceptance.drills.availability.gaps import AllowedGap, Availability, Gap
+    from rke2_acceptance.drills.availability.monitor import AvailabilityMonitor, SampleStore
+    from rke2_acceptance.drills.availability.sampler import Sampler
+    from rke2_acceptance.drills.availability.samples import JsonValue, RecordSink
+    from rke2_acceptance.drills.availability.timeline import TimelineMark
     from rke2_acceptance.drills.context import DrillContext
+    from rke2_acceptance.drills.health import HealthChecks
+    from rke2_acceptance.drills.locks import DrillLocks
     from rke2_acceptance.drills.placeholders import make_placeholder_node
+    from rke2_acceptance.drills.read_only_context import ReadOnlyContext, StepLogger
     from rke2_acceptance.drills.run_drill import Drill, DrillMessages, run_drill
-    from rke2_acceptance.drills.step import Step, StepMode
+    from rke2_acceptance.drills.step import StepMode
     from rke2_acceptance.drills.undo import NoUndo, Undo
+    from rke2_acceptance.drills.units import DrillUnits
     from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.queries.kube.pod_exec import ExecTarget
+    from rke2_acceptance.queries.kube.pod_logs import LogSource
+    from rke2_acceptance.queries.kube.pods import Pod
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.sandbox.manifests import Manifest, PodSpec
+    from rke2_acceptance.sandbox.removal import NamespaceAdoption, NamespaceRemover
     from rke2_acceptance.sandbox.sandbox import Sandbox
 else:
     # Most tests need these only as annotations or not at all, and importing them takes time.
     _LAZY_MODULES = {
-        "AllowedGap": "rke2_acceptance.drills.availability.gaps",
-        "DrillContext": "rke2_acceptance.drills.context",
-        "make_placeholder_node": "rke2_acceptance.drills.placeholders",
-        "Drill": "rke2_acceptance.drills.run_drill",
-        "DrillMessages": "rke2_acceptance.drills.run_drill",
-        "run_drill": "rke2_acceptance.drills.run_drill",
-        "Step": "rke2_acceptance.drills.step",
-        "StepMode": "rke2_acceptance.drills.step",
-        "NoUndo": "rke2_acceptance.drills.undo",
-        "Undo": "rke2_acceptance.drills.undo",
-        "AvailabilityMonitor": "rke2_acceptance.drills.availability.monitor",
-        "HealthContext": "rke2_acceptance.health.context",
-        "Sandbox": "rke2_acceptance.sandbox.sandbox",
+        "rke2_acceptance.applylog.health.history": ["CheckHistory", "Sample"],
+        "rke2_acceptance.applylog.state.drills": ["RunningDrill"],
+        "rke2_acceptance.drills.authorization": ["Authorization"],
+        "rke2_acceptance.drills.availability.gaps": ["AllowedGap", "Availability", "Gap"],
+        "rke2_acceptance.drills.availability.monitor": ["AvailabilityMonitor", "SampleStore"],
+        "rke2_acceptance.drills.availability.sampler": ["Sampler"],
+        "rke2_acceptance.drills.availability.samples": ["JsonValue", "RecordSink"],
+        "rke2_acceptance.drills.availability.timeline": ["TimelineMark"],
+        "rke2_acceptance.drills.context": ["DrillContext"],
+        "rke2_acceptance.drills.health": ["HealthChecks"],
+        "rke2_acceptance.drills.locks": ["DrillLocks"],
+        "rke2_acceptance.drills.placeholders": ["make_placeholder_node"],
+        "rke2_acceptance.drills.read_only_context": ["ReadOnlyContext", "StepLogger"],
+        "rke2_acceptance.drills.run_drill": ["Drill", "DrillMessages", "run_drill"],
+        "rke2_acceptance.drills.step": ["StepMode"],
+        "rke2_acceptance.drills.undo": ["NoUndo", "Undo"],
+        "rke2_acceptance.drills.units": ["DrillUnits"],
+        "rke2_acceptance.health.context": ["HealthContext"],
+        "rke2_acceptance.queries.kube.pod_exec": ["ExecTarget"],
+        "rke2_acceptance.queries.kube.pod_logs": ["LogSource"],
+        "rke2_acceptance.queries.kube.pods": ["Pod"],
+        "rke2_acceptance.rolls.state": ["Roll"],
+        "rke2_acceptance.sandbox.manifests": ["Manifest", "PodSpec"],
+        "rke2_acceptance.sandbox.removal": ["NamespaceAdoption", "NamespaceRemover"],
+        "rke2_acceptance.sandbox.sandbox": ["Sandbox"],
     }
 
     def __getattr__(name: str) -> object:
-        if name not in _LAZY_MODULES:
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return getattr(import_module(_LAZY_MODULES[name]), name)
+        for module, names in _LAZY_MODULES.items():
+            if name in names:
+                return getattr(import_module(module), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 __all__ = [
     "AllowedGap",
+    "ApiGet",
+    "Authorization",
+    "Availability",
     "AvailabilityMonitor",
+    "Bastion",
+    "Ceph",
+    "Check",
     "CheckFailedError",
+    "CheckHistory",
+    "Client",
     "Cluster",
     "CommandResult",
+    "ConnectionRejected",
     "Context",
     "Diagnose",
     "Drill",
     "DrillContext",
+    "DrillLocks",
     "DrillMessages",
+    "DrillUnits",
+    "Endpoint",
+    "ExecResult",
+    "ExecTarget",
     "Finding",
     "Findings",
     "Fix",
+    "Gap",
     "Gate",
     "GateScope",
+    "Gateway",
+    "GroupVars",
+    "HealthChecks",
     "HealthContext",
+    "HostAddress",
     "HostCommand",
+    "HttpResponse",
     "InconclusiveError",
+    "IpAddress",
     "JsonModel",
+    "JsonValue",
+    "Keepalived",
+    "KubeChange",
+    "KubeExec",
+    "KubeGet",
+    "KubeRequest",
+    "Label",
     "Level",
+    "Limits",
+    "LogSource",
+    "Login",
+    "Manifest",
+    "Measurement",
+    "NamespaceAdoption",
+    "NamespaceRemover",
+    "Network",
+    "NoResponse",
     "NoUndo",
     "Node",
     "Observer",
     "ParseError",
+    "Part",
     "Phase",
+    "Pod",
+    "PodSpec",
+    "ProcedureStep",
+    "ProxmoxNode",
     "Query",
+    "ReadOnlyContext",
+    "RecordSink",
+    "Request",
+    "Result",
+    "Rke2Paths",
+    "Role",
+    "Roll",
+    "RunningDrill",
+    "Sample",
+    "SampleStore",
+    "Sampler",
     "Sandbox",
     "Step",
+    "StepLogger",
     "StepMode",
+    "StopMethod",
+    "Taint",
+    "TcpConnected",
+    "TcpProbe",
+    "TimelineMark",
+    "Tofu",
     "Undo",
     "Unknown",
+    "Urgency",
+    "Verdict",
+    "Vm",
     "Wait",
     "WaitPolicy",
+    "Waiver",
     "as_json",
     "check",
     "check_all",

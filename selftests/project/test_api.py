@@ -1,7 +1,9 @@
-"""Everything in `rke2_acceptance.api` is documented."""
+"""Everything in `rke2_acceptance.api` is documented, and can be used without other imports."""
 
+import ast
 import inspect
 import re
+from importlib import import_module
 
 import pytest
 
@@ -9,11 +11,62 @@ from docs import api_reference
 from rke2_acceptance import api
 
 
-def test_the_reference_lists_exactly_the_public_names():
-    assert sorted(" ".join(api_reference.SECTIONS.values()).split()) == sorted(api.__all__)
+def list_annotations(node):
+    """Yield the annotations of a function, a variable, or the public members of a class."""
+    if isinstance(node, ast.FunctionDef):
+        yield node.returns
+        yield from (item.annotation for item in ast.walk(node.args) if isinstance(item, ast.arg))
+    elif isinstance(node, ast.AnnAssign):
+        yield node.annotation
+        if is_alias(node):
+            yield (
+                ast.parse(node.value.value) if isinstance(node.value, ast.Constant) else node.value
+            )
+    elif isinstance(node, ast.ClassDef):
+        yield from node.bases
+        for member in node.body:
+            if not re.fullmatch(r"_[a-z]\w*", api_reference.get_name(member)):
+                yield from list_annotations(member)
+
+
+def is_alias(node):
+    return isinstance(node, ast.AnnAssign) and ast.unparse(node.annotation) == "TypeAlias"
+
+
+def find_node(module, name):
+    return api_reference.find_definition(api_reference.parse_module(module), name)[0]
+
+
+def list_mentioned_types(module, name):
+    """Yield the package's types in a name's signatures, also through aliases and base classes."""
+    node = find_node(module, name)
+    bases = getattr(node, "bases", ())
+    for annotation in filter(None, list_annotations(node)):
+        for word in ast.walk(annotation):
+            place = isinstance(word, ast.Name) and api_reference.locate(module, word.id)
+            if not place or re.match(r"\w+ = (TypeVar|ParamSpec)", ast.unparse(find_node(*place))):
+                continue
+            yield place
+            if word in bases or (is_alias(find_node(*place)) and place != (module, name)):
+                yield from list_mentioned_types(*place)
+
+
+def test_exactly_the_types_that_the_signatures_mention_are_exported():
+    described = {
+        api_reference.locate(api.__name__, name) for name in api_reference.list_described_names()
+    }
+    mentioned = {place for name in described for place in list_mentioned_types(*name)}
+    exported = {api_reference.locate(api.__name__, name) for name in api.__all__}
+    assert exported == described | mentioned
 
 
 @pytest.mark.parametrize("name", api.__all__)
+def test_a_name_is_the_same_at_run_time_as_for_a_type_checker(name):
+    module, original_name = api_reference.locate(api.__name__, name)
+    assert getattr(api, name) is getattr(import_module(module), original_name)
+
+
+@pytest.mark.parametrize("name", api_reference.list_described_names())
 def test_each_name_and_each_public_method_has_a_docstring(name):
     value = getattr(api, name)
     methods = inspect.getmembers(value, inspect.isfunction) if inspect.isclass(value) else []

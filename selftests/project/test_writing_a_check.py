@@ -57,7 +57,8 @@ def checkout(tmp_path):
     def find_path(words):
         return tmp_path / re.search(rf"{words} `(\S+\.py)`", GUIDE)[1]
 
-    find_path("Save the query and the check as").write_text(CHECK)
+    name, directory = re.search(r"the check as `(\S+)` in `(\S+)`", GUIDE).groups()
+    (tmp_path / directory / name).write_text(CHECK)
     table = find_path("the phase's table,")
     entry = indent(f"{GATE_ENTRY.rstrip()},\n", "    ")
     table.write_text(table.read_text().removesuffix(")\n") + entry + ")\n")

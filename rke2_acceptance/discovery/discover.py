@@ -23,7 +23,7 @@ from rke2_acceptance.discovery.nodes import (
     reject_if_wrong_machine,
 )
 from rke2_acceptance.discovery.vip import build_config_request, find_vip, resolve_vip
-from rke2_acceptance.health.detection import network, parts
+from rke2_acceptance.health import detection
 from rke2_acceptance.inventory.access import Endpoint, Login
 from rke2_acceptance.inventory.cluster import Cluster, Network, Node, Role
 from rke2_acceptance.inventory.limits import Limits
@@ -122,7 +122,11 @@ def _query_nodes(
         for node in nodes
         if not node.unreachable_reason
     }
-    batch = [*requests.values(), *parts.list_requests(cluster), *build_identity_requests(cluster)]
+    batch = [
+        *requests.values(),
+        *detection.list_requests(cluster),
+        *build_identity_requests(cluster),
+    ]
     if facts[cluster.admin_host].uses("keepalived"):
         batch.append(build_config_request(cluster, cluster.admin_host))
     # For a node with a machine ID, the transport uses sudo to compare the CA. Behind an alias that
@@ -218,8 +222,8 @@ def _apply_server_settings(
     if not reported.runs_api_server:
         # The ranges, the profile and the CNI are settings of the servers with a control plane.
         reported = next((node for node in server.nodes if node.runs_api_server), reported)
-    settings = network.read_server_settings(reported)
-    endpoint = network.find_shared_endpoint(server.nodes)
+    settings = detection.read_server_settings(reported)
+    endpoint = detection.find_shared_endpoint(server.nodes)
     cluster_network = replace(
         seed.network,
         pods=settings.pods,
@@ -227,7 +231,7 @@ def _apply_server_settings(
         services=settings.services,
         services_v6=settings.services_v6,
         domain=settings.domain,
-        tls_san=network.list_certificate_names(server.nodes),
+        tls_san=detection.list_certificate_names(server.nodes),
         endpoint=Endpoint(str(endpoint)) if endpoint else None,
     )
     cluster = replace(
@@ -250,10 +254,10 @@ def _detect_parts(
     errors, joined = [], cluster.network.endpoint
     endpoint_error = _bypass_endpoint_if_down(cluster, client)
     try:
-        installed = parts.detect_installed(cluster, client)
+        installed = detection.detect_installed(cluster, client)
     except InconclusiveError as error:
         errors.append(_describe_failure("which CNI and which parts are installed", error))
-        installed = parts.Installed((), frozenset(), None)
+        installed = detection.Installed((), frozenset(), None)
     cni, found, vip = installed.get_cni(configured_cni), set(installed.parts), None
     if cni is Cni.CILIUM:
         found.add(Part.CILIUM)
@@ -285,7 +289,7 @@ def _bypass_endpoint_if_down(cluster: Cluster, client: RemoteClient) -> Finding 
     Nodes need their `server` only to join. It may forward only port 9345, may be out of the
     servers' own reach, or may be a first server that no longer exists.
     """
-    endpoint, request = cluster.network.endpoint, parts.list_requests(cluster)[0]
+    endpoint, request = cluster.network.endpoint, detection.list_requests(cluster)[0]
     result = client.send([request])[request] if endpoint else None
     if not isinstance(result, ConnectionRejected | NoResponse):
         return None

@@ -12,7 +12,7 @@ from rke2_acceptance.components.nodes.identity import (
     parse_kube_system_uid,
 )
 from rke2_acceptance.components.nodes.rke2_config import KeySelection, merge_rke2_configs
-from rke2_acceptance.health.detection.nodes import parse_host, parse_path, read_paths
+from rke2_acceptance.health.detection import parse_host, parse_path, read_paths
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix

@@ -16,7 +16,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.health.detection.nodes import (
+from rke2_acceptance.health.detection import (
     NAME_PATTERN,
     read_addresses,
     read_machine_id,

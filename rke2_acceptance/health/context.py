@@ -16,14 +16,12 @@ from rke2_acceptance.applylog.health.history import (
     Counter,
     find_previous_reading,
 )
-from rke2_acceptance.applylog.health.results import LEFT_OUT
-from rke2_acceptance.health import policy, removed_parts, rolls, verdict
+from rke2_acceptance.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
+from rke2_acceptance.health import policy, removed_parts, rolls
 from rke2_acceptance.inventory.health_checks import explain_left_out, explain_missing_part
-from rke2_acceptance.queries.context import (
-    Context,
-    collect_findings,
-)
-from rke2_acceptance.queries.findings import Finding, Findings, Level
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.context import WARNINGS, Context, collect_findings
+from rke2_acceptance.queries.findings import Finding, Findings, Level, require_no_findings
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.queries.results import excerpt
 
@@ -38,7 +36,84 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.rolls.state import Roll
 
+_MAX_FINDINGS_PER_LEVEL: Final = 50
+_MAX_TEXT_LENGTH: Final = 600
+_MAX_COMMAND_LENGTH: Final = 2000
+
 _PARSE_ERRORS: Final = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
+
+
+def _prepare_findings(
+    findings: Sequence[Finding], history: CheckHistory, now: datetime
+) -> list[Finding]:
+    """Return the findings as the log may hold them: limited, escaped, and with their first time."""
+    prepared = []
+    for level in Level:
+        for finding in map(_sanitize, _limit_findings(findings, level)):
+            earlier = history.findings.get(finding.id)
+            since = earlier.since if earlier else format_timestamp(now)
+            prepared.append(finding.copy_with(since=since))
+    return prepared
+
+
+def _record_and_require_pass(findings: Sequence[Finding], facts: dict[str, Any]) -> None:
+    """Record the findings in `facts`, and raise if one of them is more than a warning.
+
+    Raises:
+        CheckFailedError: A finding has the level FAIL.
+        InconclusiveError: None has, but a part of the check could not run.
+    """
+    facts[RESULTS] = list(map(serialize_finding, findings))
+    for key, level in ((WARNINGS, Level.WARN), ("findings", Level.FAIL)):
+        messages = [
+            # Whoever waived a finding needs no advice about it.
+            sanitize(finding.copy_with(hint="") if finding.waived else finding, _MAX_TEXT_LENGTH)
+            for finding in findings
+            if finding.level is level
+        ]
+        if messages:
+            facts[key] = messages
+    require_no_findings(tuple(findings))
+
+
+def _limit_findings(findings: Iterable[Finding], level: Level) -> list[Finding]:
+    """Return the most urgent findings of a level, and one more that counts the others."""
+    matching = [finding for finding in findings if finding.level is level]
+    most_urgent, omitted = matching[:_MAX_FINDINGS_PER_LEVEL], matching[_MAX_FINDINGS_PER_LEVEL:]
+    if not omitted[1:]:
+        return matching
+    last = most_urgent[-1]
+    overflow = Finding(
+        f"and {len(omitted)} more",
+        code=f"{last.check}.more",
+        where="",
+        level=level,
+        urgency=last.urgency,
+        symptom_of=(last.cause or last.id,),
+        notify=any(finding.notify for finding in omitted),
+    )
+    return [*most_urgent, overflow]
+
+
+def _sanitize(finding: Finding) -> Finding:
+    """Escape control characters and bound the length, since the texts come from the cluster."""
+
+    def clean(lines: Iterable[str], limit: int = _MAX_TEXT_LENGTH) -> tuple[str, ...]:
+        return tuple(sanitize(line, limit) for line in lines)
+
+    where, observed, expected, cause = clean(
+        (finding.where, finding.observed, finding.expected, finding.cause)
+    )
+    return finding.copy_with(
+        where=where,
+        observed=observed,
+        expected=expected,
+        cause=cause,
+        details=clean(finding.details),
+        diagnose=clean(finding.diagnose, _MAX_COMMAND_LENGTH),
+        fix=clean(finding.fix, _MAX_COMMAND_LENGTH),
+        symptom_of=clean(finding.symptom_of),
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,7 +237,7 @@ class HealthContext(Context):
 
         A part is a function that is called with the context, or else its findings.
         """
-        verdict.record_and_require_pass(self.list_findings(*parts), self.facts)
+        _record_and_require_pass(self.list_findings(*parts), self.facts)
 
     def list_findings(self, *parts: Check | Iterable[str]) -> list[Finding]:
         """Run the parts of the check, and return their findings of every level, after waivers."""
@@ -180,7 +255,7 @@ class HealthContext(Context):
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
-        return verdict.prepare_findings(policy.merge_findings(findings), self.history, self.now)
+        return _prepare_findings(policy.merge_findings(findings), self.history, self.now)
 
     def _run_isolated(self, part: Check | Iterable[str]) -> Findings:
         """Run one part of the check, and return its findings, or why it could not run."""

@@ -8,27 +8,25 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.health.checks import (
+    argocd,
     capacity,
     certificates,
+    cilium,
     components,
     control_plane,
     encryption,
     etcd,
-    etcd_performance,
     inventory,
-    jobs,
-    keepalived,
-    kernel,
     nodes,
     pods,
     resources,
     snapshots,
     system,
     versions,
+    vip,
     volumes,
     workloads,
 )
-from rke2_acceptance.health.checks.addons import argocd, cilium
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.rolls import OpenRoll
 from rke2_acceptance.inventory.health_checks import explain_left_out
@@ -69,7 +67,7 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H6": [snapshots.check_snapshot_copies],
     "H7": [etcd.check_quota],
     "H8": [etcd.check_consistency],
-    "H9": [etcd_performance.check_performance],
+    "H9": [etcd.check_performance],
     "H10": [etcd.check_members],
     "H11": [_PerNode(resources.check_disks), _PerNode(resources.check_memory)],
     "H12": [_PerNode(system.check_clock)],
@@ -79,18 +77,18 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H16": [nodes.check_nodes, nodes.check_heartbeats],
     "H17": [pods.check_pods, pods.check_restarts, pods.check_static_pods],
     "H18": [control_plane.check_leader_leases],
-    "H19": [jobs.check_charts],
+    "H19": [workloads.check_charts],
     "H20": [volumes.check_volumes, volumes.check_ceph_driver, volumes.check_free_space],
     "H21": [control_plane.check_webhooks],
     "H22": [control_plane.check_api_services],
-    "H24": [keepalived.check_keepalived],
+    "H24": [vip.check_keepalived],
     "H25": [cilium.check_cilium],
     "H26": [cilium.check_lost_events],
     "H27": [argocd.check_applications],
     "H29": [encryption.check_encryption],
     "H30": [workloads.check_controllers, workloads.check_add_ons, workloads.check_networking],
     "H31": [workloads.check_dns],
-    "H32": [jobs.check_jobs],
+    "H32": [workloads.check_jobs],
     "H33": [
         capacity.check_node_capacity,
         capacity.check_quotas,
@@ -101,9 +99,9 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H35": [components.check_api_servers],
     "H36": [capacity.check_namespaces],
     "H37": [inventory.check_inventory],
-    "H40": [_PerNode(kernel.check_kernel_tables)],
-    "H41": [_PerNode(kernel.check_devices)],
-    "H42": [_PerNode(kernel.check_load)],
+    "H40": [_PerNode(resources.check_kernel_tables)],
+    "H41": [_PerNode(resources.check_devices)],
+    "H42": [_PerNode(resources.check_load)],
 }
 
 

@@ -11,7 +11,7 @@ from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.rolls.checks.context import RollContext
     from rke2_acceptance.session.interrupts import SignalHandler
     from rke2_acceptance.session.rolls.request import RollRequest
     from rke2_acceptance.session.run import Run

@@ -16,8 +16,8 @@ from rke2_acceptance.discovery.hosts import (
 )
 from rke2_acceptance.discovery.nodes import Aliases, apply_host_facts, build_nodes, read_aliases
 from rke2_acceptance.discovery.vip import parse_virtual_addresses
-from rke2_acceptance.health.detection import network
-from rke2_acceptance.health.detection.nodes import parse_host
+from rke2_acceptance.health import detection
+from rke2_acceptance.health.detection import parse_host
 from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -133,7 +133,7 @@ def test_an_alias_does_not_vouch_for_an_address_that_the_host_does_not_have():
 def test_the_endpoint_is_a_shared_name_in_the_certificate(joined, expected):
     names = "lb.example.com,192.0.2.100,192.0.2.1,s1.example.com,localhost"
     agent = report("a1", "192.0.2.2", "--server", f"https://{joined}:9345")
-    assert network.find_shared_endpoint([first_server("--tls-san", names), agent]) == expected
+    assert detection.find_shared_endpoint([first_server("--tls-san", names), agent]) == expected
 
 
 def test_the_settings_of_a_server_are_read_in_every_spelling():
@@ -142,7 +142,7 @@ def test_the_settings_of_a_server_are_read_in_every_spelling():
         *("--disable-kube-proxy", "--cluster-domain", "k8s.example"),
         env={"RKE2_CIS_PROFILE": "cis"},
     )
-    settings = network.read_server_settings(server)
+    settings = detection.read_server_settings(server)
     assert settings.pods == ip_network("10.1.0.0/16")
     assert settings.pods_v6 == ip_network("2001:db8::/56")
     assert (settings.cni, settings.domain) == (Cni.CALICO, "k8s.example")
@@ -152,7 +152,7 @@ def test_the_settings_of_a_server_are_read_in_every_spelling():
 @pytest.mark.parametrize("flag", ["--cluster-cidr", "--service-cidr", "--cluster-domain"])
 def test_invalid_settings_are_unknown(flag):
     with pytest.raises(InconclusiveError, match="are unknown"):
-        network.read_server_settings(first_server(flag, "$(id)"))
+        detection.read_server_settings(first_server(flag, "$(id)"))
 
 
 def test_a_flag_that_is_passed_to_a_component_is_not_a_setting_of_rke2():

@@ -5,7 +5,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from rke2_acceptance.health.checks.addons.cilium import check_cilium, check_lost_events
+from rke2_acceptance.health.checks.cilium import check_cilium, check_lost_events
 from rke2_acceptance.inventory.cluster import Waiver
 from selftests.components.captured import find_capture_by_title
 from selftests.health.harness import fault, merge, reply, timestamp

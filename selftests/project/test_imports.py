@@ -35,14 +35,14 @@ BELOW = {
     "compat": [],
     "compat.adapters": ["session"],
     "discovery": ["health"],
-    "roll_checks": ["health"],
-    "session": ["roll_checks", "discovery", "monitoring", "compat"],
+    "rolls.checks": ["health"],
+    "session": ["rolls.checks", "discovery", "monitoring", "compat"],
     "api": ["session"],
     "cli": ["session"],
     "lab": ["rolls"],
     "machines": ["inventory"],
-    "fixtures": ["session"],
-    "tests": ["roll_checks"],
+    "fixtures": ["session", "compat.adapters"],
+    "tests": ["rolls.checks"],
 }
 DECLARES_GATES = {"api", "session.marks", "session.rolls", "session.run"}
 TOUCHES_PYTEST = ("session", "fixtures", "lab.plugin", "tests")
@@ -87,12 +87,14 @@ def test_imports_point_one_way():
     violations = {}
     for module in modules():
         part = part_of(module)
-        allowed = may_import(part) | (DECLARES_GATES if part == "tests" else set())
+        allowed = may_import(part)
+        exceptions = DECLARES_GATES if part == "tests" else set()
         allowed |= {"compat"} if module == "rke2_acceptance" else set()
         forbidden = [
             name
             for name in list_project_imports(module)
-            if not any(within(name, layer) for layer in allowed)
+            if part_of(name) not in allowed
+            and not any(within(name, exception) for exception in exceptions)
         ]
         if forbidden:
             violations[module] = sorted(forbidden)

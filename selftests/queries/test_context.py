@@ -12,7 +12,7 @@ from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveErr
 from rke2_acceptance.queries.context import Context
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level, Urgency
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.roll_checks.context import RollContext, find_acceptance
+from rke2_acceptance.rolls.checks.context import RollContext, find_acceptance
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import Roll
 from selftests.components.world import wetopi

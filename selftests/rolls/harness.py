@@ -27,7 +27,7 @@ from rke2_acceptance.lab import scenario
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.server import Lab, LabSettings
 from rke2_acceptance.queries.polling import SharedTimeouts, poll_until
-from rke2_acceptance.roll_checks.context import RollContext
+from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
 from rke2_acceptance.rolls.rules import order_nodes
 from rke2_acceptance.rolls.state import NodeProgress, Roll

@@ -1,16 +1,21 @@
 """The gates of `after`, and the gate of `before` that records the baseline which they expect."""
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.roll_checks import baseline
-from rke2_acceptance.roll_checks.after import cluster
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.next import nodes, workloads
-from rke2_acceptance.roll_checks.waiting import wait_until
+from rke2_acceptance.rolls.checks import baseline, next_node
+from rke2_acceptance.rolls.checks.after import (
+    check_charts,
+    check_encryption_hashes,
+    check_etcd,
+    check_labels_and_taints,
+    check_versions,
+)
+from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.session.rolls.procedure import after, before
 
 REPAIR = "The roll stays open. Wait or repair, and then run `after` again."
-WORKLOAD_CHECKS = [workloads.check_add_ons, workloads.check_workloads]
-VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
+WORKLOAD_CHECKS = [next_node.check_add_ons, next_node.check_workloads]
+VOLUME_CHECKS = [next_node.check_claims, next_node.check_longhorn_volumes]
 
 
 @before.gate(
@@ -25,7 +30,7 @@ def test_baseline(roll: RollContext) -> None:
 @after.gate("etcd", stop=f"etcd is not healthy. {REPAIR}", requires=[Part.ETCD])
 def test_etcd(roll: RollContext) -> None:
     """The etcd cluster has one leader, and no learner or alarm."""
-    wait_until(roll, "etcd is healthy", cluster.check_etcd)
+    wait_until(roll, "etcd is healthy", check_etcd)
 
 
 @after.gate(
@@ -35,7 +40,7 @@ def test_etcd(roll: RollContext) -> None:
 )
 def test_versions(roll: RollContext) -> None:
     """Every node runs the expected version."""
-    wait_until(roll, "every node runs the expected version", cluster.check_versions)
+    wait_until(roll, "every node runs the expected version", check_versions)
 
 
 @after.gate(
@@ -46,7 +51,7 @@ def test_versions(roll: RollContext) -> None:
 )
 def test_nodes(roll: RollContext) -> None:
     """Every node is Ready and uncordoned."""
-    wait_until(roll, "every node is Ready and uncordoned", nodes.check_nodes)
+    wait_until(roll, "every node is Ready and uncordoned", next_node.check_nodes)
 
 
 @after.gate(
@@ -57,7 +62,7 @@ def test_nodes(roll: RollContext) -> None:
 )
 def test_charts(roll: RollContext) -> None:
     """RKE2's charts are installed."""
-    wait_until(roll, "RKE2's charts are installed", cluster.check_charts)
+    wait_until(roll, "RKE2's charts are installed", check_charts)
 
 
 @after.gate(
@@ -90,7 +95,7 @@ def test_volumes(roll: RollContext) -> None:
 )
 def test_labels(roll: RollContext) -> None:
     """The nodes have the labels and taints of the baseline."""
-    wait_until(roll, "the labels and taints are back", cluster.check_labels_and_taints)
+    wait_until(roll, "the labels and taints are back", check_labels_and_taints)
 
 
 @after.gate(
@@ -100,4 +105,4 @@ def test_labels(roll: RollContext) -> None:
 )
 def test_encryption(roll: RollContext) -> None:
     """The servers' encryption hashes agree."""
-    wait_until(roll, "the encryption hashes agree", cluster.check_encryption_hashes)
+    wait_until(roll, "the encryption hashes agree", check_encryption_hashes)

@@ -2,9 +2,9 @@
 
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.repeatable import Condition
-from rke2_acceptance.roll_checks.before import access, api_metrics, disk, drain, snapshots, versions
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.waiting import wait_until
+from rke2_acceptance.rolls.checks import preflight, snapshots, target
+from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls import health
 from rke2_acceptance.session.rolls.procedure import after, before, next_node
@@ -31,7 +31,7 @@ DRAINS_ARE_AHEAD: Condition = (
 def test_health(roll: RollContext) -> None:
     """Health has no unaccepted failure, and no undo is open."""
     health.require_health_before(roll)
-    roll.require(versions.record_versions)
+    roll.require(target.record_versions)
 
 
 @before.gate(
@@ -41,7 +41,7 @@ def test_health(roll: RollContext) -> None:
 )
 def test_target(roll: RollContext) -> None:
     """The target is newer, by at most one minor version."""
-    roll.require(versions.check_target)
+    roll.require(target.check_target)
 
 
 @before.gate(
@@ -53,7 +53,7 @@ def test_target(roll: RollContext) -> None:
 )
 def test_skew(roll: RollContext) -> None:
     """No agent is a minor version ahead of a server."""
-    roll.require(versions.check_skew)
+    roll.require(target.check_skew)
 
 
 @before.gate(
@@ -64,7 +64,7 @@ def test_skew(roll: RollContext) -> None:
 )
 def test_etcd_version(roll: RollContext) -> None:
     """Every etcd member can be upgraded to the target's etcd."""
-    roll.require(versions.check_etcd_version)
+    roll.require(target.check_etcd_version)
 
 
 @before.gate(
@@ -99,7 +99,7 @@ def test_snapshot_copy(roll: RollContext) -> None:
 )
 def test_removed_apis(roll: RollContext) -> None:
     """No API that the target removes is in use."""
-    roll.require(api_metrics.check_removed_apis)
+    roll.require(target.check_removed_apis)
 
 
 @before.gate(
@@ -110,7 +110,7 @@ def test_removed_apis(roll: RollContext) -> None:
 )
 def test_disk(roll: RollContext) -> None:
     """Every node has disk space for the new version."""
-    roll.require(disk.check_disk_space)
+    roll.require(preflight.check_disk_space)
 
 
 @before.gate(
@@ -121,7 +121,7 @@ def test_disk(roll: RollContext) -> None:
 )
 def test_budgets(roll: RollContext) -> None:
     """No PodDisruptionBudget forbids a drain."""
-    roll.require(drain.check_budgets)
+    roll.require(preflight.check_budgets)
 
 
 @before.gate(
@@ -132,7 +132,7 @@ def test_budgets(roll: RollContext) -> None:
 )
 def test_room(roll: RollContext) -> None:
     """Each node's pods fit on the other nodes."""
-    roll.require(drain.check_room)
+    roll.require(preflight.check_room)
 
 
 @before.gate(
@@ -141,8 +141,8 @@ def test_room(roll: RollContext) -> None:
 )
 def test_access(roll: RollContext) -> None:
     """The roll does not take down the suite's own host."""
-    access.announce_outages(roll)
-    roll.require(access.check_access)
+    preflight.announce_outages(roll)
+    roll.require(preflight.check_access)
 
 
 @next_node.gate(
@@ -165,7 +165,7 @@ def test_snapshot_still_recent(roll: RollContext) -> None:
 )
 def test_budgets_for_node(roll: RollContext) -> None:
     """No PodDisruptionBudget forbids this node's drain."""
-    wait_until(roll, f"the budgets allow the drain of {roll.node.name}", drain.check_budgets)
+    wait_until(roll, f"the budgets allow the drain of {roll.node.name}", preflight.check_budgets)
 
 
 @after.gate(

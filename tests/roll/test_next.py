@@ -2,13 +2,24 @@
 
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.next import control_plane, nodes, workloads
-from rke2_acceptance.roll_checks.waiting import wait_until
+from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.next_node import (
+    check_add_ons,
+    check_claims,
+    check_longhorn_volumes,
+    check_no_outage,
+    check_nodes,
+    check_other_api_server,
+    check_quorum_without_node,
+    check_safety_again,
+    check_servers_upgraded,
+    check_workloads,
+)
+from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import next_node
 
-VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
+VOLUME_CHECKS = [check_claims, check_longhorn_volumes]
 
 
 @next_node.gate(
@@ -18,7 +29,7 @@ VOLUME_CHECKS = [workloads.check_claims, workloads.check_longhorn_volumes]
 )
 def test_quorum(roll: RollContext) -> None:
     """The etcd members are healthy enough for this node to go."""
-    wait_until(roll, f"etcd can spare {roll.node.name}", control_plane.check_quorum_without_node)
+    wait_until(roll, f"etcd can spare {roll.node.name}", check_quorum_without_node)
 
 
 @next_node.gate(
@@ -29,7 +40,7 @@ def test_quorum(roll: RollContext) -> None:
 )
 def test_outage(roll: RollContext) -> None:
     """No API outage is expected, or it is acknowledged."""
-    roll.require(control_plane.check_no_outage)
+    roll.require(check_no_outage)
 
 
 @next_node.gate(
@@ -40,7 +51,7 @@ def test_outage(roll: RollContext) -> None:
 )
 def test_api(roll: RollContext) -> None:
     """An API server on another node is ready."""
-    wait_until(roll, "another API server is ready", control_plane.check_other_api_server)
+    wait_until(roll, "another API server is ready", check_other_api_server)
 
 
 @next_node.gate(
@@ -51,7 +62,7 @@ def test_api(roll: RollContext) -> None:
 )
 def test_nodes(roll: RollContext) -> None:
     """No node is in transition."""
-    wait_until(roll, "no node is in transition", nodes.check_nodes)
+    wait_until(roll, "no node is in transition", check_nodes)
 
 
 @next_node.gate(
@@ -63,7 +74,7 @@ def test_nodes(roll: RollContext) -> None:
 )
 def test_order(roll: RollContext) -> None:
     """Every server runs the target before this agent goes."""
-    wait_until(roll, f"every server runs {roll.state.target}", nodes.check_servers_upgraded)
+    wait_until(roll, f"every server runs {roll.state.target}", check_servers_upgraded)
 
 
 @next_node.gate(
@@ -74,7 +85,7 @@ def test_order(roll: RollContext) -> None:
 )
 def test_add_ons(roll: RollContext) -> None:
     """DNS, the CNI and ingress are available."""
-    wait_until(roll, "DNS, the CNI and ingress are available", workloads.check_add_ons)
+    wait_until(roll, "DNS, the CNI and ingress are available", check_add_ons)
 
 
 @next_node.gate(
@@ -85,7 +96,7 @@ def test_add_ons(roll: RollContext) -> None:
 )
 def test_workloads(roll: RollContext) -> None:
     """The workloads of the baseline are available."""
-    wait_until(roll, "the workloads are available", workloads.check_workloads)
+    wait_until(roll, "the workloads are available", check_workloads)
 
 
 @next_node.gate(
@@ -106,4 +117,4 @@ def test_volumes(roll: RollContext) -> None:
 )
 def test_recheck(roll: RollContext) -> None:
     """The cluster can still spare this node after any waiting."""
-    wait_until(roll, f"the cluster can spare {roll.node.name}", nodes.check_safety_again)
+    wait_until(roll, f"the cluster can spare {roll.node.name}", check_safety_again)

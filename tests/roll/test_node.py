@@ -6,9 +6,9 @@ the first cause and not its symptoms.
 
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.node import etcd, recovery, settling, versions
-from rke2_acceptance.roll_checks.waiting import wait_until
+from rke2_acceptance.rolls.checks import etcd, recovery, versions
+from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import node
 
@@ -110,6 +110,6 @@ def test_schedulable(roll: RollContext) -> None:
 @node.gate("settled", stop=f"The node is not stable. {REPAIR}", last=True)
 def test_settled(roll: RollContext) -> None:
     """The node stays healthy for the settling time."""
-    settling.require_settled(roll)
+    recovery.require_settled(roll)
     if registered := roll.query(Nodes).node_object(roll.node):
         roll.saved["version"] = sanitize(registered.kubelet, 60)

@@ -7,23 +7,22 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from rke2_acceptance.applylog.health.history import CheckHistory
 from rke2_acceptance.health.checks import (
+    argocd,
     certificates,
     control_plane,
     etcd,
-    etcd_performance,
-    jobs,
-    keepalived,
     nodes,
     resources,
     snapshots,
     system,
+    workloads,
 )
+from rke2_acceptance.health.checks import cilium as cilium_checks
 from rke2_acceptance.health.checks import encryption as encryption_checks
 from rke2_acceptance.health.checks import pods as pod_checks
 from rke2_acceptance.health.checks import versions as version_checks
 from rke2_acceptance.health.checks import volumes as volume_checks
-from rke2_acceptance.health.checks.addons import argocd
-from rke2_acceptance.health.checks.addons import cilium as cilium_checks
+from rke2_acceptance.health.checks.vip import check_keepalived
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.policy import classify_message
 from rke2_acceptance.health.registry import with_path_lookups
@@ -163,7 +162,7 @@ agreement = _adapt(etcd.check_consistency)
 apiservices = _adapt(control_plane.check_api_services)
 applications = _adapt(argocd.check_applications)
 authorities = _adapt(certificates.check_ca_certificates)
-charts = _adapt(jobs.check_charts)
+charts = _adapt(workloads.check_charts)
 clock = _adapt(system.check_clock)
 conditions = _adapt(nodes.check_nodes, nodes.check_heartbeats)
 container_oom_kills = _adapt(pod_checks.check_container_oom_kills)
@@ -181,10 +180,10 @@ room = _adapt_per_node(etcd.check_quota)
 room_in_volumes = _adapt(volume_checks.check_free_space)
 scheduled = _adapt(snapshots.check_snapshots)
 served = _adapt(certificates.check_supervisor_certificate)
-speed = _adapt_per_node(etcd_performance.check_performance)
+speed = _adapt_per_node(etcd.check_performance)
 units = _adapt(system.check_services)
 versions = _adapt(version_checks.check_versions)
-vip = _adapt(keepalived.check_keepalived)
+vip = _adapt(check_keepalived)
 volumes = _adapt(volume_checks.check_volumes, volume_checks.check_ceph_driver)
 voters = _adapt(etcd.check_members)
 webhooks = _adapt(control_plane.check_webhooks)

@@ -11,7 +11,7 @@ from rke2_acceptance.components.nodes.kubelets import query_kubelets
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import needs_api
 from rke2_acceptance.health.causes import API_CAUSE
-from rke2_acceptance.health.checks.addons.vip import check_one_holder
+from rke2_acceptance.health.checks.vip import check_one_holder
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.context import Measurement, node_cause

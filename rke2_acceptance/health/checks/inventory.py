@@ -5,9 +5,9 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.health import detection
 from rke2_acceptance.health.api_findings import needs_api
-from rke2_acceptance.health.detection import parts
-from rke2_acceptance.health.detection.network import find_shared_endpoint, read_server_settings
+from rke2_acceptance.health.detection import find_shared_endpoint, read_server_settings
 from rke2_acceptance.health.policy import classify_message
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Cni, Part
@@ -120,7 +120,7 @@ def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
         yield _build_finding(
             ctx, "endpoint", "network.endpoint", message, expected=expected, level=Level.WARN
         )
-    installed = parts.detect_installed(cluster, ctx.client)
+    installed = detection.detect_installed(cluster, ctx.client)
     cni = installed.get_cni(configured)
     # A CNI that is missing altogether is a fault that the checks of the workloads report.
     if cni not in {network.cni, Cni.OTHER} and network.cni not in installed.cnis:
@@ -129,9 +129,9 @@ def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
     yield from _compare_parts(ctx, installed)
 
 
-def _compare_parts(ctx: HealthContext, installed: parts.Installed) -> Iterator[Finding]:
+def _compare_parts(ctx: HealthContext, installed: detection.Installed) -> Iterator[Finding]:
     """Yield the parts that are installed but not listed, and those that are listed but gone."""
-    for part in parts.WORKLOAD_PARTS:
+    for part in detection.WORKLOAD_PARTS:
         is_installed, is_listed = part in installed.parts, ctx.cluster.has(part)
         if is_installed and not is_listed:
             message = f"{part.description} is installed but not in `parts`, so it is not checked"

@@ -1,4 +1,4 @@
-"""H20: volumes are bound, attached and not full, and Ceph is reachable."""
+"""H20: volumes are bound, attached and not full, and Ceph's driver runs and reaches Ceph."""
 
 from __future__ import annotations
 
@@ -19,10 +19,11 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
     workload_cause,
 )
-from rke2_acceptance.health.checks.addons import ceph
+from rke2_acceptance.health.checks.pods import is_starting
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.host.tcp import Ports
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.lists import get_objects, get_pods
 from rke2_acceptance.queries.kube.model import Reference, decode
@@ -39,13 +40,86 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Result
+
+_MONITORS_CAUSE: Final = "ceph monitors"
 
 _DRIVER: Final = "ceph-csi-rbd"
 _DRIVER_CAUSES: Final = tuple(
     workload_cause(f"kube-system/{_DRIVER}-{part}") for part in ("provisioner", "nodeplugin")
 )
-_STORAGE_CAUSES: Final = (*_DRIVER_CAUSES, ceph.MONITORS_CAUSE)
+_STORAGE_CAUSES: Final = (*_DRIVER_CAUSES, _MONITORS_CAUSE)
+
+
+def _list_targets(cluster: Cluster) -> tuple[str, ...]:
+    """Return `host/port` for every port of every Ceph monitor in the inventory."""
+    ceph = cluster.ceph if cluster.has(Part.CEPH) else None
+    return tuple(f"{host}/{port}" for host in ceph.monitors for port in ceph.ports) if ceph else ()
+
+
+def _check_any_driver(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the problems of a driver in any namespace. H30 checks its other controllers."""
+    plugins = [
+        pod
+        for pod in get_pods(ctx)
+        if pod.owner == "DaemonSet" and "cephcsi" in pod.programs and not pod.finished
+    ]
+    if not plugins:
+        message = "no node runs the Ceph CSI node plugin, so Ceph volumes cannot be mounted"
+        diagnose = ("kubectl get csidrivers,daemonsets -A",)
+        yield Finding(message, code="H20.driver", where="ceph-csi", diagnose=diagnose)
+    for pod in plugins:
+        if not (pod.ready or is_starting(ctx, pod)):
+            yield Finding(
+                f"the Ceph CSI node plugin on {pod.node} is not Ready",
+                code="H20.driver",
+                where=pod.workload,
+                diagnose=(pod.kubectl("describe", "pod"),),
+                cause=workload_cause(pod.workload),
+                symptom_of=(node_cause(pod.node),),
+            )
+    if ctx.cluster.ceph is None:
+        ctx.leave_out("Ceph's monitors", "the inventory has no `ceph` table", "H20.monitors")
+        return
+    users = {pod.node for pod in plugins}
+    yield from ctx.for_each_node(
+        (node for node in ctx.cluster.nodes if node.name in users), _check_monitors
+    )
+
+
+def _check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a failure if the node reaches no monitor on some port, or a warning if only some.
+
+    Ceph's clients need only one monitor, and fall back to another one by themselves.
+    """
+    ceph, targets = ctx.cluster.ceph, _list_targets(ctx.cluster)
+    if ceph is None or not targets:
+        return
+    closed = ctx.query(Ports).find_closed(node.name, targets, ctx.limits.ceph_port)
+    if not closed:
+        return
+    blocked = [
+        str(port)
+        for port in ceph.ports
+        if all(f"{host}/{port}" in closed for host in ceph.monitors)
+    ]
+    owner = "the gateway's" if ctx.cluster.gateway else "the node's"
+    first_target = next(iter(closed)).replace("/", " ")
+    yield Finding(
+        (
+            f"no Ceph monitor is reachable on port {' or '.join(blocked)}"
+            if blocked
+            else "some of the Ceph monitors are unreachable"
+        ),
+        code="H20.monitors",
+        where=node.name,
+        level=Level.FAIL if blocked else Level.WARN,
+        details=tuple(f"{target.replace('/', ':')}: {reason}" for target, reason in closed.items()),
+        diagnose=(f"on {node.name}: nc -vz -w {ctx.limits.ceph_port:g} {first_target}",),
+        fix=(f"Check the monitors, and {owner} link, routes and rules for the Ceph network.",),
+        cause=_MONITORS_CAUSE if blocked else "some ceph monitors",
+    )
 
 
 @needs_api
@@ -103,7 +177,7 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
     if not ctx.applies("the Ceph driver", Part.CEPH, "H20.driver", "H20.monitors"):
         return
     if not ctx.cluster.has(Part.RUNBOOK_SITE):
-        yield from ceph.check_any_driver(ctx)
+        yield from _check_any_driver(ctx)
         return
     pods = ctx.query(Components).csi().pods
     if not pods and all(
@@ -137,7 +211,7 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
         )
     users = {pod.node for pod in current}
     yield from ctx.for_each_node(
-        (node for node in ctx.cluster.nodes if node.name in users), ceph.check_monitors
+        (node for node in ctx.cluster.nodes if node.name in users), _check_monitors
     )
 
 

@@ -1,34 +1,40 @@
-"""Runs one command of a roll: it reads the roll, starts the run and calls the step."""
+"""Runs one command of a roll: it reads the roll, starts the run, and calls a step or `abandon`."""
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.inventory.installation import ROLL_TESTS
+from rke2_acceptance.inventory.health_checks import CHECKS, find_check
+from rke2_acceptance.inventory.installation import COMMAND_NAME, ROLL_TESTS
+from rke2_acceptance.inventory.text import find_similar, format_first_names, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.report import rolls
 from rke2_acceptance.report.advice import parse_target_options
-from rke2_acceptance.roll_checks.maintenance.encryption_key import find_rotated_server
-from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster
 from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.checks.encryption_key import find_rotated_server
+from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
+from rke2_acceptance.rolls.checks.plans import remove_release_labels
+from rke2_acceptance.rolls.events import EventType, RollKind
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.rolls.state import RELEASE_LABEL
 from rke2_acceptance.rolls.store import RollStore
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import invocation
+from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
 from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.rolls import opening, steps
-from rke2_acceptance.session.rolls.accepting import parse_acceptances
 from rke2_acceptance.session.rolls.procedure import ROLL, STATE_TITLE
-from rke2_acceptance.session.rolls.runner import RollRunner
-from rke2_acceptance.session.rolls.screen import RollScreen
+from rke2_acceptance.session.rolls.runner import RollRunner, RollScreen
 from rke2_acceptance.session.rolls.shared_state import SharedState
 from rke2_acceptance.session.state import (
     CLIENT,
@@ -41,7 +47,102 @@ from rke2_acceptance.session.state import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
     from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.session.run import Run
+
+# An object's name may contain a colon, so a colon that is followed by a space is preferred.
+_ACCEPTANCE: Final = re.compile(r"([^\s:=]+) ?(?:= ?(\S+?(?= ?: )|[^\s:]+))? ?: ?(.+)")
+
+_MAX_NAMES, _MAX_NAME_LENGTH = 10, 80
+
+
+def parse_acceptances(values: Iterable[str]) -> dict[str, str]:
+    """Return the reasons by `NAME` or `NAME=OBJECT`, or raise `UsageError`."""
+    accepted = {}
+    for value in values:
+        text = clean_option_text(value, "--accept")
+        if not (match := _ACCEPTANCE.fullmatch(text)):
+            raise pytest.UsageError(
+                f'--accept="{text}": expected "NAME: reason" or "NAME=OBJECT: reason"'
+            )
+        name, subject, reason = match.groups()
+        _require_acceptable(name)
+        key = f"{name}={subject}" if subject else name
+        accepted[key] = parse_required_text(reason, "--accept")
+    return accepted
+
+
+def _require_acceptable(name: str) -> None:
+    """Raise `UsageError` unless this names a health check, a finding or an acceptable gate."""
+    gates = {declared.gate.id: declared for declared in ROLL.list_gates()}
+    codes = [code for check in CHECKS for code in (*check.codes, f"{check.id}.unknown")]
+    if name in gates and not gates[name].acceptable:
+        raise pytest.UsageError(
+            f"--accept: a failure of {name} cannot be accepted. {gates[name].gate.stop}"
+        )
+    if name not in gates and name not in codes and not find_check(name):
+        similar = find_similar(name, [*gates, *codes, *(check.name for check in CHECKS)])
+        raise pytest.UsageError(
+            f"--accept: `{name}` is not a health check, a finding code or a gate of a roll. "
+            + (f"Did you mean {similar}? " if similar else "")
+            + f"`{COMMAND_NAME} list` shows their names."
+        )
+
+
+def run_abandon(runner: RollRunner) -> bool:
+    """Close the roll, remove its labels, and return whether it is closed. The API may be down."""
+    run = runner.run
+
+    def abandon() -> None:
+        # Closing comes first, so that `watch` cannot release a node after the labels are gone.
+        runner.record(EventType.ABANDONED, reason=runner.request.reason)
+        if changing := list_nodes_in_transition(runner.roll):
+            run.add_note(f"not passed, and possibly still being changed: {_format(changing)}")
+        for note in (*_remove_labels(run), *_describe_nodes(run)):
+            run.add_note(note)
+        run.record_fact("notes", list(run.notes))
+
+    return runner.run_check("abandon.state", "The roll is closed", "", abandon)
+
+
+def _remove_labels(run: Run) -> Iterator[str]:
+    """Remove the label that releases a node to a Plan, and yield a note about it."""
+    try:
+        if names := remove_release_labels(run.cluster, run.client):
+            yield f"removed the label {RELEASE_LABEL} from {_format(names)}"
+    except InconclusiveError as error:
+        yield (
+            f"the label {RELEASE_LABEL} could not be removed: {_first_finding(error)}. Once the "
+            f"API answers, run `kubectl label nodes --all {RELEASE_LABEL}-`"
+        )
+
+
+def _describe_nodes(run: Run) -> Iterator[str]:
+    """Yield notes about the nodes that are cordoned and about mixed versions."""
+    try:
+        nodes = Nodes(run.cluster, run.client).via_api.refresh().nodes
+    except InconclusiveError as error:
+        yield f"cordoned nodes and versions could not be listed: {_first_finding(error)}"
+        return
+    if cordoned := [node.name for node in nodes if node.unschedulable]:
+        yield f"still cordoned: {_format(cordoned)}"
+    versions = dict.fromkeys(node.kubelet for node in nodes)
+    for version in versions if len(versions) > 1 else ():
+        names = _format(node.name for node in nodes if node.kubelet == version)
+        yield f"mixed versions: {sanitize(version, _MAX_NAME_LENGTH)} on {names}"
+
+
+def _first_finding(error: InconclusiveError) -> str:
+    """Return what was observed first, without the advice that belongs to a gate."""
+    finding = next(iter(getattr(str(error), "findings", ())), str(error))
+    return str(getattr(finding, "observed", finding))
+
+
+def _format(names: Iterable[str]) -> str:
+    """Return the first few names, made safe to print."""
+    return format_first_names([sanitize(name, _MAX_NAME_LENGTH) for name in names], _MAX_NAMES)
 
 
 def run_command(session: pytest.Session) -> None:
@@ -173,8 +274,6 @@ def _run_action(runner: RollRunner, roll: Roll) -> bool:
         case "after":
             return bool(steps.run_after(runner))
         case "abandon":
-            from rke2_acceptance.session.rolls.abandon import run_abandon
-
             return run_abandon(runner)
     from rke2_acceptance.session.rolls.watch import run_watch
 

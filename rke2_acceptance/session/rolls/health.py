@@ -26,15 +26,15 @@ from rke2_acceptance.queries.findings import (
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.report.health.cards import group_by_cause
-from rke2_acceptance.roll_checks.context import find_acceptance
-from rke2_acceptance.roll_checks.maintenance.repairs import is_repaired
+from rke2_acceptance.rolls.checks.context import find_acceptance
+from rke2_acceptance.rolls.checks.maintenance import is_repaired
 from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from rke2_acceptance.report.health.cards import Problem
-    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.rolls.checks.context import RollContext
 
 _MIXED_VERSIONS: Final = frozenset({"H15.mixed", "H15.binary"})
 _NEVER_ACCEPTED: Final = frozenset(

@@ -15,15 +15,15 @@ from rke2_acceptance.queries.context import collect_findings
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.prefetch import list_first_requests, sample_once
 from rke2_acceptance.queries.query import run_query
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.maintenance.encryption_key import find_rotated_server
-from rke2_acceptance.roll_checks.maintenance.scope import adapt_cluster
-from rke2_acceptance.roll_checks.plans import remove_release_labels
+from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.encryption_key import find_rotated_server
+from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
+from rke2_acceptance.rolls.checks.plans import remove_release_labels
 from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
 from rke2_acceptance.rolls.store import RollStore
 from rke2_acceptance.session.commands import plan
 from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_anchor
-from rke2_acceptance.session.rolls import identity, procedure
+from rke2_acceptance.session.rolls import procedure, steps
 from rke2_acceptance.session.rolls.opening import draft_roll
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
 from rke2_acceptance.transport.adaptation import add_path_lookups
@@ -155,7 +155,7 @@ class _Planner:
         if step in {procedure.next_node, procedure.after}:
             baseline = replace(first, baseline_sha256=make_placeholder("digest"))
             run_query(client, self.store.read_baseline_query(baseline))
-        run_query(client, identity.build_first_query(self.cluster, client, first, name))
+        run_query(client, steps.build_first_query(self.cluster, client, first, name))
         yield self._flush(f"{step.name}.state  check the roll's state and identify the cluster")
         planned: set[str] = set()
         for roll in self.rolls:

@@ -7,24 +7,84 @@ from datetime import UTC, datetime
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
+from rke2_acceptance.applylog.record import LineKind
+from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.drills.locks import describe_lock_owner
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
-from rke2_acceptance.queries.findings import require_no_findings
+from rke2_acceptance.queries.findings import Finding, format_findings, require_no_findings
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import EventType
-from rke2_acceptance.session.rolls import identity, procedure
+from rke2_acceptance.rolls.events import EventType, RollKind
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.session.rolls import procedure
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, STATE_TITLE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.procedure.repeatable import RepeatableStep
-    from rke2_acceptance.roll_checks.context import RollContext
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.queries.requests import Client
+    from rke2_acceptance.rolls.checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
     from rke2_acceptance.session.rolls.runner import RollRunner
+
+
+def list_witnesses(cluster: Cluster, roll: Roll, node: str | None) -> list[Node]:
+    """Return the servers to ask for the identity, starting with those that are not changing.
+
+    A server that is being replaced is never asked, because it may have founded a new cluster.
+    """
+    changing = {node, *list_nodes_in_transition(roll)}
+    replaced = roll.nodes if roll.kind is RollKind.REPLACE else ()
+    servers = [server for server in cluster.control_planes if server.name not in replaced]
+    return sorted(
+        servers or cluster.control_planes,
+        key=lambda server: (server.name in changing, not server.runs_api_server),
+    )
+
+
+def build_first_query(
+    cluster: Cluster, client: Client, roll: Roll, node: str | None
+) -> Query[str | None]:
+    """Return the query for the identity that belongs into the step's batch."""
+    return Identity(cluster, client).cluster_id.subquery(list_witnesses(cluster, roll, node)[0])
+
+
+def _require_same_cluster(
+    runner: RollRunner, roll: Roll, node: str | None, *, must_be_known: bool
+) -> None:
+    """Identify the cluster, and fail if it is not the roll's.
+
+    Without `must_be_known`, the batch's result is used, and an identity that cannot be read is no
+    error yet, so that the gates can say what is wrong with the cluster.
+    """
+    run, identity, errors = runner.run, None, list[str]()
+    query = Identity(run.cluster, run.client).cluster_id
+    for witness in list_witnesses(run.cluster, roll, node):
+        try:
+            if identity := (query.refresh if must_be_known else query)(witness):
+                break
+            errors.append(Finding("RKE2 has never run as a server", where=witness.name))
+        except InconclusiveError as error:
+            errors.append(str(error))
+    if identity and identity != run.identity:
+        run.write_log(LineKind.IDENTITY, identity=identity, reason=None)
+    run.identity = identity
+    if identity is None and must_be_known:
+        raise InconclusiveError(format_findings(errors, "the cluster cannot be identified"))
+    if identity and roll.events and identity != roll.identity:
+        abandon = runner.request.format_command("abandon --reason='the cluster was rebuilt'")
+        raise CheckFailedError(
+            Finding(
+                f"this is not the cluster on which roll {roll.id} was opened",
+                details=[f"the CA or the kube-system namespace of {witness.name} is another one"],
+                hint=f"check the inventory\nif the cluster was rebuilt on purpose: {abandon}",
+            )
+        )
 
 
 class Outcome(Enum):
@@ -165,7 +225,7 @@ class _Step:
         def confirm_and_record() -> None:
             # Gates can take minutes, and the API may have been down when they began.
             if runner.run.identity is None:
-                identity.require_same_cluster(runner, self.roll, self.node, must_be_known=True)
+                _require_same_cluster(runner, self.roll, self.node, must_be_known=True)
             if self.obeys_flags:
                 require_no_flags(runner, self.roll)
             record_pass(self.context)
@@ -199,10 +259,10 @@ class _Step:
             [declared for _, declared in self.expanded.tasks],
             self.context,
             lambda client: run_query(
-                client, identity.build_first_query(run.cluster, client, roll, self.node)
+                client, build_first_query(run.cluster, client, roll, self.node)
             ),
         )
-        identity.require_same_cluster(runner, roll, self.node, must_be_known=False)
+        _require_same_cluster(runner, roll, self.node, must_be_known=False)
 
     def _report_left_out(self) -> None:
         """Show and log the gates that do not apply."""

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from rke2_acceptance.roll_checks.before import access
+from rke2_acceptance.rolls.checks import preflight
 from rke2_acceptance.rolls.events import EventType, RollKind
 from selftests.health.harness import fault, merge, reply
 
@@ -79,10 +79,10 @@ def test_the_disk_of_a_dead_agent_is_unknown_until_it_is_accepted(lab):
 
 def test_the_suite_does_not_reboot_or_replace_its_own_host(start_lab, tmp_path, monkeypatch):
     lab = start_lab("split-roles")
-    monkeypatch.setattr(access, "MACHINE_ID_FILE", tmp_path / "machine-id")
-    access.MACHINE_ID_FILE.write_text(f"{lab.lab.world.hosts['agent-2'].machine_id}\n")
+    monkeypatch.setattr(preflight, "MACHINE_ID_FILE", tmp_path / "machine-id")
+    preflight.MACHINE_ID_FILE.write_text(f"{lab.lab.world.hosts['agent-2'].machine_id}\n")
     context = lab.build_context()
-    assert context.evaluate(access.check_access) == ()
+    assert context.evaluate(preflight.check_access) == ()
     assert context.facts["carriers"] == {
         "api-1": ["is the suite's jump host", "keeps the lock"],
         "agent-2": ["runs the suite"],
@@ -97,7 +97,7 @@ def test_the_outage_of_the_only_server_is_announced(start_lab):
     lab, notes = start_lab("edge"), []
     for accepted in ({}, {"next.outage": "announced"}):
         lab.create_roll(accepted=accepted)
-        access.announce_outages(replace(lab.build_context(), note=notes.append))
+        preflight.announce_outages(replace(lab.build_context(), note=notes.append))
     announced, acknowledged = notes
     assert "will be down while edge-server restarts" in announced
     assert "--accept='next.outage: REASON'" in announced

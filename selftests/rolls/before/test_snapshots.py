@@ -8,7 +8,7 @@ import time
 import pytest
 
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.roll_checks.before import access, snapshots
+from rke2_acceptance.rolls.checks import preflight, snapshots
 from rke2_acceptance.rolls.events import EventType, RollKind
 from selftests.health.harness import fault, reply
 from selftests.rolls.harness import TARGET
@@ -111,8 +111,8 @@ def test_a_single_host_needs_a_copy_on_another_machine(start_lab, tmp_path, monk
     assert list(check(lab, snapshot_copy=str(tmp_path / "elsewhere")).failures) == [GATES[1]]
     for path in (tmp_path, tmp_path / name):
         assert not check(lab, snapshot_copy=str(path)).failures
-    monkeypatch.setattr(access, "MACHINE_ID_FILE", tmp_path / "machine-id")
-    access.MACHINE_ID_FILE.write_text(lab.lab.world.hosts["solo"].machine_id)
+    monkeypatch.setattr(preflight, "MACHINE_ID_FILE", tmp_path / "machine-id")
+    preflight.MACHINE_ID_FILE.write_text(lab.lab.world.hosts["solo"].machine_id)
     assert "on another machine" in check(lab, snapshot_copy=str(tmp_path)).failures[GATES[1]]
 
 

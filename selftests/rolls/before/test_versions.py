@@ -8,8 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.roll_checks.before.api_metrics import parse_api_metrics
-from rke2_acceptance.roll_checks.before.versions import _check_target
+from rke2_acceptance.rolls.checks.target import _check_target, parse_api_metrics
 from rke2_acceptance.rolls.version import Rke2Version
 from selftests.health.harness import fault, merge, reply
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import RELEASE_LABEL
-from rke2_acceptance.session.rolls.abandon import run_abandon
+from rke2_acceptance.session.rolls.command import run_abandon
 from selftests.health.harness import fault
 from selftests.rolls.harness import TARGET, serve_roll
 

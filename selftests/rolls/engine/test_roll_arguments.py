@@ -13,7 +13,7 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.repeatable import RepeatableProcedure, RepeatableStep
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls import options
-from rke2_acceptance.session.rolls.accepting import parse_acceptances
+from rke2_acceptance.session.rolls.command import parse_acceptances
 from rke2_acceptance.session.rolls.procedure import RollPhase, load_procedure
 from rke2_acceptance.session.rolls.request import parse_request
 from selftests.project.tree import ROOT

@@ -8,7 +8,7 @@ from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
-from rke2_acceptance.roll_checks.node import settling
+from rke2_acceptance.rolls.checks import recovery
 from rke2_acceptance.rolls.events import EventType
 from selftests.health.harness import fault, merge, reply
 from selftests.rolls.harness import TARGET, serve_roll
@@ -131,7 +131,7 @@ def test_a_ready_node_takes_one_round_and_no_list_of_the_cluster(lab, monkeypatc
     context, rounds = lab.build_context(node=SECOND), []
     send = lab.client.send
     monkeypatch.setattr(lab.client, "send", lambda batch: rounds.append(batch) or send(batch))
-    assert context.evaluate(settling.check_node) == ()
+    assert context.evaluate(recovery.check_node) == ()
     (requests,) = filter(None, rounds)
     assert all(SECOND in request.path for request in requests if isinstance(request, KubeGet))
     hosts = {request.host for request in requests if isinstance(request, HostCommand)}
@@ -154,7 +154,7 @@ def settle_with(lab, *changes_by_sample):
                 lab.apply(*pending.pop(0))
         raise CheckFailedError("the time is up")
 
-    settling.require_settled(replace(context, wait=wait))
+    recovery.require_settled(replace(context, wait=wait))
 
 
 def restart_unit(world):

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.queries.requests import HttpResponse
-from rke2_acceptance.roll_checks.context import RollContext
-from rke2_acceptance.roll_checks.next.workloads import check_add_ons, check_workloads
+from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.next_node import check_add_ons, check_workloads
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import Roll
 from selftests.health.harness import load_example

@@ -1,1 +1,0 @@
-"""Checks of the add-ons Argo CD, Ceph and Cilium."""

@@ -1,1 +1,0 @@
-"""The checks behind the gates of upgrades and maintenance."""

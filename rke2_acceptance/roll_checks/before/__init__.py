@@ -1,1 +1,0 @@
-"""The checks that decide whether a roll may start."""

@@ -1,1 +1,0 @@
-"""The checks that the cluster can spare the next node."""

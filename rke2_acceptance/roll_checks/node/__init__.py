@@ -1,1 +1,0 @@
-"""The checks that a changed node runs what it should, and has recovered."""

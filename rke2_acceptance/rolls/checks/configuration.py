@@ -1,0 +1,175 @@
+"""Compares RKE2's configuration files with the running process, or with the cluster to join."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import shlex
+from contextlib import suppress
+from ipaddress import ip_network
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from rke2_acceptance.components.nodes.rke2 import Rke2
+from rke2_acceptance.components.nodes.rke2_config import (
+    ALL_KEYS_EXCEPT_SECRETS,
+    CONFIG_PATH,
+    SECRET_KEYS,
+)
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Findings, Fix
+from rke2_acceptance.queries.host.files import parse_sha256sum
+from rke2_acceptance.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.queries.kube.nodes import ARGUMENTS_ANNOTATION, Nodes, parse_node_arguments
+from rke2_acceptance.queries.results import (
+    ParseError,
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.rolls.checks.maintenance import build_command, find_peer, format_advice
+from rke2_acceptance.transport.adaptation import DATA_DIR, build_config_dump_command, lookup_path
+from rke2_acceptance.transport.routes import get_known_names
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.rolls.checks.context import RollContext
+
+_EXTRACT_TOKEN: Final = r"""s/^ *["']?(token["']? *:|RKE2_TOKEN=) *["']?([^"' ]+).*/\2/p"""
+_NO_TOKEN: Final = hashlib.sha256(b"").hexdigest()
+
+
+def _query_settings(roll: RollContext) -> Query[ConfigValues]:
+    """Query the node's config.yaml, merged with its drop-ins and without its secrets."""
+    return roll.query(Rke2).query_config_values(roll.node.name, ALL_KEYS_EXCEPT_SECRETS)
+
+
+def check_arguments(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each setting that differs between the files and the running RKE2."""
+    node, unit = roll.node, get_rke2_unit_name(roll.node)
+    # Only the names of the unit's flags are printed, because a value may be the token.
+    list_flags = f"systemctl show -p ExecStart {unit} | grep -oE ' --[a-z0-9-]+'"
+    settings, registered, unit_flags = yield (
+        _query_settings(roll),
+        roll.query(Nodes).node_object.subquery(node),
+        build_command(roll.cluster, node, list_flags),
+    )
+    try:
+        annotation = registered and registered.get_annotation(ARGUMENTS_ANNOTATION)
+        running = parse_node_arguments(annotation or "")
+    except ParseError:
+        observed = f"its Node has no readable annotation {ARGUMENTS_ANNOTATION}"
+        raise InconclusiveError(Finding(observed, where=node.name)) from None
+    from_unit = {flag[2:] for flag in require_executed(unit_flags).text.split()}
+    restart = format_advice(roll.cluster, node, f"sudo systemctl restart {unit}")
+    return tuple(
+        Finding(
+            f"{node.name} does not run with the {excerpt(key)} of its configuration files",
+            where=node.name,
+            details=[f"compare {CONFIG_PATH} and config.yaml.d with {ARGUMENTS_ANNOTATION}"],
+            hint=Fix(f"if RKE2 does not know the key, remove it; otherwise {restart}"),
+        )
+        for key in sorted((settings.keys() | running.keys()) - from_unit)
+        # A short flag, such as `-d`, can only come from the unit. Secrets stay on the node.
+        if len(key) > 1
+        and not re.fullmatch(SECRET_KEYS, key)
+        and list(filter(None, settings.get(key, ()))) != list(filter(None, running.get(key, ())))
+    )
+
+
+def check_join_settings(roll: RollContext) -> Query[Findings]:
+    """Return findings unless the rebuilt node is configured to join this cluster."""
+    settings: ConfigValues = yield _query_settings(roll)
+    findings = list(_check_server_url(roll, "".join(settings.get("server", ()))))
+    if roll.node.role is Role.CONTROL_PLANE:
+        findings += _check_server_settings(roll, settings)
+    return tuple(findings)
+
+
+def _check_server_url(roll: RollContext, url: str) -> Iterator[Finding]:
+    """Yield a finding unless `server` is the URL of a supervisor other than the node's own."""
+    node, network = roll.node, roll.cluster.network
+    host = port = None
+    with suppress(ValueError):
+        if (parts := urlsplit(url)).scheme == "https":
+            host, port = parts.hostname, parts.port
+    if not url:
+        result = "found a new cluster" if node.role is Role.CONTROL_PLANE else "not start"
+        observed = f"its configuration has no `server`, so RKE2 would {result}"
+    elif host in {*get_known_names(node), "localhost", "127.0.0.1", "::1"}:
+        observed = f"its `server` is {excerpt(url)}, which is the node itself"
+    elif not host or port == network.api_port:
+        observed = f"its `server` is {excerpt(url)}, which is not the URL of a supervisor"
+    else:
+        return
+    target = network.endpoint.host if network.endpoint else str(find_peer(roll).address)
+    target = f"[{target}]" if ":" in target else target
+    line = f"server: https://{target}:{network.supervisor_port}"
+    hint = Fix(f"do not start RKE2 yet; first put `{line}` into {CONFIG_PATH} on {node.name}")
+    yield Finding(observed, where=node.name, hint=hint)
+
+
+def _check_server_settings(roll: RollContext, settings: ConfigValues) -> Iterator[Finding]:
+    """Yield a finding for each range, the domain and each role that differs from the inventory."""
+    node, network = roll.node, roll.cluster.network
+    defaults_and_expected: dict[str, tuple[str, list[object]]] = {
+        "cluster-cidr": (DEFAULT_POD_RANGE, [network.pods, network.pods_v6]),
+        "service-cidr": (DEFAULT_SERVICE_RANGE, [network.services, network.services_v6]),
+        "cluster-domain": ("cluster.local", [network.domain]),
+        "disable-apiserver": ("false", ["false" if node.runs_api_server else "true"]),
+    }
+    if roll.cluster.has(Part.ETCD):
+        defaults_and_expected["disable-etcd"] = "false", ["false" if node.runs_etcd else "true"]
+    for key, (default, values) in defaults_and_expected.items():
+        observed, expected = ",".join(settings.get(key, ())) or default, list(filter(None, values))
+        if set(map(_normalize, observed.split(","))) != set(map(str, expected)):
+            yield Finding(
+                f"its `{key}` is {excerpt(observed)}",
+                where=node.name,
+                expected=f"expected {','.join(map(str, expected))}",
+                hint=Fix(f"do not start RKE2 yet; first correct {CONFIG_PATH} on {node.name}"),
+            )
+
+
+def _normalize(value: str) -> str:
+    """Return an address range in its canonical form, and any other value as it is."""
+    try:
+        return str(ip_network(value.strip(), strict=False))
+    except ValueError:
+        return value
+
+
+def check_join_token(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless the rebuilt node has a token of this cluster."""
+    node, peer = roll.node, find_peer(roll)
+    names = ["token"] if node.role is Role.CONTROL_PLANE else ["token", "agent-token"]
+    configured = (
+        f"{{ {build_config_dump_command(node)} | sed -nE {shlex.quote(_EXTRACT_TOKEN)}; "
+        f"sudo -n cat /dev/null {lookup_path(node, 'token-file|RKE2_TOKEN_FILE')}; }}"
+    )
+    digest, *valid = yield [
+        _query_token_digest(roll, node, configured),
+        *(_query_token_digest(roll, peer, f"sudo -n cat {DATA_DIR}/server/{n}") for n in names),
+    ]
+    if valid[0] == _NO_TOKEN:
+        raise InconclusiveError(Finding("the cluster's token cannot be read", where=peer.name))
+    if digest in valid and digest != _NO_TOKEN:
+        return ()
+    observed = "has no token" if digest == _NO_TOKEN else "has a token that is not this cluster's"
+    source = format_advice(roll.cluster, peer, f"sudo cat {DATA_DIR}/server/{names[0]}")
+    hint = Fix(f"set `token` in {CONFIG_PATH} on {node.name} to the output of this:\n{source}")
+    return (Finding(f"its configuration {observed}", where=node.name, hint=hint),)
+
+
+def _query_token_digest(roll: RollContext, node: Node, print_token: str) -> Query[str]:
+    """Query the digest of a token's password, which its long and its short form have in common."""
+    digest = "grep . | tail -n 1 | sed -E 's/^K10[0-9a-f]+::[^:]*://' | sha256sum"
+    result = yield build_command(roll.cluster, node, f"{print_token} | {digest}", secret=True)
+    return parse_stdout(require_success(result), parse_sha256sum, quote=False)

@@ -1,0 +1,363 @@
+"""Checks that the cluster can spare the next node: its control plane, workloads and nodes."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
+from rke2_acceptance.components.etcd.status import MemberState, check_member
+from rke2_acceptance.components.nodes.installation import normalize_version
+from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
+from rke2_acceptance.components.pods.system_components import Components
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.pods import Pods
+from rke2_acceptance.queries.query import Query, or_unknown
+from rke2_acceptance.queries.requests import HttpResponse
+from rke2_acceptance.rolls.checks import recovery, versions
+from rke2_acceptance.rolls.checks.baseline import (
+    CNI_AGENT,
+    format_kubectl,
+    query_claims,
+    query_versions,
+    query_workloads,
+    read_list,
+)
+from rke2_acceptance.rolls.checks.etcd import check_leader_and_alarms, query_members
+from rke2_acceptance.rolls.checks.recovery import CORE_CHECKS
+from rke2_acceptance.rolls.checks.waiting import (
+    check_each_node,
+    find_first_cause,
+    with_acceptances_of,
+)
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.rolls.state import NodeStatus
+
+if TYPE_CHECKING:
+    from rke2_acceptance.components.nodes.readiness import Heartbeat
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.kube.workloads import Workload
+    from rke2_acceptance.queries.results import Unknown
+    from rke2_acceptance.rolls.checks.context import RollCheck, RollContext
+
+_ADD_ONS: Final = {
+    "the CNI": rf"DaemonSet {CNI_AGENT}",
+    "CoreDNS": r"Deployment kube-system/(rke2-coredns-rke2-)?coredns",
+    "the ingress controller": r"\w+ kube-system/rke2-(ingress-nginx-controller|traefik)",
+}
+
+VERSION_CHECKS: Final[tuple[RollCheck, ...]] = (
+    versions.check_rke2_version,
+    versions.check_kubelet_version,
+    versions.check_static_pods,
+    versions.check_api_version,
+)
+"""The checks that a node runs the target at every layer."""
+
+
+def _may_be_broken(roll: RollContext) -> bool:
+    """Return whether the step's node may be broken, because it is resumed or to be replaced.
+
+    `watch` and some pipelines always pass `--resume`, which excuses nothing for a pending node.
+    """
+    if roll.current_node is None:
+        return False
+    has_begun = roll.node.name in list_nodes_in_transition(roll.state)
+    return roll.state.kind is RollKind.REPLACE or (has_begun and bool(roll.options.get("resume")))
+
+
+def explain_outage(cluster: Cluster, node: Node) -> str | None:
+    """Return why the API is lost while the node is down, or None if it stays up."""
+    if node.runs_etcd and len(cluster.etcd_nodes) == 2:
+        return "etcd has two members and needs both for quorum"
+    if node.runs_etcd and len(cluster.etcd_nodes) == 1:
+        return "it has the only etcd member"
+    if cluster.api_servers == (node,):
+        return "it has the only API server"
+    return None
+
+
+def check_no_outage(roll: RollContext) -> Query[Findings]:
+    """Return a finding, for the operator to accept, if the API is lost while the node is down."""
+    yield None
+    if (reason := explain_outage(roll.cluster, roll.node)) is None:
+        return ()
+    finding = Finding(
+        f"the Kubernetes API will be down while {roll.node.name} restarts, because {reason}",
+        where=roll.node.name,
+        hint="to acknowledge the outage, repeat the command with --accept='next.outage: REASON'",
+    )
+    return (finding,)
+
+
+def check_quorum_without_node(roll: RollContext) -> Query[Findings]:
+    """Return findings unless etcd has no learner or alarm, and keeps quorum without the node."""
+    if not roll.cluster.etcd_nodes:
+        return ()
+    members: list[MemberState] = yield query_members(roll)
+    name = roll.node.name
+    others = [member for member in members if member.node != name]
+    if findings := check_leader_and_alarms(others or members, allow_absent_leader=True):
+        return findings
+    if not _may_be_broken(roll) and (findings := check_leader_and_alarms(members)):
+        return findings
+    needed = sum(not member.is_learner for member in members) // 2 + 1
+    if roll.node.runs_etcd and len(roll.cluster.etcd_nodes) <= 2:
+        # The outage cannot be avoided, and `check_no_outage` announces it.
+        needed = len(others)
+    problems = [problem for member in others if (problem := next(check_member(member), None))]
+    if (healthy := len(others) - len(problems)) >= needed:
+        return ()
+    finding = build_etcd_finding(
+        f"etcd would lose quorum without {name}: {healthy} of its other members "
+        f"{'is' if healthy == 1 else 'are'} healthy",
+        expected=f"expected at least {needed}",
+        details=[problem.observed for problem in problems],
+    )
+    return (finding,)
+
+
+def check_other_api_server(roll: RollContext) -> Query[Findings]:
+    """Return findings unless an API server on another node is ready, if the cluster has one."""
+    results: list[Findings | Unknown] = yield [
+        or_unknown(recovery.check_api_ready(replace(roll, current_node=node)))
+        for node in roll.cluster.api_servers
+        if node != roll.node
+    ]
+    return () if () in results else roll.combine_results(results)
+
+
+def _find_add_on(key: str) -> str | None:
+    """Return which add-on a workload is, or None if it is an ordinary workload."""
+    return next((name for name, pattern in _ADD_ONS.items() if re.fullmatch(pattern, key)), None)
+
+
+def _query_excused_pods(roll: RollContext) -> Query[Counter[str]]:
+    """Return how many pods each workload may lack because the step's node is broken or drained."""
+    if not _may_be_broken(roll):
+        return Counter()
+    pods = roll.query(Pods).bound_to
+    bound, unscheduled = yield pods.subquery(roll.node), pods.subquery(None)
+    return Counter(
+        f"Deployment {pod.namespace}/{owner.name.rpartition('-')[0]}"
+        if owner.kind == "ReplicaSet"
+        else f"{owner.kind} {pod.namespace}/{owner.name}"
+        for pod in (*bound, *unscheduled)
+        if (owner := pod.controller) and not pod.healthy and not pod.finished
+    )
+
+
+def _count_required_pods(roll: RollContext, key: str, workload: Workload) -> int:
+    """Return today's desired pods, or no more than it had if it was degraded in the baseline."""
+    desired, available = roll.baseline["workloads"].get(key, (0, 0))
+    return workload.desired if available >= desired else min(available, workload.desired)
+
+
+def _build_finding(key: str, observed: str, expected: str = "") -> Finding:
+    """Return a finding about the workload with this key, which can be accepted by its name."""
+    kind, _, name = key.partition(" ")
+    hint = Diagnose(format_kubectl("describe", kind, name))
+    return Finding(observed, where=name, expected=expected, hint=hint)
+
+
+def check_add_ons(roll: RollContext) -> Query[Findings]:
+    """Return findings unless DNS, the CNI and ingress are available and fully rolled out."""
+    workloads, excused, dns_pods = yield (
+        query_workloads(roll.cluster),
+        _query_excused_pods(roll),
+        roll.query(Components).coredns.subquery(),
+    )
+    findings, recorded = [], roll.baseline["workloads"]
+    for key in sorted({*recorded, *workloads}):
+        if (add_on := _find_add_on(key)) is None:
+            continue
+        subject, workload = f"{add_on} ({key})", workloads.get(key)
+        if workload is None or not workload.desired:
+            if recorded.get(key, (0, 0))[0]:
+                state = "is scaled to 0" if workload else "no longer exists"
+                findings.append(_build_finding(key, f"{subject} {state}"))
+            continue
+        required, available = _count_required_pods(roll, key, workload), workload.available
+        if add_on == "CoreDNS":
+            # A Deployment's status is stale while the controller manager has no leader.
+            available = min(available, sum(pod.healthy for pod in dns_pods.pods))
+            required = max(required, 1)
+        if available + excused[key] < required:
+            observed = f"{subject} has {available} of {workload.desired} pods available"
+            findings.append(_build_finding(key, observed))
+        elif workload.is_rolling_out and required == workload.desired and not excused[key]:
+            findings.append(_build_finding(key, f"{subject} has not finished its rollout"))
+    return tuple(findings)
+
+
+def check_workloads(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each workload that has fewer pods available than it should.
+
+    Workloads that were created or deleted since the baseline are ignored.
+    """
+    workloads, excused = yield query_workloads(roll.cluster), _query_excused_pods(roll)
+    return tuple(
+        _build_finding(
+            key,
+            f"{key} has {workload.available} of {workload.desired} pods available",
+            "but had {1} of {0} before the roll".format(*roll.baseline["workloads"][key]),
+        )
+        for key, workload in workloads.items()
+        if key in roll.baseline["workloads"] and _find_add_on(key) is None
+        if workload.available + excused[key] < _count_required_pods(roll, key, workload)
+    )
+
+
+def check_claims(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each claim that still exists, but has lost the volume that it had."""
+    claims = yield query_claims(roll.cluster)
+    return tuple(
+        Finding(
+            sanitize(f"claim {name} is {claim.status.phase} ({claim.spec.volume_name})", 700),
+            where=name,
+            expected=f"but was Bound to {sanitize(volume, 253)} before the roll",
+            hint=Diagnose(format_kubectl("describe", "pvc", name)),
+        )
+        for name, volume in roll.baseline["claims"].items()
+        if (claim := claims.get(name))
+        if (claim.status.phase, claim.spec.volume_name) != ("Bound", volume)
+    )
+
+
+def check_longhorn_volumes(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each Longhorn volume that lacks replicas, if there is Longhorn."""
+    result = yield objects.build_list_request(roll.cluster, LonghornVolume.path)
+    if isinstance(result, HttpResponse) and result.status == 404:
+        roll.facts["left_out"] = {"replicated volumes": "this cluster has no Longhorn"}
+        return ()
+    # A node that is down degrades every volume with a replica on it, until the node is repaired.
+    is_down = _may_be_broken(roll) and (yield _is_down(roll))
+    return tuple(
+        Finding(
+            f"the Longhorn volume {name} is {volume.status.robustness}",
+            where=name,
+            expected="expected all of its replicas to be healthy",
+            hint=Diagnose(format_kubectl("describe", "volumes.longhorn.io", name)),
+        )
+        for name, volume in read_list(result, LonghornVolume).items()
+        if volume.status.robustness in ({"faulted"} if is_down else {"faulted", "degraded"})
+    )
+
+
+def _is_down(roll: RollContext) -> Query[bool]:
+    """Return whether the step's node is not Ready or no longer registered."""
+    registered = yield roll.query(Nodes).node_object.subquery(roll.node)
+    return registered is None or registered.ready_status != "True"
+
+
+def check_servers_upgraded(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each server that does not really run the target."""
+    return check_each_node(roll, roll.cluster.control_planes, VERSION_CHECKS)
+
+
+def check_no_node_in_transition(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each node that is down, restarting, cordoned or partly upgraded.
+
+    The servers that have passed must still pass. The step's own node may be cordoned already.
+    """
+    passed = roll.state.list_nodes(NodeStatus.PASSED)
+    nodes = tuple(node for node in roll.cluster.nodes if not _is_excused(roll, node))
+    heartbeats, running = yield (
+        NodeHeartbeat(replace(roll.cluster, nodes=nodes), roll.client).for_all_nodes.subquery(),
+        query_versions(roll),
+    )
+    by_name = {heartbeat.name: heartbeat for heartbeat in heartbeats.heartbeats}
+
+    def check_node(context: RollContext) -> Query[Findings]:
+        node = context.node
+        checks: tuple[RollCheck, ...] = (recovery.check_service,)
+        if node.role is Role.CONTROL_PLANE:
+            checks += CORE_CHECKS if node.name in passed else (recovery.check_api_ready,)
+        # The API still knows that a node is down when SSH can only time out.
+        if findings := check_nodes_ready([by_name[node.name]], roll.limits):
+            return findings
+        findings = yield find_first_cause(context, checks)
+        return findings or _check_state(roll, by_name[node.name], running.get(node.name, []))
+
+    findings: Findings = yield check_each_node(roll, nodes, [check_node])
+    return findings
+
+
+def check_etcd_members(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each etcd server whose member is missing or is not a healthy voter."""
+    if not roll.cluster.etcd_nodes:
+        return ()
+    members = {member.node: member for member in (yield query_members(roll))}
+    problems = (
+        next(check_member(members[node.name]), None)
+        if node.name in members
+        else Finding(
+            f"{node.name} has no etcd member", where=node.name, hint=versions.format_log_hint(node)
+        )
+        for node in roll.cluster.etcd_nodes
+        if not _is_excused(roll, node)
+    )
+    return roll.drop_accepted(filter(None, problems))
+
+
+def check_nodes(roll: RollContext) -> Query[Findings]:
+    """Return the nodes that are in transition, or else those whose etcd member is not healthy."""
+    return find_first_cause(roll, [check_no_node_in_transition, check_etcd_members])
+
+
+def check_safety_again(roll: RollContext) -> Query[Findings]:
+    """Repeat the checks of quorum, the API and the nodes, and return the first cause."""
+    return find_first_cause(
+        roll,
+        [
+            check_quorum_without_node,
+            check_other_api_server,
+            lambda context: check_nodes(with_acceptances_of(context, "next.nodes")),
+        ],
+    )
+
+
+def _is_excused(roll: RollContext, node: Node) -> bool:
+    """Return whether the node may be broken: it is being repaired, or an agent that was down."""
+    if node == roll.current_node and _may_be_broken(roll):
+        return True
+    progress = roll.state.nodes.get(node.name)
+    was_down = not roll.baseline.get("nodes", {}).get(node.name, {}).get("ready", True)
+    has_passed = progress is not None and progress.status is NodeStatus.PASSED
+    return node.role is Role.WORKER and was_down and not has_passed
+
+
+def _check_state(roll: RollContext, heartbeat: Heartbeat, running: list[str]) -> Findings:
+    """Return a finding if a node was cordoned during the roll, or runs unexpected versions."""
+    name, target = heartbeat.name, roll.state.target
+    node = roll.cluster.node(name)
+    is_cordoned = heartbeat.node is not None and heartbeat.node.unschedulable
+    was_cordoned = name in roll.state.facts.get("cordoned", ())
+    if is_cordoned and not was_cordoned and node != roll.current_node:
+        hint = Fix(f"once the work on it is finished: kubectl uncordon {name}")
+        return (Finding(f"{name} has been cordoned since the roll began", where=name, hint=hint),)
+    recorded = roll.baseline["nodes"]
+    if target is None:
+        # A rebuilt node may have any version that the cluster had.
+        allowed = [entry["versions"] for entry in recorded.values()]
+    else:
+        allowed = [[normalize_version(target)]]
+        if name in recorded and name not in roll.state.list_nodes(NodeStatus.PASSED):
+            allowed.append(recorded[name]["versions"])
+    if running in allowed:
+        return ()
+    finding = Finding(
+        f"the kubelet and static pods of {name} run {' and '.join(running)}",
+        where=name,
+        expected=f"expected {' or '.join(sorted({found[0] for found in allowed}))} throughout",
+        hint=versions.format_log_hint(node),
+    )
+    return (finding,)

@@ -1,0 +1,249 @@
+"""Checks that an upgrade's target can be reached, and that it removes no API that is in use."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.etcd.status import EtcdStatus
+from rke2_acceptance.components.nodes.api import build_local_readyz_command
+from rke2_acceptance.inventory.text import format_age, format_first_names, sanitize
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, combine_findings
+from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
+from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.queries.results import (
+    ParseError,
+    Unknown,
+    excerpt,
+    parse_stdout,
+    require_success,
+)
+from rke2_acceptance.rolls.version import Rke2Version
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.rolls.checks.context import RollContext
+
+_FIRST_RELEASE_WITH_ETCD_3_6: Final = (1, 34)
+_ETCD_REQUIRED_BEFORE_3_6: Final = (3, 5, 26)
+_ETCD_VERSION: Final = re.compile(r"v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})")
+_MAX_LISTED_NODES: Final = 5
+_MAX_NAME_LENGTH: Final = 253
+
+_DEPRECATED: Final = "apiserver_requested_deprecated_apis"
+_START_TIME: Final = "process_start_time_seconds"
+_START_SAMPLE: Final = re.compile(rf"(?m)^{_START_TIME} (\d{{1,11}}(?:\.\d+)?(?:e\+0?\d)?)$")
+_LABEL: Final = re.compile(r'(\w+)="([\w.-]{0,253})"', re.ASCII)
+
+
+def _get_target(roll: RollContext) -> Rke2Version:
+    """Return the version to which the upgrade leads."""
+    assert roll.state.target is not None
+    return Rke2Version.parse(roll.state.target)
+
+
+def record_versions(roll: RollContext) -> Query[Findings]:
+    """Record the version of each node, and keep those from the start with the roll."""
+    registered = yield roll.query(Nodes).via_api.subquery()
+    roll.facts["versions"] = {node.name: node.kubelet for node in registered.nodes}
+    if roll.is_opening:
+        roll.saved["versions"] = roll.facts["versions"]
+    return ()
+
+
+def check_target(roll: RollContext) -> Query[Findings]:
+    """Return findings if the target is not newer, would downgrade a node or skips a minor."""
+    versions = yield from _read_versions(roll)
+    return tuple(_check_target(_get_target(roll), versions, is_opening=roll.is_opening))
+
+
+def _check_target(
+    target: Rke2Version, versions: Mapping[str, Rke2Version], *, is_opening: bool
+) -> Iterator[Finding]:
+    """Yield the reasons why nodes with these versions must not be upgraded to the target."""
+    oldest, newest = min(versions.values()), max(versions.values())
+    if newest > target:
+        yield Finding(
+            f"{target} would be a downgrade",
+            details=_describe({name: old for name, old in versions.items() if old > target}),
+            hint=Fix(f"choose {newest} or a later version for --to"),
+            cause="downgrade",
+        )
+    elif oldest == target and is_opening:
+        yield Finding(
+            f"every node already runs {target}",
+            expected="expected a newer target",
+            hint=Fix("choose a later version for --to"),
+        )
+    if (target.major, target.minor) > (oldest.major, oldest.minor + 1):
+        step = f"v{oldest.major}.{oldest.minor + 1}"
+        behind = {name: old for name, old in versions.items() if old.minor == oldest.minor}
+        # A roll to the next minor would be refused as a downgrade of the newer nodes.
+        scope = "these nodes by hand" if newest.minor > oldest.minor + 1 else "the cluster"
+        yield Finding(
+            f"{target} skips the minor version {step}",
+            details=_describe(behind),
+            hint=Fix(f"first upgrade {scope} to the latest {step} release"),
+            cause="skipped minor version",
+        )
+
+
+def check_skew(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each agent whose minor version is newer than an API server's."""
+    versions = yield from _read_versions(roll)
+    oldest = min((node.name for node in roll.cluster.api_servers), key=versions.__getitem__)
+    return tuple(
+        Finding(
+            f"{node.name} runs {versions[node.name]}, which is an unsupported version skew",
+            where=node.name,
+            expected="expected no newer minor version than the API servers have",
+            details=[f"{oldest} runs {versions[oldest]}"],
+            hint=Fix("find out why the agent went first; upgrading the servers ends the skew"),
+            cause="version skew",
+        )
+        for node in roll.cluster.workers
+        if versions[node.name].minor > versions[oldest].minor
+    )
+
+
+def check_etcd_version(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each etcd member that is too old to be upgraded to etcd 3.6."""
+    cluster, target = roll.cluster, _get_target(roll)
+    views = yield roll.query(EtcdStatus).via_all_servers.subquery()
+    statuses = [view.cluster_status for view in views]
+    reported = {
+        status.find_server_name(member.endpoint, cluster): member.version
+        for status in statuses
+        if not isinstance(status, Unknown)
+        for member in status.statuses
+    }
+    roll.facts["etcd_versions"] = reported
+    if (target.major, target.minor) < _FIRST_RELEASE_WITH_ETCD_3_6:
+        return ()
+    reasons = [status.reason for status in statuses if isinstance(status, Unknown)]
+    findings, unknown = [], []
+    for name in (node.name for node in cluster.etcd_nodes):
+        if (match := _ETCD_VERSION.match(reported.get(name, ""))) is None:
+            unknown += reasons or [Finding("etcd does not report its version", where=name)]
+        elif tuple(map(int, match.groups())) < _ETCD_REQUIRED_BEFORE_3_6:
+            finding = Finding(
+                f"{name} runs etcd {match[0]}",
+                where=name,
+                expected=f"expected 3.5.26 or later, because {target} has etcd 3.6",
+                hint=Fix("first upgrade to the latest patch release of the running minor version"),
+                cause="etcd is too old for 3.6",
+            )
+            findings.append(finding)
+    return combine_findings(findings, unknown)
+
+
+def _read_versions(roll: RollContext) -> Query[dict[str, Rke2Version]]:
+    """Return the version of each node's kubelet, or raise if a node does not report one."""
+    registered = yield roll.query(Nodes).via_api.subquery()
+    reported = dict.fromkeys((node.name for node in roll.cluster.nodes), "")
+    reported |= {node.name: node.kubelet for node in registered.nodes}
+    versions = {}
+    for name, text in reported.items():
+        try:
+            versions[name] = Rke2Version.parse(text)
+        except ValueError:
+            finding = Finding(
+                f"its RKE2 version is not known: the API reports {excerpt(text)}",
+                where=sanitize(name, _MAX_NAME_LENGTH),
+                hint=Diagnose("kubectl get nodes"),
+            )
+            raise InconclusiveError(finding) from None
+    return versions
+
+
+def _describe(versions: Mapping[str, Rke2Version]) -> list[str]:
+    """Return a line for each version that names the nodes which run it."""
+    names: dict[Rke2Version, list[str]] = {}
+    for name, version in versions.items():
+        names.setdefault(version, []).append(sanitize(name, _MAX_NAME_LENGTH))
+    return [
+        f"{version} runs on {format_first_names(names[version], _MAX_LISTED_NODES)}"
+        for version in sorted(names)
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class ApiMetrics:
+    """What one API server has recorded since it started.
+
+    Attributes:
+        started: When it started, in epoch seconds.
+        removals: The release that removes each deprecated API that was requested, by the API's
+            name, such as `flowschemas.v1beta3.flowcontrol.apiserver.k8s.io`.
+    """
+
+    started: float
+    removals: dict[str, tuple[int, int]]
+
+
+def parse_api_metrics(text: str) -> ApiMetrics:
+    """Parse the two metrics. The start time comes later, so it shows that nothing was cut off."""
+    if (start := _START_SAMPLE.search(text)) is None:
+        raise ParseError(f"there is no {_START_TIME}")
+    removals = {}
+    for sample in re.findall(rf"(?m)^{_DEPRECATED}\{{(.*)\}} [1-9]", text):
+        labels = dict(_LABEL.findall(sample))
+        if release := re.fullmatch(r"(\d{1,4})\.(\d{1,4})", labels.get("removed_release", "")):
+            name = ".".join(filter(None, map(labels.get, ("resource", "version", "group"))))
+            removals[name] = int(release[1]), int(release[2])
+    return ApiMetrics(float(start[1]), removals)
+
+
+def read_api_metrics(cluster: Cluster, node: Node) -> Query[tuple[ApiMetrics, float]]:
+    """Return a server's metrics, with the start time on the workstation's clock, and its uptime."""
+    path = f"/metrics | grep -E '^({_DEPRECATED}|{_START_TIME})'"
+    result, clock = yield (
+        build_local_readyz_command(cluster, node.name, path),
+        build_clock_request(cluster, node.name),
+    )
+    metrics = parse_stdout(require_success(result), parse_api_metrics)
+    started = metrics.started - read_clock_skew(clock).ahead
+    return replace(metrics, started=started), max(0, result.at.timestamp() - started)
+
+
+def check_removed_apis(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each API that the target removes and that a client has requested."""
+    cluster, target = roll.cluster, _get_target(roll)
+    results = yield {
+        node.name: or_unknown(read_api_metrics(cluster, node)) for node in cluster.api_servers
+    }
+    uptimes, unknown, users = {}, [], dict[tuple[str, tuple[int, int]], list[str]]()
+    for name, result in results.items():
+        if isinstance(result, Unknown):
+            unknown.append(result.reason)
+            continue
+        metrics, uptime = result
+        uptimes[name] = format_age(uptime)
+        for api, release in metrics.removals.items():
+            if release <= (target.major, target.minor):
+                users.setdefault((api, release), []).append(name)
+    roll.facts["api_server_uptimes"] = uptimes
+    if uptimes:
+        periods = ", ".join(f"{name} {uptime}" for name, uptime in uptimes.items())
+        roll.note(f"Requests for removed APIs are known only since each server's start: {periods}.")
+    hint = Fix(
+        "move its clients to a newer API version; an audit log marks them with k8s.io/deprecated\n"
+        "a server reports the request until it restarts, so accept this once they have moved"
+    )
+    findings = (
+        Finding(
+            f"{api} is in use, and Kubernetes {major}.{minor} removes it",
+            where=api,
+            details=[f"requested on {name} in its uptime of {uptimes[name]}" for name in names],
+            hint=hint,
+        )
+        for (api, (major, minor)), names in users.items()
+    )
+    return combine_findings(roll.drop_accepted(findings), unknown)

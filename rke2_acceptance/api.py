@@ -89,7 +89,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.drills.placeholders import make_placeholder_node
     from rke2_acceptance.drills.read_only_context import ReadOnlyContext, StepLogger
     from rke2_acceptance.drills.run_drill import Drill, DrillMessages, run_drill
-    from rke2_acceptance.drills.step import StepMode
+    from rke2_acceptance.drills.step import Step, StepMode
     from rke2_acceptance.drills.undo import NoUndo, Undo
     from rke2_acceptance.drills.units import DrillUnits
     from rke2_acceptance.health.context import HealthContext
@@ -117,7 +117,7 @@ else:
         "rke2_acceptance.drills.placeholders": ["make_placeholder_node"],
         "rke2_acceptance.drills.read_only_context": ["ReadOnlyContext", "StepLogger"],
         "rke2_acceptance.drills.run_drill": ["Drill", "DrillMessages", "run_drill"],
-        "rke2_acceptance.drills.step": ["StepMode"],
+        "rke2_acceptance.drills.step": ["Step", "StepMode"],
         "rke2_acceptance.drills.undo": ["NoUndo", "Undo"],
         "rke2_acceptance.drills.units": ["DrillUnits"],
         "rke2_acceptance.health.context": ["HealthContext"],

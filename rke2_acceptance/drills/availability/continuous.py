@@ -43,16 +43,22 @@ class _EndpointProbe:
     connections: int = 0
 
     def sample(self, timeout: float) -> ProbeResult:
-        """Take one sample. A failure is an outage only if the SSH connection works."""
+        """Take one sample. A failure is an outage only if the SSH connection has held."""
         # Without this, a login that ends at the last moment would leave the API no time to respond.
         if lost := self._check_connection(timeout):
             return lost
+        logins = self.control.connections
         probes = self.probes
         for probe in probes:
             if (result := probe.sample(timeout)).kind is ResultKind.OK:
                 self.probes = [probe, *(other for other in probes if other is not probe)]
                 return result
-        return self._check_connection(timeout) or result
+        if lost := self._check_connection(timeout):
+            return lost
+        # A whole reboot of the bastion can fit into one sample.
+        if self.control.connections != logins:
+            return ProbeResult(ResultKind.LINK, "the SSH connection was lost during the sample")
+        return result
 
     def _check_connection(self, timeout: float) -> ProbeResult | None:
         """Wait for the SSH connection, and return the sample's result if it does not work."""

@@ -136,10 +136,18 @@ class BastionTransport:
             deadline, lambda connection: connection.open_stream(address, port, deadline)
         )
 
-    def round_trip(self, timeout: float) -> None:
-        """Exchange one SSH keepalive with the tunnels' origin, which is cheap and is not logged."""
+    def round_trip(self, timeout: float) -> object:
+        """Exchange one SSH keepalive with the tunnels' origin, and return the connection it used.
+
+        This is cheap and is not logged.
+        """
         deadline = Deadline(timeout)
-        self._call_on_origin(deadline, lambda connection: connection.round_trip(deadline))
+
+        def exchange(connection: SshConnection) -> SshConnection:
+            connection.round_trip(deadline)
+            return connection
+
+        return self._call_on_origin(deadline, exchange)
 
     def connect_tunnel_origin(self) -> None:
         """Log in to a host that can open tunnels, so that this does not use up a request's time.

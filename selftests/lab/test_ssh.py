@@ -160,7 +160,7 @@ async def test_the_round_trip_is_really_added(tmp_path, monkeypatch):
     # The relay's clock stands still, so each pause is the whole delay.
     loop = Mock(wraps=asyncio.get_running_loop(), time=lambda: 0.0)
     fake = Mock(wraps=asyncio, sleep=record_pause, get_running_loop=lambda: loop)
-    monkeypatch.setattr("rke2_acceptance.lab.ssh.relay.asyncio", fake)
+    monkeypatch.setattr("rke2_acceptance.lab.ssh.servers.asyncio", fake)
     async with connect_to_lab(tmp_path, "c", rtt=0.05) as running:
         pauses.clear()
         await running.bastion.run("true")

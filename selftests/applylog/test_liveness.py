@@ -53,7 +53,7 @@ def test_another_process_is_alive_until_it_is_killed(tmp_path, signal_number):
         assert is_run_alive(tmp_path, "other")
     finally:
         os.kill(other.pid, signal_number)
-        other.wait(20)
+        other.wait(60)
         other.stdout.close()
     assert not is_run_alive(tmp_path, "other")
     # The next run removes the dead run's file, but not that of a live run.

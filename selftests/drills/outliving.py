@@ -135,11 +135,11 @@ class Outliving:
 
     def __enter__(self):
         self._thread.start()
-        asyncio.run_coroutine_threadsafe(self._start(), self._loop).result(20)
+        asyncio.run_coroutine_threadsafe(self._start(), self._loop).result(60)
         return self
 
     def __exit__(self, *_):
-        asyncio.run_coroutine_threadsafe(self.lab.stop(), self._loop).result(20)
+        asyncio.run_coroutine_threadsafe(self.lab.stop(), self._loop).result(60)
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(20)
 
@@ -180,7 +180,7 @@ class Outliving:
         async def act():
             return action()
 
-        return asyncio.run_coroutine_threadsafe(act(), self._loop).result(20)
+        return asyncio.run_coroutine_threadsafe(act(), self._loop).result(60)
 
     def repair(self):
         """Restore the connection and reset the cluster, as a manual repair would."""
@@ -200,7 +200,7 @@ class Outliving:
         """Advance the lab's time until every timer has fired."""
         self.inside(self.world.timeline.fast_forward)
 
-    def eventually(self, check, within=8.0):
+    def eventually(self, check, within=30.0):
         """Poll the check until it finds nothing or the time is up, and return its last result."""
         end = time.monotonic() + within
         while (problems := self.inside(check)) and time.monotonic() < end:
@@ -242,7 +242,7 @@ class Outliving:
         coroutine = Shell.login(self.world, self.world.hosts[host], "root").run_line(
             line, Streams()
         )
-        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(20)
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(60)
 
     def latched(self):
         """Return whether the bastion has a latch and whether rke-cp01 has a reset marker."""

@@ -122,9 +122,17 @@ def test_the_next_run_starts_the_servers_and_late_commands_are_refused(lab_runne
     dead_run = runners.last_run
     if at == SEALED:
         # A reboot removes the timers, but not the seals.
-        for peer in (CP02, CP03):
+        old_boot_ids = {peer: lab.world.hosts[peer].boot_id for peer in (CP02, CP03)}
+        for peer in old_boot_ids:
             lab.type(peer, "systemctl reboot")
-        time.sleep(1.5)
+
+        def list_not_rebooted():
+            hosts = lab.world.hosts
+            return [peer for peer, old in old_boot_ids.items() if hosts[peer].boot_id == old]
+
+        assert lab.eventually(list_not_rebooted) == []
+        # RKE2 gets time for a start, which the seals must prevent.
+        time.sleep(0.7)
         assert lab.type(CP02, "systemctl start rke2-server") == 1
         assert lab.inside(lab.stopped) == [CP01, CP02, CP03]
     assert "the reset had not started, so every server was restarted" in runners.run(READ_ONLY).text

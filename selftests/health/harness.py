@@ -38,8 +38,6 @@ from rke2_acceptance.transport.ssh.bastion import BastionTransport
 
 ROOT = Path(__file__).resolve().parents[2]
 IDENTITY = "the lab's cluster"
-# The lab shortens these when it replays a scenario, which is too short for a busy machine.
-_TIMEOUTS = dict.fromkeys(("connect", "command", "etcd", "kubectl", "api_request"), 15.0)
 
 
 def fault(fault_name, /, **parameters):
@@ -68,8 +66,11 @@ def load_example(name):
 
 
 def timestamp(**age):
-    """Return the API's form of a time in the past: `timestamp(minutes=5)`."""
-    return f"{datetime.now(UTC) - timedelta(**age):%Y-%m-%dT%H:%M:%SZ}"
+    """Return a time in the past for `merge`, in whole minutes: `timestamp(minutes=5)`.
+
+    The lab resolves it when it applies the change, so it does not age in a table of test cases.
+    """
+    return f"now-{timedelta(**age) // timedelta(minutes=1)}m"
 
 
 @dataclass(frozen=True)
@@ -169,9 +170,9 @@ class HealthLab:
         settings = LabSettings(
             self.directory, scenarios, nodes, Phase.from_name(phase), cluster=played
         )
-        with serve_lab(settings) as (lab, path):
+        with serve_lab(settings) as (_, path):
             loaded = load_inventory(path)
-            chosen = replace(loaded.limits, **_TIMEOUTS | lab.world.limits | (limits or {}))
+            chosen = replace(loaded.limits, **(limits or {}))
             ssh_config = path.with_name("ssh_config") if example else None
             loaded = replace(loaded, limits=chosen, ssh_config=ssh_config, **cluster)
             loaded = adapt(loaded)

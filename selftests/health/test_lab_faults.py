@@ -10,9 +10,6 @@ from rke2_acceptance.lab.faults.catalog import FAULTS
 
 CLASSES = yaml.safe_load(Path(__file__).with_name("lab_faults.yaml").read_text())
 BREAKING = CLASSES["breaking"]
-# These faults make a query wait until it times out, so their timeouts are short.
-HANGING = {"host-unreachable", "api-hangs", "api-stuck", "api-drips", "hubble-port-dropped"}
-SHORT_TIMEOUTS = dict.fromkeys(("connect", "kubectl", "api_request"), 3.0)
 
 
 def test_every_fault_is_classified_exactly_once():
@@ -32,16 +29,13 @@ def test_health_is_not_green_under_a_breaking_fault(lab, name):
     """One red check is enough to make health red, so only the responsible check is run."""
     case = BREAKING[name]
     check, background = case["finds"].partition(".")[0], case.get("with", {})
-    options = {
-        "ago": timedelta(minutes=-20 if case.get("later") else 0),
-        "limits": SHORT_TIMEOUTS if name in HANGING else None,
-    }
+    ago = timedelta(minutes=-20 if case.get("later") else 0)
     if case.keys() & {"with", "later"}:
-        assert lab.run(check, background, **options).verdict == "PASS"
+        assert lab.run(check, background, ago=ago).verdict == "PASS"
     if case.get("after_a_healthy_run"):
         assert lab.run(check, ago=timedelta(hours=1)).verdict == "PASS"
 
-    result = lab.run(check, {"faults": [{name: case.get("parameters")}]}, background, **options)
+    result = lab.run(check, {"faults": [{name: case.get("parameters")}]}, background, ago=ago)
 
     assert result.verdict in {"FAIL", "UNKNOWN"}
     assert case["finds"] in {finding.code for finding in result.findings if finding.level != "WARN"}

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
 from rke2_acceptance.inventory.health_checks import find_check
+from rke2_acceptance.lab.replies import CannedReply
 from selftests.health.harness import fault, merge, reply, timestamp
 from selftests.health.node_changes import (
     BASTION,
@@ -56,9 +57,16 @@ def extra_snapshot(hours, storage=SERVER, token_hash="", **status):
 
 
 def copy(size=651_296, taken=1, written=0, extension=""):
-    taken, written = (f"{time.time() - 3600 * hours:.0f}" for hours in (taken, written))
-    line = f"regular file {size} {written} /copies/etcd-snapshot-a-{taken}{extension}\n"
-    return reply(BASTION, "rke2-snapshots", line)
+    """Return a change that lists a snapshot's copy, whose ages are in hours when it is applied."""
+
+    def change(world):
+        taken_at = f"{time.time() - 3600 * taken:.0f}"
+        written_at = f"{time.time() - 3600 * written:.0f}"
+        line = f"regular file {size} {written_at} /copies/etcd-snapshot-a-{taken_at}{extension}\n"
+        listing = CannedReply(re.compile("rke2-snapshots"), host=BASTION, stdout=line.encode())
+        world.replies.insert(0, listing)
+
+    return change
 
 
 def mount(target, options="rw"):

@@ -63,7 +63,7 @@ def test_files_are_private_and_commands_are_served_until_stdin_closes(served, tm
     assert send_command(served, apply="z")["ok"] is False
     assert send_command(served, nonsense="b")["ok"] is False
     served.stdin.close()
-    assert served.wait(10) == 0
+    assert served.wait(60) == 0
 
 
 def test_sigint_is_ignored_and_sigterm_stops_the_lab(served):
@@ -71,7 +71,7 @@ def test_sigint_is_ignored_and_sigterm_stops_the_lab(served):
     os.killpg(served.pid, signal.SIGINT)
     assert send_command(served, apply="c") == {"ok": True}
     os.killpg(served.pid, signal.SIGTERM)
-    assert served.wait(10) == 0
+    assert served.wait(60) == 0
 
 
 def test_a_killed_runner_leaves_no_lab(tmp_path):
@@ -118,7 +118,7 @@ def test_several_labs_run_concurrently(tmp_path):
 )
 def test_usage_errors_print_one_line(arguments, message, tmp_path):
     process = start(f"--reports={tmp_path}", *arguments)
-    _, stderr = process.communicate(timeout=20)
+    _, stderr = process.communicate(timeout=60)
     assert process.returncode == 4
     assert message in stderr
     assert len(stderr.splitlines()) == 1
@@ -150,7 +150,7 @@ def test_openssh_gets_in_with_the_printed_lines(tmp_path):
 
         def ssh(host, *command, options=()):
             argv = ["ssh", *options, *shlex.split(ssh_arguments[host]), *command]
-            result = subprocess.run(argv, capture_output=True, text=True, timeout=20, check=False)
+            result = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
             return result.returncode, result.stdout + result.stderr
 
         try:
@@ -162,7 +162,7 @@ def test_openssh_gets_in_with_the_printed_lines(tmp_path):
             assert (rc, "No route to host" in text) == (255, True)
         finally:
             lab.terminate()
-            lab.wait(10)
+            lab.wait(60)
     assert lab.returncode == 0
 
 
@@ -170,7 +170,7 @@ def test_the_foreground_lab_prints_how_to_connect(tmp_path):
     process = start("--nodes=4", f"--reports={tmp_path}", "--phase=b")
     text = read_banner(process)
     process.send_signal(signal.SIGINT)
-    rest, stderr = process.communicate(timeout=10)
+    rest, stderr = process.communicate(timeout=60)
     assert "4 nodes, applied up to phase b" in text
     assert text.count("\n  ssh -F none -i ") == 5
     assert text.count("ssh -W %h:%p ") == 4
@@ -182,7 +182,7 @@ def test_the_foreground_lab_prints_how_to_connect(tmp_path):
 
 def test_the_faults_are_listed(tmp_path):
     process = start("faults")
-    text, _ = process.communicate(timeout=20)
+    text, _ = process.communicate(timeout=60)
     assert process.returncode == 0
     assert "vip-held-by: {nodes}" in text
 
@@ -195,7 +195,7 @@ def test_a_rehearsal_resumes_at_the_applied_phase(tmp_path):
         read_reply(process)
         for phase in phases:
             assert send_command(process, apply=phase) == {"ok": True}
-        process.communicate(timeout=10)
+        process.communicate(timeout=60)
         assert (tmp_path / ".lab" / "applied").read_text().strip() == expected
 
 

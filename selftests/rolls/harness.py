@@ -39,7 +39,7 @@ from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.health.harness import load_example
 
 TARGET = "v1.36.4+rke2r1"
-_LIMITS = dict.fromkeys(("connect", "command", "etcd", "kubectl", "api_request"), 15.0) | {
+_LIMITS = {
     "roll_node": 0.0,
     "roll_recovery": 0.0,
     "roll_settle": 0.0,

@@ -4,6 +4,8 @@ Each scenario is replayed in a separate lab for each phase, so that every phase 
 that a server gives only once.
 """
 
+import re
+
 import pytest
 
 from rke2_acceptance.gates import Phase
@@ -54,6 +56,8 @@ def test_scenario(path, phase, before):
     assert "Traceback" not in result.console
     assert result.unknown == []
     output = result.console + (reports / "lab" / "apply-log.jsonl").read_text()
+    # A digest in the log may contain any hexadecimal digits by chance.
+    output = re.sub(r'"(hash|prev|identity|inventory|commit)":"[0-9a-f:-]+"', "", output)
     assert [text for text in FORBIDDEN_OUTPUT if text in output] == []
 
 

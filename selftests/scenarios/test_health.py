@@ -10,16 +10,12 @@ from selftests.session.suite import log_lines
 from selftests.session.test_what_counts import run
 
 WORKER = "rke-platform01"
-# The lab shortens these when it replays a scenario, which is too short for a busy machine.
-TIMEOUTS = [
-    fault("limit", name=name, value=30) for name in ("command", "etcd", "kubectl", "api_request")
-]
 
 
 def run_health(reports, *parts, options=()):
     """Run the checks on a lab with these parts of a scenario; return the run and its rows."""
     scenario = {}
-    for part in (*TIMEOUTS, *parts):
+    for part in parts:
         for key, rows in part.items():
             scenario.setdefault(key, []).extend(rows)
     result = run(reports, "-m", "health", *options, **scenario)

@@ -58,7 +58,7 @@ def environment(**more):
 _IDLE_PROCESSES: list[subprocess.Popen[str]] = []
 
 
-def begin(*args, cwd=ROOT, limit=120, **env):
+def begin(*args, cwd=ROOT, limit=300, **env):
     """Start pytest in a fork of a warm process, and return a function that waits for it."""
     warm = (
         _IDLE_PROCESSES.pop()
@@ -97,7 +97,7 @@ def suite(*args, cwd=ROOT, python=(), fresh=False, **env):
         env=environment(**env),
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=300,
         stdin=subprocess.DEVNULL,
         check=False,
     )

@@ -61,8 +61,8 @@ def test_ctrl_c_in_the_countdown_changes_nothing(tmp_path):
         "lab is a real cluster. Ada authorizes C.5, C.6 until ",
         "stop keepalived, <vip-owner>: systemctl stop keepalived.service",
         "stop rke2-server, <target>: systemctl stop rke2-server.service",
-        "expected: at most one API outage of up to 1.2 s",
-        "undo: by this run; if it dies, by <target> itself within 20 s",
+        "expected: at most one API outage of up to 12 s",
+        "undo: by this run; if it dies, by <target> itself within 200 s",
     ):
         assert text in announcement
 

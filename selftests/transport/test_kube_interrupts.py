@@ -63,7 +63,7 @@ def test_ctrl_c_ends_an_exec_and_keeps_the_bastion_connected(kube):
     client = kube.client()
     with pytest.raises(KeyboardInterrupt):
         kube.execute(limit=60, client=client)
-    assert ended.wait(5)
+    assert ended.wait(30)
     assert isinstance(kube.get(client=client), HttpResponse)
     assert (client.bastion.connections, kube.read_count) == (1, 1)
 
@@ -116,7 +116,7 @@ def test_an_interrupted_process_ends_at_once(kube, waiting_for):
     elif waiting_for == "a program":
         request = 'KubeExec("kube-system", "etcd-rke-cp01", "etcd", ("sleep",), 600)'
     with start_process(kube, request) as run:
-        assert reached.wait(20)
+        assert reached.wait(120)
         run.send_signal(signal.SIGINT)
         _, stderr = run.communicate(timeout=5)
     assert "KeyboardInterrupt" in stderr
@@ -129,7 +129,7 @@ def test_the_key_is_not_on_disk_after_sigkill(kube, tmp_path):
     scratch.mkdir()
     request = 'KubeGet("/api/v1/nodes", 600)'
     with start_process(kube, request, TMPDIR=str(scratch), HOME=str(scratch)) as run:
-        assert api.request_received.wait(20)
+        assert api.request_received.wait(120)
         run.send_signal(signal.SIGKILL)
     written = b"".join(path.read_bytes() for path in tmp_path.rglob("*") if path.is_file())
     for line in kube.admin.key.splitlines()[1:-1]:

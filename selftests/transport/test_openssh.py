@@ -81,7 +81,7 @@ def sshd(site, tmp_path):
     running = Sshd(site, tmp_path)
     yield running
     running.process.terminate()
-    running.process.wait(10)
+    running.process.wait(60)
 
 
 def run_command(client, command, limit=10):

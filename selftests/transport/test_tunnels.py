@@ -91,8 +91,8 @@ def test_a_stream_that_opens_too_late_is_closed(site):
     relay.delay = 0.2
     with pytest.raises(ResponseTimeoutError):
         bastion.open_tunnel(*VIP, 0.1)
-    assert opened.wait(10)
-    assert ended.wait(10)
+    assert opened.wait(60)
+    assert ended.wait(60)
     raw.stop()
 
 

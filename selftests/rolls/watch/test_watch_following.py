@@ -20,6 +20,7 @@ from rke2_acceptance.transport.remote_client import RemoteClient
 from selftests.health.harness import fault, load_example
 from selftests.rolls.harness import serve_roll
 
+REBOOT_SECONDS = 3600.0
 NODES = ["rke-cp01", "rke-cp02", "rke-cp03", "rke-platform01"]
 
 
@@ -31,6 +32,12 @@ def begin_watching(lab, marker="upgrade_watch"):
 
 def stop_server(name):
     return lambda world: actions.run_rke2_killall(world, world.hosts[name])
+
+
+def begin_long_reboot(world):
+    """Take the host that the suite logs in to down, until the test fast-forwards to its boot."""
+    world.delays.boot = REBOOT_SECONDS
+    power.schedule_reboot(world, world.front_door)
 
 
 def wait_until(condition):
@@ -96,7 +103,8 @@ def test_two_servers_that_are_down_at_once_fail_the_watch_and_stop_the_roll(open
 @pytest.mark.parametrize("example", [None, "load-balancer"], ids=["bastion", "no bastion"])
 def test_reboots_of_the_way_in_are_neither_outages_nor_violations(tmp_path, monkeypatch, example):
     monkeypatch.setattr(continuous, "_REPEAT_SECONDS", 0.3)
-    with serve_roll(tmp_path, example, nodes=4, sampler_request=5.0) as lab:
+    limits = {"sampler_request": 30.0, "sampler_interval": 0.5}
+    with serve_roll(tmp_path, example, nodes=4, **limits) as lab:
         lines = []
         sampler = continuous.ContinuousSampler(lab.client, lambda **line: lines.append(line))
         monitor = ServerMonitor(lab.cluster, lab.client.bastion)
@@ -107,11 +115,13 @@ def test_reboots_of_the_way_in_are_neither_outages_nor_violations(tmp_path, monk
             return [line["to"] for line in lines if line["target"] == "new"]
 
         try:
-            wait_until(lambda: get_states() == ["up", "up"])
+            wait_until(lambda: get_states()[-2:] == ["up", "up"])
             for _ in range(2):
                 lines.clear()
-                lab.apply(lambda world: power.schedule_reboot(world, world.front_door))
-                wait_until(lambda: "blind" in get_states() and get_states()[-1] == "up")
+                lab.apply(begin_long_reboot)
+                wait_until(lambda: "blind" in get_states())
+                lab.apply(lambda world: world.timeline.fast_forward(min_delay=REBOOT_SECONDS / 2))
+                wait_until(lambda: get_states()[-1] == "up")
                 assert example or "down" not in get_states(), lines
             # A watch may idle for hours, so it must keep neither samples nor evidence.
             assert (sampler._sampler._samples, lab.client.pop_evidence()) == ([], [])

@@ -18,7 +18,11 @@ from rke2_acceptance.applylog.health.history import (
 )
 from rke2_acceptance.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
 from rke2_acceptance.health import policy, removed_parts, rolls
-from rke2_acceptance.inventory.health_checks import explain_left_out, explain_missing_part
+from rke2_acceptance.inventory.health_checks import (
+    explain_left_out,
+    explain_missing_part,
+    find_check,
+)
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.context import WARNINGS, Context, collect_findings
 from rke2_acceptance.queries.findings import Finding, Findings, Level, require_no_findings
@@ -263,12 +267,13 @@ class HealthContext(Context):
         return run_query(self.client, collect_findings(isolated))
 
     def _complete(self, message: str) -> Finding:
-        """Return the finding with the code and the place that make up its id."""
+        """Return the finding with a code that names this check, unless it already has one."""
         finding = Finding(message)
-        if "." in finding.code:
+        if "." in finding.code and (finding.check == self.check or find_check(finding.check)):
             return finding
-        kind = finding.code or ("unknown" if finding.level is Level.UNKNOWN else "finding")
-        return finding.copy_with(code=f"{self.check}.{kind}", where=finding.where or "cluster")
+        default_kind = "unknown" if finding.level is Level.UNKNOWN else "finding"
+        kind = finding.code.replace(".", "-") or default_kind
+        return finding.copy_with(code=f"{self.check}.{kind}")
 
     def _report_missing_part(self, reason: str) -> Iterator[Finding]:
         """Yield why a check was selected although its part is missing. It must never pass."""

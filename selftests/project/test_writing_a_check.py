@@ -42,6 +42,8 @@ def test_the_health_check(tmp_path, scenario, status, findings):
     lines = (tmp_path / "reports" / "lab" / "apply-log.jsonl").read_text().splitlines()
     (record,) = (line for line in map(json.loads, lines) if "verdict" in line)
     assert (record["verdict"], result.status == 0) == (status, status == "PASS"), result.text
+    assert "--check" not in result.text
+    assert ("my-checks/test_clocks.py::test_clocks --lab" in result.text) == bool(findings)
     logged = record["facts"]["results"]
     assert [(row["code"].rpartition(".")[2], row["subject"]) for row in logged] == findings
 

@@ -152,10 +152,10 @@ def test_an_acceptance_must_cover_every_place(entries, places, is_accepted):
 
 def test_a_custom_health_check_gets_codes_that_name_it():
     ctx = HealthContext.without_history(wetopi(), EchoClient(), "mine.py::test_disk")
-    findings = ctx.list_findings([Finding("full", where="a", code="disk"), "slow"])
+    findings = ctx.list_findings([Finding("full", where="a", code="disk.full"), "slow"])
     assert {(finding.check, finding.id) for finding in findings} == {
-        (ctx.check, f"{ctx.check}.disk a"),
-        (ctx.check, f"{ctx.check}.finding cluster"),
+        (ctx.check, f"{ctx.check}.disk-full a"),
+        (ctx.check, f"{ctx.check}.finding "),
     }
 
 

@@ -114,13 +114,12 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         checks = unique_nonempty(
             finding.check for finding in (*problem.findings, *problem.symptoms)
         )
-        selection = [f"--check={','.join(checks)}"] if len(checks) <= _MAX_NAMED_CHECKS else []
         rows = _build_rows(problem, checks)
         for label in ("diagnose", "fix"):
             rows[label] = [add_target_options(row, target) for row in rows[label]]
         if main.level is not Level.WARN:
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
-            rows["re-run"] = [format_command("-m", "health", *selection)]
+            rows["re-run"] = [format_command(*_select_checks(checks))]
         excuse = "excused: " if main.excused_by else ""
         cards.append(
             Card(
@@ -133,6 +132,16 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             )
         )
     return cards
+
+
+def _select_checks(checks: Sequence[str]) -> list[str]:
+    """Return the arguments that run these checks again. A custom check is selected by its path."""
+    custom = unique_nonempty(check.partition("(")[0] for check in checks if "::" in check)
+    built_in = [check for check in checks if "::" not in check]
+    if not built_in:
+        return custom
+    selection = [f"--check={','.join(built_in)}"] if len(built_in) <= _MAX_NAMED_CHECKS else []
+    return ["-m", "health", *selection, *custom]
 
 
 def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]:

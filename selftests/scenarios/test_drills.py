@@ -52,6 +52,7 @@ def test_single_gates_of_f6_and_missing_attestations(path, before):
     run_drill(reports, path, list_expected_gates(path))
 
 
+@pytest.mark.thorough
 @parametrize_scenarios("workers")
 def test_workers(path, before):
     gates = sorted(list_expected_gates(path)) or ["W-1", "W-2"]

@@ -112,6 +112,7 @@ def test_the_drift_drill_needs_authorization(before):
     assert result.verdicts["G.9"][0] == "UNAUTHORIZED", result.console
 
 
+@pytest.mark.thorough
 def test_a_cleanup_stop_lasts_until_all_release_conditions_are_met(before):
     reports = before(Phase.G)
     gone, healthy = reports / "gone.yaml", reports / "there.yaml"

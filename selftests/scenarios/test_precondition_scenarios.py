@@ -50,6 +50,7 @@ def test_an_attestation_remains_valid_in_later_runs(tmp_path):
     assert '"name": "ada"' in log or '"name":"ada"' in log
 
 
+@pytest.mark.thorough
 def test_reachable_vms_are_checked_and_the_others_must_be_attested_by_name(tmp_path):
     partial_access, gate = SNAPSHOTS / "no-access.yaml", ("--gate=0.6", "--operator=ada")
     incomplete = replay(tmp_path, partial_access, "", *gate, "--attest=0.6=8011 and all the others")

@@ -30,6 +30,7 @@ def sent(folder):
     )
 
 
+@pytest.mark.thorough
 def test_it_reads_and_refuses_the_rest(folder):
     pod = "'etcd-rke-cp01', 'kube-system'"
     folder.decides(
@@ -144,6 +145,7 @@ def test_impersonation_reviews_and_dry_runs(folder):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("authorized", "fault", "verdict"),
     [

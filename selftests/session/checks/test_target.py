@@ -10,6 +10,7 @@ from selftests.session.suite import WETOPI
 CREATE_MARKER_FILE = "open('ran', 'w').close()"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("fixture", ["host", "get_host", "kube"])
 @pytest.mark.parametrize("session", [(), ("-p", "rke2_acceptance.session.plugin")])
 def test_no_check_runs_without_a_target(folder, fixture, session):
@@ -70,6 +71,7 @@ def test_a_user_defined_host_fixture_takes_precedence(folder):
     assert folder.verdicts == {"test_a": "PASS"}, result.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("head", "option", "message"),
     [

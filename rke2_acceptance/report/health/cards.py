@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import dropwhile
@@ -70,7 +71,10 @@ def group_by_cause(findings: Iterable[Finding]) -> list[Problem]:
 def _get_cause(finding: Finding) -> str:
     """Return the stated cause. Without one, the same problem on several nodes is one cause."""
     if finding.level is Level.UNKNOWN:
-        return finding.cause or finding.observed.replace(finding.where, "")
+        # The bundles for a host that hangs have different timeouts, but are one problem.
+        return finding.cause or re.sub(
+            r"[\d.]+ s\b", "", finding.observed.replace(finding.where, "")
+        )
     return finding.cause or finding.code
 
 

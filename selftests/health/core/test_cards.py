@@ -88,3 +88,12 @@ def test_every_finding_is_on_exactly_one_card_of_at_least_its_level(findings):
     placed = [finding for problem in problems for finding in problem.findings + problem.symptoms]
     assert sorted(map(id, placed)) == sorted(map(id, findings))
     assert all(problem.main.rank[0] == problem.rank[0] for problem in problems)
+
+
+def test_timeouts_of_different_lengths_are_one_problem():
+    messages = ("timed out after 30 s", "timed out after 40 s", "HTTP 403", "HTTP 500")
+    findings = [
+        Finding(message, code=f"H{number}.unknown", where="a", level=Level.UNKNOWN)
+        for number, message in enumerate(messages, 1)
+    ]
+    assert [len(problem.findings) for problem in group_by_cause(findings)] == [2, 1, 1]

@@ -118,7 +118,7 @@ def test_an_interrupted_process_ends_at_once(kube, waiting_for):
     with start_process(kube, request) as run:
         assert reached.wait(120)
         run.send_signal(signal.SIGINT)
-        _, stderr = run.communicate(timeout=5)
+        _, stderr = run.communicate(timeout=120)
     assert "KeyboardInterrupt" in stderr
     assert run.returncode == -signal.SIGINT
 

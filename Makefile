@@ -19,7 +19,9 @@ help: ## list the targets
 rehearse: .venv/.stamp ## run every gate and drill on the embedded lab, and write a report
 	@.ci/step 'rehearsal on the embedded lab' .ci/rehearse
 
-check: lint types test ## run the linters, the type checker and the quick selftests
+# mypy uses only one core, so the selftests start beside it.
+check: .venv/.stamp ## run the linters, the type checker and the quick selftests
+	@$(MAKE) --no-print-directory --jobs=2 lint types test
 
 lint: .venv/.stamp ## check lint rules and formatting with ruff
 	@.ci/step 'ruff: rules' $(python) -m ruff check .

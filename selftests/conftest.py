@@ -31,7 +31,9 @@ _DEFAULT_HANDLERS: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers]
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Mark the cases of a `sampled` test as thorough, except for every eighth, before `-m` acts."""
+    """Order the tests, and mark all but every eighth case of a `sampled` test as thorough."""
+    # These tests mostly wait for timeouts. At the end of a session they would leave the CPUs idle.
+    items.sort(key=lambda item: not item.nodeid.startswith("selftests/transport/"))
     counts = Counter()
     for item in items:
         if item.get_closest_marker("sampled"):

@@ -155,6 +155,7 @@ def test_the_bastions_shell_keeps_anchors_privately(tmp_path, monkeypatch, log):
     assert [path.stat().st_mode & 0o777 for path in (file.parent, file)] == [0o700, 0o600]
 
 
+@pytest.mark.thorough
 def test_ten_thousand_lines_are_verified_in_one_reading(log):
     assert (
         Ledger.open(write_log(log, build_chain(10_000)).parent, "lab").append(LineKind.STEP).seq

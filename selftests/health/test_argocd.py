@@ -44,6 +44,7 @@ def test_a_healthy_cluster_passes_and_records_its_values(lab):
     assert result.value("application_status_age") < 60
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("title", "levels", "cause"),
     [
@@ -90,6 +91,7 @@ def test_a_deployment_in_progress_is_no_finding(lab, change):
     assert h27(lab, change(), limits={"argocd_sync": 120}).findings == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("change", "kind", "level"),
     [

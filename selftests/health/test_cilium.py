@@ -53,6 +53,7 @@ def test_a_healthy_cluster_passes_and_records_its_values(lab):
     assert result.value("pod_network_unreachable_nodes") == 0
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("title", "failure", "cause"),
     [
@@ -78,6 +79,7 @@ def test_real_reports(lab, title, failure, cause):
     assert cause in result.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("change", "finding", "level"),
     [
@@ -150,6 +152,7 @@ def test_identities(lab, others, codes):
     assert h25(lab, change).codes == codes
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("change", "subject"),
     [

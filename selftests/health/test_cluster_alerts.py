@@ -160,6 +160,7 @@ def test_the_alert_is_detected_from_a_daily_counter(lab, alert):
     assert lab.run(check, *COUNTER_CASES[alert]).codes == {FINDINGS[alert]}
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("alert", [FLAPPING])
 def test_a_node_that_keeps_becoming_ready_is_flapping(lab, alert):
     changes = [node(**condition("Ready", "True", f"now-{hours}h")) for hours in (9, 3, 2, 1)]

@@ -45,6 +45,7 @@ def test_a_healthy_cluster_has_no_findings_and_every_check_records_a_value(lab):
     assert [(r.findings, bool(r.measurements)) for r in results] == [([], True)] * len(CHECKS)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("status", "body"), [(403, "no"), (200, "<html>"), (200, "{}")])
 def test_a_refused_or_unreadable_response_is_unknown(lab, status, body):
     results = lab.run_all(CHECKS, api_answers("GET /", body, status))

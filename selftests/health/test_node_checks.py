@@ -251,12 +251,14 @@ def test_no_command_is_run_after_the_batch(lab):
     assert on_nodes <= lab.batched
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("change", [fault("bastion-down"), reply("*", "", "<html>\n")])
 def test_no_check_passes_without_usable_output(lab, change):
     results = lab.run_all(CHECKS, change)
     assert [check for check, result in results.items() if result.verdict == "PASS"] == []
 
 
+@pytest.mark.thorough
 def test_rke2_is_found_under_another_prefix_and_data_directory(lab):
     def relocate(world):
         files = world.hosts[SERVER].files
@@ -284,6 +286,7 @@ def test_a_failed_snapshot_shows_its_error(lab):
     assert (result.verdict, "failed: no rename" in result.text) == ("FAIL", True)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("change", "cause"),
     [(fault("etcd-alarm"), ETCD_NOSPACE_CAUSE), (fault("etcd-quorum-lost"), ETCD_QUORUM_CAUSE)],
@@ -324,6 +327,7 @@ def test_defragmenting_is_not_advised_while_a_member_is_down(lab):
     assert ("H7.nospace" in result.codes, " defrag" in result.text) == (True, False)
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("before", "after", "verdict"),
     [

@@ -86,6 +86,7 @@ def test_etcdctl_on_the_host_without_quorum(label, arguments):
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("label", "line", "state"),
     [

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 COMMAND = Path(sys.executable).with_name("rke2-acceptance")
 # Python imports this module in every process of the run: the command, pytest and the lab.
 RECORDER = """
@@ -44,6 +46,7 @@ nodes:
 """
 
 
+@pytest.mark.thorough
 def test_nothing_in_the_file_is_contacted_resolved_read_or_run(tmp_path):
     private, log = tmp_path / "private", tmp_path / "audit.jsonl"
     private.mkdir()

@@ -66,6 +66,7 @@ def test_files_are_private_and_commands_are_served_until_stdin_closes(served, tm
     assert served.wait(60) == 0
 
 
+@pytest.mark.thorough
 def test_sigint_is_ignored_and_sigterm_stops_the_lab(served):
     read_reply(served)
     os.killpg(served.pid, signal.SIGINT)
@@ -166,6 +167,7 @@ def test_openssh_gets_in_with_the_printed_lines(tmp_path):
     assert lab.returncode == 0
 
 
+@pytest.mark.thorough
 def test_the_foreground_lab_prints_how_to_connect(tmp_path):
     process = start("--nodes=4", f"--reports={tmp_path}", "--phase=b")
     text = read_banner(process)
@@ -180,6 +182,7 @@ def test_the_foreground_lab_prints_how_to_connect(tmp_path):
     assert "ended" in rest
 
 
+@pytest.mark.thorough
 def test_the_faults_are_listed(tmp_path):
     process = start("faults")
     text, _ = process.communicate(timeout=60)

@@ -101,6 +101,7 @@ def test_scheduled_runs_are_silent_and_compact_until_something_changes(tmp_path,
     assert [path for path in files if SECRET.encode() in path.read_bytes()] == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("option", "reason"),
     [
@@ -147,6 +148,7 @@ def test_the_deadline_ends_the_run(tmp_path, hook, body):
     assert "deadline of 3 s" in hook.texts[0]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(("level", "status"), [("failure", 0), ("warning", 1)])
 def test_fail_on_decides_whether_a_warning_fails(tmp_path, level, status):
     body = "print('noise'); run.record('remarks', ['soon'])"

@@ -52,6 +52,7 @@ def test_closed_stdout_is_an_error(ledger, command):
         assert (result.returncode, result.stdout, result.stderr) == (2, "", "")
 
 
+@pytest.mark.thorough
 def test_broken_pipe_does_not_change_the_exit_status(ledger):
     assert shell(ledger, "show", "| true").returncode == 0
     damage(ledger)

@@ -143,6 +143,7 @@ def test_stuck_adopted_and_sandbox_namespaces_are_both_reported():
     assert api.states("adopt a tool's namespaces") == ["sending"]
 
 
+@pytest.mark.thorough
 def test_a_webhook_that_denies_the_removal_is_quoted(tmp_path):
     denied = 'admission webhook "guard.policy.svc" denied the request: '
     denied += "namespaces may be removed by their team only"

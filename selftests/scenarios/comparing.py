@@ -14,9 +14,9 @@ SATISFIED = frozenset({"PASS", "ATTESTED", "DEFERRED"})
 
 
 def cases(paths):
-    """Return the paths as test parameters, of which all but every twelfth are thorough."""
+    """Return the paths as test parameters, of which all but the first are thorough."""
     return [
-        pytest.param(path, id=path.stem, marks=pytest.mark.thorough if index % 12 else ())
+        pytest.param(path, id=path.stem, marks=pytest.mark.thorough if index else ())
         for index, path in enumerate(paths)
     ]
 

@@ -36,6 +36,7 @@ def test_a_healthy_cluster_passes_twice_without_warnings(tmp_path):
     assert not [line for line in log_lines(tmp_path) if line["kind"] in {"gate", "step"}]
 
 
+@pytest.mark.thorough
 def test_a_bastion_that_is_down_is_never_green_and_is_one_card(tmp_path):
     result, rows = run_health(tmp_path, fault("bastion-down"))
     assert [row["verdict"] for row in rows.values()] == ["UNKNOWN"] * len(CHECKS)
@@ -50,6 +51,7 @@ def test_a_dead_node_is_one_card(tmp_path):
     assert (result.status, count_cards(result)) == (1, 1), result.text
 
 
+@pytest.mark.thorough
 def test_a_waiver_in_the_inventory_turns_a_failure_into_a_warning(tmp_path):
     waiver = fault("accepted", check="H1", place="rke-cp*", until="2099-01-01")
     result, rows = run_health(tmp_path, fault("certificates-end"), waiver, options=["--check=H1"])

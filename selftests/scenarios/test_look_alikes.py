@@ -185,13 +185,8 @@ CASES = {
 }
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        pytest.param(name, marks=pytest.mark.thorough if index % 8 else ())
-        for index, name in enumerate(CASES)
-    ],
-)
+@pytest.mark.sampled
+@pytest.mark.parametrize("name", CASES)
 def test_case(name, tmp_path):
     gate, scenario, verdict, expected_text = CASES[name]
     row, path = get_gate(gate), tmp_path / "scenario.yaml"

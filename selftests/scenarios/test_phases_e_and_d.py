@@ -55,6 +55,7 @@ def test_cilium(path, before):
     assert list(run.verdicts) == PHASE_E_GATES
 
 
+@pytest.mark.thorough
 def test_a_new_restore_blocks_phase_e_until_its_checks_are_repeated(before):
     reports = before(Phase.E)
     ledger = Ledger.open(reports, "lab")

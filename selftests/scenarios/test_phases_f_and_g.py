@@ -59,6 +59,7 @@ def build_attest_options(reports):
     ]
 
 
+@pytest.mark.thorough
 def test_secrets_of_the_plan_stay_in_the_plan(passed):
     """The plan's variables contain the Proxmox password."""
     for path in passed.rglob("*"):
@@ -106,6 +107,7 @@ def test_argo_cd(path, before):
     assert list(run.verdicts) == gates
 
 
+@pytest.mark.thorough
 def test_the_drift_drill_needs_authorization(before):
     reports = before(Phase.G)
     result = replay(reports, None, "", "--gate=G.4,G.6,G.7,G.9")

@@ -35,6 +35,7 @@ def verdict_of(result, gate):
     return result.verdicts[gate][0]
 
 
+@pytest.mark.thorough
 def test_an_attestation_remains_valid_in_later_runs(tmp_path):
     no_access = SNAPSHOTS / "no-access-at-all.yaml"
     attested = ["--attest=0.3=seen by me", f"--attest=0.6=all of {VMS}."]
@@ -67,6 +68,7 @@ def test_reachable_vms_are_checked_and_the_others_must_be_attested_by_name(tmp_p
     assert verdict_of(late, "0.6") == "FAIL"
 
 
+@pytest.mark.thorough
 def test_an_attestation_cannot_replace_a_measurement(tmp_path):
     no_access = SNAPSHOTS / "no-access-at-all.yaml"
     options = ["--gate=0.6", "--operator=ada", f"--attest=0.6=all of {VMS}"]

@@ -2,6 +2,8 @@
 
 import hashlib
 
+import pytest
+
 from rke2_acceptance.gates import Phase
 from selftests.passed import pass_all_before
 from selftests.session.suite import log_lines, suite, verdicts
@@ -30,6 +32,7 @@ def test_drill(host, watch):
 """
 
 
+@pytest.mark.thorough
 def test_a_drill_that_cannot_be_planned_is_not_authorized(tmp_path):
     (tmp_path / "test_own.py").write_text(UNPLANNABLE)
     reports = pass_all_before(tmp_path / "reports", Phase.F6)
@@ -41,6 +44,7 @@ def test_a_drill_that_cannot_be_planned_is_not_authorized(tmp_path):
     assert "authorization" not in {line["kind"] for line in log_lines(reports)}
 
 
+@pytest.mark.thorough
 def test_a_drill_on_several_nodes_has_a_sample_file_for_each(tmp_path):
     (tmp_path / "test_own.py").write_text(ON_EVERY_SERVER)
     arguments = ("--lab", f"--reports={tmp_path}", str(tmp_path / "test_own.py"))

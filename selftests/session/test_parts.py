@@ -190,6 +190,7 @@ def test_a_selection_that_does_not_apply_is_refused(selection, reason, tmp_path)
     assert reason in result.text
 
 
+@pytest.mark.thorough
 def test_a_drill_on_an_existing_cluster_runs_its_read_only_prerequisites_first(tmp_path):
     inventory = f"--lab-inventory={EXAMPLES / 'load-balancer.yaml'}"
     result = suite("--gate=C.5,W-1", "--lab", inventory, f"--reports={tmp_path}")

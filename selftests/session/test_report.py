@@ -110,6 +110,7 @@ def report(tmp_path_factory):
     return read_report(path)
 
 
+@pytest.mark.thorough
 def test_each_gate_has_one_row_with_its_final_verdict(report):
     expected = {f"B.{number}": "PASS" for number in range(1, 9)}
 
@@ -164,6 +165,7 @@ def test_the_report_is_private_and_anchors_the_log(report):
     assert (verification.problems, verification.matching_anchors) == ((), 2)
 
 
+@pytest.mark.thorough
 def test_the_next_start_writes_the_report_that_a_killed_run_could_not(tmp_path):
     pass_all_before(tmp_path, Phase.B)
     run_with_plugin(tmp_path, KILL_PLUGIN, "-m", "gate_b", f"--reports={tmp_path}")

@@ -125,6 +125,7 @@ def test_an_interrupt_makes_the_running_gate_unknown(reports, run_with_hook, nam
     assert (result.status, last["kind"], last["status"]) == (2, "run-end", 2)
 
 
+@pytest.mark.thorough
 def test_a_signal_during_teardown_waits_for_it(reports, run_with_hook):
     statement = f"signal.raise_signal(signal.SIGINT); os.mkdir('{reports}/undone')"
     assert run_with_hook("B.2", statement, at="teardown").status == 2
@@ -132,6 +133,7 @@ def test_a_signal_during_teardown_waits_for_it(reports, run_with_hook):
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS"}
 
 
+@pytest.mark.thorough
 def test_a_killed_run_leaves_a_valid_log_and_the_next_run_reports_it(reports, run_with_hook):
     assert run_with_hook("B.3", "signal.raise_signal(signal.SIGKILL)").status == -9
     assert verdicts(reports) == {"B.1": "PASS", "B.2": "PASS"}
@@ -196,6 +198,7 @@ def test_a_log_that_is_broken_is_exit_4_before_any_contact(reports):
     assert "Traceback" not in result.text
 
 
+@pytest.mark.thorough
 def test_a_log_that_cannot_be_written_any_more_is_exit_3(run_with_hook):
     limit_file_size = "resource.setrlimit(resource.RLIMIT_FSIZE, (1024, 1024))"
     result = run_with_hook(

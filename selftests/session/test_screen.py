@@ -65,6 +65,7 @@ def test_one_failure_fits_a_screen_and_ends_with_its_consequence(tmp_path, colum
     assert (first[:9], len(between) < 22, last.split()[2]) == ("STOP  C.3", True, "--gate=C.3")
 
 
+@pytest.mark.thorough
 def test_one_cause_is_reported_once(tmp_path, capsys):
     text = run(tmp_path, "c-cp02-silent", "-m", "gate_c").text
     assert re.findall("(?m)^UNKNOWN.*", text) == [
@@ -200,6 +201,7 @@ def test_a_line_for_known_hosts_can_be_copied_whole():
     ]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("option", "last"),
     [
@@ -221,6 +223,7 @@ def test_a_changed_host_key_is_not_lost_among_many_causes(tmp_path):
     assert len(re.findall(r"(?m)^UNKNOWN .*rke-cp02 .*rejected the login", text)) == 1
 
 
+@pytest.mark.thorough
 def test_http_403_from_the_api_is_one_cause(tmp_path):
     text = run(tmp_path, "join/api-forbids-nodes", "-m", "gate_d", phase=Phase.D).text
     (card,) = re.findall("(?m)^UNKNOWN.*", text)

@@ -38,6 +38,7 @@ def planted(tmp_path):
     return planted
 
 
+@pytest.mark.thorough
 def test_the_leak_search_finds_every_planted_secret(planted):
     pass_all_before(planted.reports, Phase.B)
     result = planted.run("--gate=B.4", f"--scenario={planted.scenario()}")

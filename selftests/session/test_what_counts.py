@@ -67,6 +67,7 @@ def test_two_vip_holders_are_reported_before_a_missing_attestation(tmp_path):
     assert worst.startswith("STOP  B.3")
 
 
+@pytest.mark.thorough
 def test_output_of_a_login_shell_does_not_change_the_cluster_identity(tmp_path):
     result = run(pass_all_before(tmp_path, Phase.C), "--gate=C.4", faults=["login-prints"])
     assert result.status == 0, result.text
@@ -87,12 +88,14 @@ def test_a_manual_restore_is_detected(tmp_path):
     assert "authorize" not in result.text
 
 
+@pytest.mark.thorough
 def test_a_missing_vm_snapshot_blocks_b_until_workers_have_joined(reports):
     record_failure(reports, "0.6")
     assert "waits for 0.6 (FAIL)" in run(reports, "--gate=B.4").text
     assert run(reports, "--gate=B.4", phase="d2").status == 0
 
 
+@pytest.mark.thorough
 def test_with_workers_nothing_advises_a_restore_or_another_token(tmp_path):
     token = [{"path": "ansible/files/rke2/node-token", "content": "short", "mode": "0644"}]
     result = run(pass_all_before(tmp_path, Phase.F6), "--gate=0.4,E.0", phase="d2", files=token)
@@ -102,6 +105,7 @@ def test_with_workers_nothing_advises_a_restore_or_another_token(tmp_path):
     ] == []
 
 
+@pytest.mark.thorough
 def test_a_password_in_a_pod_is_not_written_to_any_file(tmp_path):
     spec = {
         "containers": [

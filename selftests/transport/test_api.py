@@ -42,6 +42,7 @@ def test_every_framing_of_a_body(kube, get):
         assert get().body == b"ok"
 
 
+@pytest.mark.thorough
 def test_an_incomplete_or_invalid_response_is_a_rejection(kube, get):
     cut = [b"", HALF, CHUNKED + b"ff\r\nok"]
     other = [b"SSH-2.0-OpenSSH_9.2\r\n\r\n", b"HTTP/1.1 banana\r\n\r\n", b"\xff" * 4096]
@@ -109,6 +110,7 @@ def test_a_bastion_lost_during_a_response_is_reported(kube, get):
     assert len(api.requests) == 1
 
 
+@pytest.mark.thorough
 def test_proxy_variables_are_ignored(kube, get, monkeypatch):
     proxy = kube.forward_vip_to(RawServer([silent]))
     kube.serve(responding_with())

@@ -52,6 +52,7 @@ def test_a_slow_command_is_not_an_unreachable_host(site):
     assert causes(client, [HostCommand("rke-cp01", "hang", 0.5)]) == {("rke-cp01", "")}
 
 
+@pytest.mark.thorough
 def test_300_queued_nodes_each_get_their_full_timeout(site, monkeypatch):
     nodes = [replace(site.base.nodes[0], name=f"node{number}") for number in range(300)]
     site.base = replace(site.base, nodes=tuple(nodes))

@@ -52,6 +52,7 @@ def test_a_partial_copy_is_resumed(copy_site, existing_size):
     assert copy_site.is_complete()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("existing_size", [1, 1024 * 1024, SIZE, SIZE + 1])
 def test_a_partial_copy_of_another_file_is_replaced(copy_site, existing_size):
     prefix = copy_site.original.read_bytes()[: existing_size - 1]
@@ -66,6 +67,7 @@ def test_a_partial_copy_of_another_file_is_replaced(copy_site, existing_size):
     assert copy_site.other_files == {}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("renamed", [True, False])
 @pytest.mark.parametrize("older", [b"", b"x" * SIZE])
 def test_a_disconnect_during_the_rename_is_resumed(copy_site, older, *, renamed):

@@ -28,6 +28,7 @@ def test_a_get_sends_the_expected_headers_and_returns_the_body(kube):
     assert b"authorization" not in received.head.lower()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("status", [302, 401, 403, 404, 410, 429, 500, 503])
 def test_every_status_is_returned_and_only_429_is_retried(kube, status):
     extra = "Retry-After: 0\r\nLocation: https://10.72.0.20:6443/elsewhere\r\n"

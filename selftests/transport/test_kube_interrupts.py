@@ -102,6 +102,7 @@ def start_process(kube, request, **environment):
     )
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("waiting_for", ["the SSH handshake", "a command", "a program"])
 def test_an_interrupted_process_ends_at_once(kube, waiting_for):
     async def note(reader, writer):

@@ -33,6 +33,7 @@ def test_gate_runs_the_queries_that_it_declares(gate, monkeypatch):
     ) == list_declared_queries(gate.id)
 
 
+@pytest.mark.sampled
 @each_gate
 @pytest.mark.parametrize(
     "reply",

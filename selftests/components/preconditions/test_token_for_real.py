@@ -127,6 +127,7 @@ def removed_behind_a_graft(checkout):
     checkout.write(".git/info/grafts", f"{checkout.commit('Take it back')} {begin}\n")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "state",
     [

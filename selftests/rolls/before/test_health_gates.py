@@ -63,6 +63,7 @@ def test_an_accepted_failure_passes_both_steps_but_a_new_one_fails_after(lab):
     assert list(accept_as_printed(find_problem(lab, "after"))) == ["H13.disabled=rke-cp03"]
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     "changes",
     [

@@ -133,6 +133,7 @@ def test_abandon_works_without_the_api_and_says_what_it_could_not_do(upgrade):
     assert upgrade.roll.events[-1].data == {"reason": "the window has closed"}
 
 
+@pytest.mark.thorough
 def test_only_one_of_two_pipelines_gets_the_node(upgrade):
     # Both have read the state before either reserves.
     waits = [
@@ -175,6 +176,7 @@ def test_a_playbook_goes_on_after_watch_has_completed_the_roll(upgrade):
     upgrade.run("upgrade next rke-cp01", status=4)
 
 
+@pytest.mark.thorough
 def test_another_workstation_continues_the_roll(upgrade):
     upgrade.skip_to("reserved rke-cp01")
     assert "--resume" in upgrade.run("upgrade next rke-cp01", status=1)

@@ -22,6 +22,7 @@ def write_file(name, path, text):
     return lambda world: world.hosts[name].files.add_file(path, text.encode(), 0o600)
 
 
+@pytest.mark.thorough
 def test_a_restart_needs_a_new_process_with_the_configured_arguments(tmp_path):
     with open_maintenance(tmp_path, "restart", [SERVER]) as roll:
         roll.reserve(SERVER)
@@ -45,6 +46,7 @@ def test_a_restart_needs_a_new_process_with_the_configured_arguments(tmp_path):
         assert not any(b"hunter2" in output or b"K10" in output for output in outputs)
 
 
+@pytest.mark.thorough
 def test_a_change_counts_from_the_reservation_or_else_from_the_opening(tmp_path):
     with open_maintenance(tmp_path, "restart", [AGENT]) as roll:
         assert "node.restarted" in roll.find_failures("node", AGENT, "node.restarted")
@@ -135,6 +137,7 @@ def test_the_server_that_rotated_the_key_goes_first_and_the_others_follow(tmp_pa
         assert "cannot read the re-encrypted Secrets" in failures["node.encryption-key"]
 
 
+@pytest.mark.thorough
 def test_no_server_restarts_while_secrets_are_re_encrypted(tmp_path):
     with open_maintenance(tmp_path, "encryption-key", SERVERS, fault("reencryption-hangs")) as roll:
         roll.act("next")

@@ -43,6 +43,7 @@ def test_a_node_that_was_not_rebuilt_is_neither_released_nor_passed(tmp_path):
         assert "before.other-members" in roll.find_failures("before", None, "before.other-members")
 
 
+@pytest.mark.thorough
 def test_a_rebuilt_server_starts_only_with_the_settings_of_this_cluster(tmp_path):
     gates = "next.join-settings", "next.join-token"
     with open_maintenance(tmp_path, "replace", [FIRST], fault("rebuilt-without-server")) as roll:

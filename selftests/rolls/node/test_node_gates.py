@@ -67,6 +67,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("changes", "gate", "cause"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_is_stopped_at_its_gate(lab, changes, gate, cause):
     lab.open_roll()

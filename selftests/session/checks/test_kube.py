@@ -95,6 +95,7 @@ def test_it_reads_and_refuses_the_rest(folder):
     assert not any(word in sent(folder) for word in ("DELETE", "PATCH", "/exec", "/proxy"))
 
 
+@pytest.mark.thorough
 def test_impersonation_reviews_and_dry_runs(folder):
     config_map = "'default', {'metadata': {'name': 'tried'}}"
     folder.decides(
@@ -163,6 +164,7 @@ def test_a_drill_may_change_what_a_named_human_authorized(folder, authorized, fa
     assert sent(folder).count("DELETE ") == (verdict == "PASS")
 
 
+@pytest.mark.thorough
 def test_the_examples_of_the_manual_pass(folder):
     folder.write(
         (ROOT / "docs" / "custom-checks.md")

@@ -23,6 +23,7 @@ def test_no_check_runs_without_a_target(folder, fixture, session):
     assert not (folder.path / "ran").exists()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("exported", [{}, {"RKE2_INVENTORY": WETOPI}], ids=["none", "exported"])
 def test_workers_of_xdist_refuse_too(folder, exported):
     folder.write(f"def test_a(host): {CREATE_MARKER_FILE}")
@@ -31,6 +32,7 @@ def test_workers_of_xdist_refuse_too(folder, exported):
     assert not (folder.path / "ran").exists()
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("exported", [{}, {"RKE2_INVENTORY": "no-such.yaml"}])
 def test_other_peoples_tests_are_left_alone(folder, exported):
     local = "def test_a(host): assert host.backend.NAME == 'local'"
@@ -47,6 +49,7 @@ def test_other_peoples_tests_are_left_alone(folder, exported):
     assert not (folder.path / "reports").exists()
 
 
+@pytest.mark.thorough
 def test_an_exported_inventory_is_used_once_a_test_queries_the_cluster(folder):
     folder.write("def test_a(host, cluster): assert cluster.node(host.check_output('hostname'))")
     folder.write("def test_unit(): assert 1 == 2", "test_unit.py")

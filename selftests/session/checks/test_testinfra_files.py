@@ -111,6 +111,7 @@ def test_a(host):
     assert folder.verdicts == {"test_a[rke-cp02]": "PASS"}, result.text
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("options", "skipped", "status"), [((), "UNKNOWN", 1), (("--allow-skips",), "DEFERRED", 0)]
 )

@@ -11,7 +11,7 @@ long_workers := -n 6
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help rehearse check lint types test external thorough test-all machines machines-full bench docs lock clean stale
+.PHONY: help rehearse check lint types test external thorough test-rest machines machines-full bench docs lock clean stale
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
@@ -39,8 +39,8 @@ thorough: .venv/.stamp ## run the long selftests: every drill scenario, and runs
 external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible, promtool or systemd
 	@.ci/step 'external selftests' $(selftests) $(quick_workers) -m external
 
-test-all: .venv/.bench ## run the quick, the long and the external selftests in one session
-	@.ci/step 'all selftests' $(selftests) $(long_workers)
+test-rest: .venv/.bench ## run the long and the external selftests in one session
+	@.ci/step 'long and external selftests' $(selftests) $(long_workers) -m 'thorough or external'
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines

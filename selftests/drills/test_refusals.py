@@ -183,6 +183,7 @@ def test_a_node_that_is_ready_at_the_reboot_deadline_has_time_to_stay_ready(monk
     context, now = make_live_context(make_cluster(SERVER, AGENT)), [0.0]
     monkeypatch.setattr(reboot_drill, "time", SimpleNamespace(monotonic=lambda: now[0]))
     monkeypatch.setattr(reboot_drill, "replace", lambda value, **_: value)
+    monkeypatch.setattr(reboot_drill, "structs", SimpleNamespace(replace=lambda value, **_: value))
     monkeypatch.setattr(reboot_drill, "check_nodes_ready", lambda *_: ())
     drill = WorkerReboot(context, lambda *_: None)
     node = Mock(get_condition=lambda _name: SimpleNamespace(status="True", since=None))

@@ -159,7 +159,7 @@ def test_an_empty_cluster_id_is_a_finding(value):
 
 
 def test_the_ceph_user_is_summarized():
-    secret = '{{"data": {{"userID": "{}", "userKey": "{}"}}}}'
+    secret = '{{"metadata": {{"name": "csi"}}, "data": {{"userID": "{}", "userKey": "{}"}}}}'
     admin = parse_ceph_user(secret.format("YWRtaW4=", "a2V5"))
     assert admin is not None
     assert (admin.is_admin, admin.missing_keys) == (True, ())

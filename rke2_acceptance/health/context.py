@@ -83,7 +83,8 @@ def _record_and_require_pass(findings: Sequence[Finding], facts: dict[str, Any])
 def _limit_findings(findings: Iterable[Finding], level: Level) -> list[Finding]:
     """Return the most urgent findings of a level, and one more that counts the others."""
     matching = [finding for finding in findings if finding.level is level]
-    most_urgent, omitted = matching[:_MAX_FINDINGS_PER_LEVEL], matching[_MAX_FINDINGS_PER_LEVEL:]
+    most_urgent = matching[:_MAX_FINDINGS_PER_LEVEL]
+    omitted = matching[_MAX_FINDINGS_PER_LEVEL:]
     if not omitted[1:]:
         return matching
     last = most_urgent[-1]

@@ -186,7 +186,8 @@ def list_expected_versions(roll: Roll, name: str) -> set[str]:
 
 def check_roll_age(ctx: _Context) -> Iterator[Finding]:
     """Warn about a roll that has been open for so long that it excuses no mixed nodes any more."""
-    roll, limit = ctx.roll, ctx.limits.roll_mixed_versions
+    roll = ctx.roll
+    limit = ctx.limits.roll_mixed_versions
     if roll and not _is_within(opened := roll.events[0].at, ctx.now, limit):
         yield Finding(
             f"{_format_roll(roll)} has been open since {opened:%Y-%m-%d %H:%M}Z",

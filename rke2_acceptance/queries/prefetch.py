@@ -144,7 +144,7 @@ class _SpeculativeClient:
     refresh = send
 
     def prefetch(self, requests: Sequence[Request]) -> None:  # noqa: ARG002
-        """End the run, because a check that has a batch of its own sends it when it really runs."""
+        """End the run, because a check that prefetches by itself does so when it really runs."""
         end_speculation()
 
     def get_cached(self, request: Request) -> Result | None:

@@ -61,7 +61,8 @@ class Run(RunState):
 
         The first phase of a run also cleans up after dead runs.
         """
-        first, self.phase = self.phase is None, phase
+        first = self.phase is None
+        self.phase = phase
         self.timeouts.reset()
         self.client.clear_cache()
         if first:

@@ -43,19 +43,21 @@ def list_mentioned_types(module, name):
     bases = getattr(node, "bases", ())
     for annotation in filter(None, list_annotations(node)):
         for word in ast.walk(annotation):
-            place = isinstance(word, ast.Name) and api_reference.locate(module, word.id)
-            if not place or re.match(r"\w+ = (TypeVar|ParamSpec)", ast.unparse(find_node(*place))):
+            location = isinstance(word, ast.Name) and api_reference.locate(module, word.id)
+            if not location or re.match(
+                r"\w+ = (TypeVar|ParamSpec)", ast.unparse(find_node(*location))
+            ):
                 continue
-            yield place
-            if word in bases or (is_alias(find_node(*place)) and place != (module, name)):
-                yield from list_mentioned_types(*place)
+            yield location
+            if word in bases or (is_alias(find_node(*location)) and location != (module, name)):
+                yield from list_mentioned_types(*location)
 
 
 def test_exactly_the_types_that_the_signatures_mention_are_exported():
     described = {
         api_reference.locate(api.__name__, name) for name in api_reference.list_described_names()
     }
-    mentioned = {place for name in described for place in list_mentioned_types(*name)}
+    mentioned = {location for name in described for location in list_mentioned_types(*name)}
     exported = {api_reference.locate(api.__name__, name) for name in api.__all__}
     assert exported == described | mentioned
 

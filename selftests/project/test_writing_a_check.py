@@ -56,8 +56,8 @@ def checkout(tmp_path):
     for name in ("conftest.py", "pyproject.toml"):
         shutil.copy(ROOT / name, tmp_path)
 
-    def find_path(words):
-        return tmp_path / re.search(rf"{words} `(\S+\.py)`", GUIDE)[1]
+    def find_path(phrase):
+        return tmp_path / re.search(rf"{phrase} `(\S+\.py)`", GUIDE)[1]
 
     name, directory = re.search(r"the check as `(\S+)` in `(\S+)`", GUIDE).groups()
     (tmp_path / directory / name).write_text(CHECK)

@@ -132,7 +132,7 @@ def test_an_acceptance_covers_a_failure_but_not_what_could_not_be_checked():
 
 
 @pytest.mark.parametrize(
-    ("entries", "places", "is_accepted"),
+    ("entries", "locations", "is_accepted"),
     [
         (["H16"], [], True),
         (["h16.Cordoned=a"], ["a"], True),
@@ -145,8 +145,8 @@ def test_an_acceptance_covers_a_failure_but_not_what_could_not_be_checked():
         (["H1", "H16.missing"], ["a"], False),
     ],
 )
-def test_an_acceptance_must_cover_every_place(entries, places, is_accepted):
-    reason = find_acceptance(dict.fromkeys(entries, "known"), ["H16", "H16.cordoned"], places)
+def test_an_acceptance_must_cover_every_location(entries, locations, is_accepted):
+    reason = find_acceptance(dict.fromkeys(entries, "known"), ["H16", "H16.cordoned"], locations)
     assert reason == ("known" if is_accepted else None)
 
 

@@ -253,7 +253,8 @@ def verify_snapshot_copies(context: DrillContext, snapshot: Snapshot) -> None:
     """
     cluster = context.cluster
     file_queries = SnapshotFiles(cluster, context.client)
-    source, target = cluster.first_control_plane.name, cluster.admin_host
+    source = cluster.first_control_plane.name
+    target = cluster.admin_host
     original = file_queries.file_details.refresh(source, snapshot.path)
     copy = file_queries.file_details.refresh(target, snapshot.copy_path)
     context.require(

@@ -72,7 +72,8 @@ def _check_applications(ctx: HealthContext) -> Iterator[Finding]:
         parse_optional_time(application.status.reconciled_at) for application in applications
     ]
     if oldest := min(filter(None, reconcile_times), default=None):
-        age, limit = max(0, round(_get_age_seconds(ctx, oldest))), ctx.limits.argocd_status_age
+        age = max(0, round(_get_age_seconds(ctx, oldest)))
+        limit = ctx.limits.argocd_status_age
         ctx.record(Measurement("application_status_age", age, "seconds", maximum=limit))
 
 
@@ -196,7 +197,8 @@ def _check_deletion(ctx: HealthContext, application: Application) -> Iterator[Fi
 def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[Finding]:
     """Yield a failure for each error condition, and a warning for any other condition."""
     for condition in application.status.conditions:
-        subject, details = _get_subject(application), (quote_error(condition.message),)
+        subject = _get_subject(application)
+        details = (quote_error(condition.message),)
         message = f"the Application has the condition {excerpt(condition.type)}"
         if not condition.type.endswith("Error"):
             yield Finding(
@@ -214,7 +216,8 @@ def _check_conditions(ctx: HealthContext, application: Application) -> Iterator[
 
 def _check_health(ctx: HealthContext, application: Application) -> Iterator[Finding]:
     """Yield a finding unless the Application is Healthy or is still being deployed."""
-    subject, health = _get_subject(application), application.status.health.status or "Unknown"
+    subject = _get_subject(application)
+    health = application.status.health.status or "Unknown"
     message = f"the Application's health is {excerpt(health)}"
     if health == "Suspended":
         yield Finding(message, code="H27.suspended", where=subject, level=Level.WARN)

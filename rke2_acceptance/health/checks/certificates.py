@@ -79,7 +79,8 @@ def check_supervisor_certificate(ctx: HealthContext, node: Node) -> Iterator[Fin
 def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding for each CA file with a certificate that expires. RKE2 never renews CAs."""
     files = ctx.query(Certificates).ca_files(node)
-    limit, days_left = ctx.limits.ca_fail_days, []
+    limit = ctx.limits.ca_fail_days
+    days_left = []
     for name in CA_FILES:
         try:
             certificate = find_first_to_expire(files[name])
@@ -106,7 +107,8 @@ def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if the admin host's kubeconfig expires soon. RKE2 never renews a copy."""
-    host, limit = ctx.cluster.admin_host, ctx.limits.certificate_fail_days
+    host = ctx.cluster.admin_host
+    limit = ctx.limits.certificate_fail_days
     expiry = find_first_to_expire(ctx.query(AdminKubeconfig).client_chain()).not_valid_after_utc
     _record_days_remaining(ctx, host, days := _count_days(ctx, expiry), limit)
     if days < limit:
@@ -132,7 +134,8 @@ def _check_renewable(
     ctx: HealthContext, code: str, node: Node, name: str, expiry: datetime
 ) -> Iterator[Finding]:
     """Yield a finding if a certificate that RKE2 renews at a restart expires soon."""
-    limits, days = ctx.limits, _count_days(ctx, expiry)
+    limits = ctx.limits
+    days = _count_days(ctx, expiry)
     _record_days_remaining(ctx, node.name, days, limits.certificate_fail_days)
     fails = days < limits.certificate_fail_days
     if fails or days <= limits.certificate_warn_days:

@@ -208,7 +208,8 @@ def _check_controllers(ctx: HealthContext) -> Iterator[Finding]:
 
 def _check_status(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the problems that `cilium status` reports, and one if a node has no agent."""
-    status, pods = ctx.query(CiliumStatus).report(), _get_pods(ctx)
+    status = ctx.query(CiliumStatus).report()
+    pods = _get_pods(ctx)
     if cli.is_uninstalled(status):
         finding = cli.describe_uninstalled(ctx.cluster)
         yield _classify_gate_finding(
@@ -470,10 +471,8 @@ def _describe_unknown(
     ctx: HealthContext, subject: str, message: str, pods: Iterable[Pod] = ()
 ) -> Finding:
     """Return an UNKNOWN finding that is a symptom if Cilium, the API or a pod's node is down."""
-    causes, diagnose = (
-        (*_list_node_causes(pods), *_EXPLAINED_BY),
-        (cli.format_cilium_status_hint(ctx.cluster),),
-    )
+    causes = (*_list_node_causes(pods), *_EXPLAINED_BY)
+    diagnose = (cli.format_cilium_status_hint(ctx.cluster),)
     code = f"{ctx.check}.unknown"
     return Finding(
         message, code=code, where=subject, level=Level.UNKNOWN, diagnose=diagnose, symptom_of=causes

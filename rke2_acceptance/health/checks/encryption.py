@@ -36,7 +36,8 @@ def check_encryption(ctx: HealthContext) -> Iterator[Finding]:
 
     This is gate G.3's check, followed by a check that a sample Secret is not stored as plaintext.
     """
-    servers, providers = ctx.cluster.api_servers, {}
+    servers = ctx.cluster.api_servers
+    providers = {}
     for node in servers:
         # A server that cannot be reached has no status either, which is reported below.
         with suppress(InconclusiveError):

@@ -240,7 +240,8 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
     remote = [node.name for node in ctx.cluster.etcd_nodes if not node.runs_api_server]
     for finding in findings:
         commands = " ".join((*finding.diagnose, *finding.fix))
-        name, text = finding.where, " ".join((finding.observed, *finding.details))
+        name = finding.where
+        text = " ".join((finding.observed, *finding.details))
         # The alarm names come from etcd's own output, which the gates quote unchanged.
         if alarm := next((alarm for alarm in _ALARM_CAUSES if alarm in text), None):
             yield Finding(

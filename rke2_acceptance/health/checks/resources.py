@@ -147,7 +147,8 @@ def _check_free(
     ctx: HealthContext, node: Node, target: str, kind: str, percent: float
 ) -> Iterator[Finding]:
     """Yield a finding if a file system has too little free space or inodes, or soon will."""
-    limit, is_space = ctx.limits.disk_free_percent, kind == "disk"
+    limit = ctx.limits.disk_free_percent
+    is_space = kind == "disk"
     free = Measurement(
         f"{kind}_free", percent, "percent", f"{node.name}:{target}", limit, trend=True
     )

@@ -119,7 +119,8 @@ def _check_newest(
     elif newest is None:
         yield _build_finding(ctx, "H5.overdue", node.name, f"{node.name} has no snapshot")
     else:
-        age, limit = (ctx.now - newest.created) / _HOUR, _get_max_age(ctx, node) / _HOUR
+        age = (ctx.now - newest.created) / _HOUR
+        limit = _get_max_age(ctx, node) / _HOUR
         ctx.record(Measurement("snapshot_age", age, "hours", node.name, maximum=limit))
         if age > limit:
             message = f"the newest snapshot is {age:.0f} hours old; its schedule allows {limit:.3g}"
@@ -185,7 +186,8 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless S3 or the admin host has a complete copy of a recent snapshot."""
-    snapshots, host = ctx.query(Snapshots).via_api(), ctx.cluster.admin_host
+    snapshots = ctx.query(Snapshots).via_api()
+    host = ctx.cluster.admin_host
     yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
     uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
     if uploads and uploads[-1].defect:
@@ -283,9 +285,11 @@ def _check_tokens(ctx: HealthContext, snapshots: Sequence[ListedSnapshot]) -> It
     servers = {node.name for node in ctx.cluster.etcd_nodes}
     newest = {snapshot.node: snapshot.token_hash for snapshot in hashed if snapshot.node in servers}
     if len(set(newest.values())) > 1:
-        message, level = "the servers' newest snapshots were made with different tokens", Level.FAIL
+        message = "the servers' newest snapshots were made with different tokens"
+        level = Level.FAIL
     elif outdated:
-        message, level = "older snapshots need an earlier token than the newest ones", Level.WARN
+        message = "older snapshots need an earlier token than the newest ones"
+        level = Level.WARN
     else:
         return
     fix = "Keep the earlier token until those snapshots are gone, and take new ones on each server."

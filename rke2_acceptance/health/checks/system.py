@@ -47,7 +47,8 @@ def list_keepalived_nodes(cluster: Cluster) -> tuple[Node, ...]:
 
 def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if the node's clock differs from this machine's, or is not synchronized."""
-    skew, limit = ctx.query(System).skew(node), ctx.limits.clock_skew
+    skew = ctx.query(System).skew(node)
+    limit = ctx.limits.clock_skew
     # The measurement is only exact to half a round trip, so record the offset that is certain.
     offset = max(abs(skew.ahead) - skew.within, 0)
     ctx.record(Measurement("clock_offset", offset, "seconds", node.name, maximum=limit))
@@ -64,7 +65,8 @@ def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 
 def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield findings for RKE2 and keepalived, and a warning for any other unit that is broken."""
-    units, checked = ctx.query(Units), {get_rke2_unit_name(node)}
+    units = ctx.query(Units)
+    checked = {get_rke2_unit_name(node)}
     yield from _check_unit(ctx, node, units.rke2(node), node_cause(node.name))
     cause = causes.keepalived_cause(node.name)
     if node.runs_api_server and ctx.applies("keepalived's unit", Part.KEEPALIVED, cause):
@@ -110,7 +112,8 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
         yield Finding(message, code="H13.unknown", where=node.name, level=Level.UNKNOWN)
         return
     restarts = ctx.measure_growth(f"{node.name} {unit.name}", unit.restarts)
-    limit, subject = ctx.limits.service_restarts, f"{node.name}:{unit.name}"
+    limit = ctx.limits.service_restarts
+    subject = f"{node.name}:{unit.name}"
     ctx.record(Measurement("service_restarts", restarts, "", subject, maximum=limit, trend=True))
     if restarts > limit:
         yield Finding(

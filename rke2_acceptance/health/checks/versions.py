@@ -75,7 +75,8 @@ def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -
     """Return whether the finding involves only the old versions and the target of an upgrade."""
     if not rolls.is_excusing(roll, RollKind.UPGRADE, ctx.limits, ctx.now):
         return False
-    cluster, nodes = ctx.cluster, ctx.query(Nodes).via_api()
+    cluster = ctx.cluster
+    nodes = ctx.query(Nodes).via_api()
     expected = {node.name: rolls.list_expected_versions(roll, node.name) for node in nodes.nodes}
     if finding.code == "H15.mixed":
         return all(node.kubelet in expected[node.name] for node in nodes.nodes if node.kubelet)

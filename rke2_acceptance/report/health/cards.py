@@ -112,7 +112,8 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
     by_check = {record.gate: record for record in records if has_health_cards(record)}
     findings = [finding for record in by_check.values() for finding in get_findings(record)]
     format_command = advice.make_command_formatter(log)
-    target, cards = advice.get_last_target_options(log), []
+    target = advice.get_last_target_options(log)
+    cards = []
     for problem in group_by_cause(findings):
         main = problem.main
         checks = unique_nonempty(

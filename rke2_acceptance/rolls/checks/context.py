@@ -116,10 +116,10 @@ class RollContext(Context):
         remaining = []
         for finding in findings:
             parts = Finding(finding)
-            places = parts.where.split(", ") if parts.where else []
+            locations = parts.where.split(", ") if parts.where else []
             if not self.acceptable or get_level(finding) is not Level.FAIL:
                 remaining.append(finding)
-            elif reason := find_acceptance(self.state.accepted, gate_ids, places):
+            elif reason := find_acceptance(self.state.accepted, gate_ids, locations):
                 brief = Finding(parts.observed, where=parts.where, expected=parts.expected)
                 self.warn(f"accepted ({reason}): {brief}")
             else:
@@ -146,15 +146,15 @@ class RollContext(Context):
 
 
 def find_acceptance(
-    accepted: Mapping[str, str], names: Collection[str], places: Sequence[str]
+    accepted: Mapping[str, str], names: Collection[str], locations: Sequence[str]
 ) -> str | None:
-    """Return the reason with which a finding about these places was accepted, if it was.
+    """Return the reason with which a finding about these locations was accepted, if it was.
 
     Args:
         accepted: The reasons by `NAME` or `NAME=OBJECT`. The object may be a pattern, for those
             whose names change, such as Longhorn's budgets.
         names: The names of the finding's gate, or of its health check and its code.
-        places: The hosts or objects of the finding. Each of them must be accepted.
+        locations: The hosts or objects of the finding. Each of them must be accepted.
     """
     lowercase_names = {name.lower() for name in names}
     reasons: dict[str, str] = {}
@@ -164,10 +164,10 @@ def find_acceptance(
             continue
         if not has_object:
             return reason
-        for place in places:
-            if place == pattern or fnmatchcase(place, pattern):
-                reasons.setdefault(place, reason)
-    return reasons[places[0]] if places and reasons.keys() >= set(places) else None
+        for location in locations:
+            if location == pattern or fnmatchcase(location, pattern):
+                reasons.setdefault(location, reason)
+    return reasons[locations[0]] if locations and reasons.keys() >= set(locations) else None
 
 
 def _check_quorum(consistency_facts: Mapping[str, Any]) -> Iterator[Finding]:

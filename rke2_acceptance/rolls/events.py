@@ -30,6 +30,15 @@ class RollKind(StrEnum):
 MAINTENANCE_KINDS: Final = tuple(kind for kind in RollKind if kind is not RollKind.UPGRADE)
 
 
+class RollSetting(StrEnum):
+    """A key of `data["settings"]`, with which any event can change how its roll works."""
+
+    PARALLEL = "parallel"
+    CHECKS = "checks"
+    NETWORK = "network"
+    SKIPPED = "skipped"
+
+
 class EventType(StrEnum):
     """What happened to a roll. The comments name the keys of the event's `data`."""
 
@@ -42,6 +51,23 @@ class EventType(StrEnum):
     VIOLATION = "violation"  # reason
     COMPLETED = "completed"  # facts
     ABANDONED = "abandoned"  # reason
+
+
+_ORIGINAL_TYPES: Final = frozenset(
+    {"opened", "before-passed", "before-failed", "reserved", "node-passed", "node-failed"}
+    | {"violation", "completed", "abandoned"}
+)
+"""The types that every release with rolls knows. Never add one."""
+_NEWER_RELEASE_SUFFIX: Final = " (needs a newer rke2-acceptance)"
+"""Follows the stored type of an event that has settings or is not of an original type.
+
+The first release with rolls ignores unknown keys, but refuses a roll with an unknown type and
+prints that type. So it cannot continue a roll without its checks, skipped nodes or batches.
+"""
+
+
+class NewerRollError(ValueError):
+    """An event was stored by a newer release, and uses something that this one does not know."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,8 +93,9 @@ class RollEvent:
 
     def to_json(self) -> dict[str, Any]:
         """Return the event as it is stored on the cluster and in the apply log."""
+        is_original = self.type in _ORIGINAL_TYPES and not self.data.get("settings")
         return {
-            "type": self.type.value,
+            "type": self.type.value + ("" if is_original else _NEWER_RELEASE_SUFFIX),
             "roll": self.roll_id,
             "at": self.at.isoformat(),
             "operator": self.operator,
@@ -79,7 +106,7 @@ class RollEvent:
 
     @classmethod
     def from_json(cls, value: object) -> Self:
-        """Read a stored event, or raise `ValueError` if it is malformed."""
+        """Read a stored event, or raise `ValueError` if it is malformed or too new."""
         match value:
             case {
                 "type": str(event_type),
@@ -91,5 +118,22 @@ class RollEvent:
                 "data": dict(data),
             }:
                 time = datetime.fromisoformat(at).astimezone(UTC)
-                return cls(EventType(event_type), roll_id, time, operator, run, node, data)
+                return cls(_parse_type(event_type, data), roll_id, time, operator, run, node, data)
         raise ValueError("it is not an event of a roll")
+
+
+def _parse_type(stored_type: str, data: Mapping[str, Any]) -> EventType:
+    """Return the type of a stored event, unless this release would misread the event."""
+    name = stored_type.removesuffix(_NEWER_RELEASE_SUFFIX)
+    settings = data.get("settings", {})
+    if not isinstance(settings, dict):
+        raise ValueError("its settings are malformed")  # noqa: TRY004
+    unknown = [key for key in settings if key not in tuple(RollSetting)]
+    if name != stored_type and name not in tuple(EventType):
+        unknown.append(name)
+    if unknown:
+        raise NewerRollError(", ".join(unknown))
+    parallel = settings.get(RollSetting.PARALLEL, 1)
+    if type(parallel) is not int or parallel < 1:
+        raise ValueError("its number of parallel agents is malformed")
+    return EventType(name)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.rolls.events import EventType
+from rke2_acceptance.rolls.events import EventType, RollSetting
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
@@ -44,8 +44,37 @@ def find_next_node(roll: Roll) -> str | None:
 
 
 def list_nodes_in_transition(roll: Roll) -> list[str]:
-    """Return the nodes that are reserved or have failed. They block every other node."""
+    """Return the nodes that are reserved or have failed, which may be down."""
     return roll.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED)
+
+
+def get_batch_size(roll: Roll, cluster: Cluster) -> int:
+    """Return how many nodes may be reserved at this stage of the roll.
+
+    It is 1 until every server and one agent have passed.
+    """
+    servers = {node.name for node in cluster.control_planes}
+    unfinished = {*roll.list_nodes(NodeStatus.PENDING), *list_nodes_in_transition(roll)}
+    passed_agents = set(roll.list_nodes(NodeStatus.PASSED)) - servers
+    return roll.parallel if passed_agents and not unfinished & servers else 1
+
+
+def list_blocking_nodes(roll: Roll, name: str, cluster: Cluster) -> list[str]:
+    """Return the other nodes in transition that do not let this one go, failed ones first."""
+    others = [other for other in list_nodes_in_transition(roll) if other != name]
+    status = roll.nodes[name].status
+    reserved = [other for other in others if roll.nodes[other].status is NodeStatus.RESERVED]
+    batch_size = get_batch_size(roll, cluster)
+    if status is NodeStatus.PENDING:
+        broken = [other for other in others if roll.nodes[other].needs_repair]
+        return broken or (others if len(others) >= batch_size else [])
+    if status is NodeStatus.RESERVED:
+        # The agents of a batch may finish, even if one has failed or `parallel` has been lowered.
+        servers = {node.name for node in cluster.control_planes}
+        has_batches = RollSetting.PARALLEL in roll.settings
+        return [] if has_batches and servers.isdisjoint([name, *others]) else others
+    # Several nodes can have failed, but the repairs are limited like any other change.
+    return reserved if len(reserved) >= batch_size else []
 
 
 def explain_next_refusal(
@@ -74,11 +103,7 @@ def explain_next_refusal(
     is_in_transition = status is not NodeStatus.PENDING
     if is_in_transition and not resume:
         return _describe_transition(roll, name, format_command)
-    others = [other for other in list_nodes_in_transition(roll) if other != name]
-    # Two nodes can have failed, but only one at a time may be changed to repair it.
-    if blocking := [
-        other for other in others if {status, roll.nodes[other].status} != {NodeStatus.FAILED}
-    ]:
+    if blocking := list_blocking_nodes(roll, name, cluster):
         return _describe_transition(roll, blocking[0], format_command)
     if is_in_transition:
         # `before` cannot pass while this node is broken, so it must not prevent the repair.

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
+from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind, RollSetting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -32,11 +32,13 @@ class NodeProgress:
     Attributes:
         reservation: The event that first reserved it, with the facts from before its change.
         latest: Its latest event.
+        needs_repair: Whether it has failed and has not passed since, even if it is reserved again.
     """
 
     status: NodeStatus = NodeStatus.PENDING
     reservation: RollEvent | None = None
     latest: RollEvent | None = None
+    needs_repair: bool = False
 
 
 @dataclass(slots=True)
@@ -54,6 +56,7 @@ class Roll:
         facts: What the gates of `before` saved, such as the snapshot and the versions.
         before_passed_at: When `before` last passed, or None if its latest run did not pass.
         events: Its events, oldest first.
+        settings: The latest value of each `RollSetting` that one of its events has set.
     """
 
     id: str
@@ -67,6 +70,17 @@ class Roll:
     facts: dict[str, Any] = field(default_factory=dict)
     before_passed_at: datetime | None = None
     events: list[RollEvent] = field(default_factory=list)
+    settings: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def parallel(self) -> int:
+        """Return how many agents may be reserved at once, after the first one has passed."""
+        return int(self.settings.get(RollSetting.PARALLEL, 1))
+
+    @property
+    def reserved_nodes(self) -> list[str]:
+        """Return the reserved nodes in the roll's order: one server, or a batch of agents."""
+        return self.list_nodes(NodeStatus.RESERVED)
 
     @property
     def is_open(self) -> bool:
@@ -93,6 +107,7 @@ class Roll:
         """Update the state with the roll's next event."""
         self.events.append(event)
         self.accepted |= event.data.get("accepted", {})
+        self.settings |= event.data.get("settings", {})
         if event.type in {EventType.OPENED, EventType.BEFORE_PASSED}:
             self.before_passed_at = event.at
             self.facts |= event.data.get("facts", {})
@@ -103,6 +118,8 @@ class Roll:
             progress.status, progress.latest = STATUS_AFTER_EVENT[event.type], event
             if event.type is EventType.RESERVED:
                 progress.reservation = progress.reservation or event
+            else:
+                progress.needs_repair = event.type is EventType.NODE_FAILED
 
 
 STATUS_AFTER_EVENT: Final[Mapping[EventType, NodeStatus]] = {

@@ -23,7 +23,7 @@ from rke2_acceptance.queries.host.state_directory import format_state_advice, ge
 from rke2_acceptance.queries.query import or_unknown, run_query
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown, excerpt, require_success
-from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
+from rke2_acceptance.rolls.events import EventType, NewerRollError, RollEvent, RollKind
 from rke2_acceptance.rolls.state import Roll, replay_events
 
 if TYPE_CHECKING:
@@ -217,6 +217,14 @@ class RollStore:
             if roll and not all(map(_PLAIN_WORD.fullmatch, (roll.id, roll.target or "none"))):
                 raise self._build_damage_error(host, "its id or its target is malformed")
             return _HostEvents(host, events, roll)
+        except NewerRollError as error:
+            finding = Finding(
+                "the latest roll was stored by a newer release of this suite",
+                where=host,
+                details=[f"this release does not know: {excerpt(str(error))}"],
+                hint="install the release that your colleagues use, and run the command again",
+            )
+            raise InconclusiveError(finding) from None
         except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
             raise self._build_damage_error(host, excerpt(str(error))) from None
 

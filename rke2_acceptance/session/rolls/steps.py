@@ -112,6 +112,8 @@ def run_before(runner: RollRunner, roll: Roll) -> StepResult:
 
     def record_pass(context: RollContext) -> None:
         data: dict[str, Any] = {"accepted": dict(runner.accepted), "facts": context.saved}
+        if roll.settings:
+            data["settings"] = roll.settings
         if roll.events:
             runner.record(EventType.BEFORE_PASSED, decided_on=roll, **data)
             return

@@ -131,6 +131,8 @@ class Finding(str):  # noqa: SLOT000
             it empty if the cause is a node, the network or storage.
         waivable_as: Further pairs of a check and a place by which a waiver may name it.
         notify: Whether the webhook reports it.
+        remaining: Counts of what is left to do, given as `{"outdated pods": 3}`. A gate of a roll
+            keeps waiting while one of them falls to new lows.
         since: When health runs first saw it without interruption. The suite sets this.
         waived: Whether a waiver turned it into a warning. The suite sets this.
         excused_by: The id of the open roll that turned it into a warning. The suite sets this.
@@ -151,6 +153,7 @@ class Finding(str):  # noqa: SLOT000
     namespace: str = ""
     waivable_as: tuple[tuple[str, str], ...] = ()
     notify: bool = True
+    remaining: tuple[tuple[str, int], ...] = ()
     since: str = ""
     waived: bool = False
     excused_by: str = ""
@@ -173,6 +176,7 @@ class Finding(str):  # noqa: SLOT000
         namespace: str = "",
         waivable_as: Iterable[tuple[str, str]] = (),
         notify: bool = True,
+        remaining: Mapping[str, int] | None = None,
     ) -> Self:
         """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
         arguments = {
@@ -189,6 +193,7 @@ class Finding(str):  # noqa: SLOT000
             "symptom_of": tuple(symptom_of),
             "namespace": namespace,
             "waivable_as": tuple(waivable_as),
+            "remaining": tuple(entry for entry in (remaining or {}).items() if entry[1] > 0),
         }
         changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
         if not notify:

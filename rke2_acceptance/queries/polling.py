@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from rke2_acceptance.inventory.limits import Seconds
@@ -77,6 +77,10 @@ class Deadline:
         return self.remaining == 0.0
 
 
+class MeasuredWait(str):  # noqa: SLOT000
+    """The `since` of a wait that lasted longer or shorter than its caller had asked for."""
+
+
 class SharedTimeouts:
     """Named timeouts that several waits share. Each timeout starts when it is first used."""
 
@@ -105,6 +109,7 @@ def poll_until(
     description: str,
     retry: tuple[type[Exception], ...] = (InconclusiveError,),
     on_wait: OnWait | None = None,
+    get_timeout: Callable[[], float] | None = None,
     clock: Clock = time.monotonic,
     sleep: Sleep = time.sleep,
 ) -> T:
@@ -120,6 +125,7 @@ def poll_until(
             retried. Any other exception propagates immediately.
         on_wait: Is called with the description, the elapsed time and the timeout before each pause,
             to show progress.
+        get_timeout: Returns the timeout after each sample, for a wait that progress extends.
         clock: Returns monotonic time in seconds.
         sleep: Pauses for a number of seconds.
 
@@ -154,13 +160,15 @@ def poll_until(
             changed or (attempts > 0 and observed != previous),
             observed,
         )
+        if get_timeout is not None:
+            deadline = replace(deadline, limit=get_timeout())
         if deadline.expired:
-            since = _format_attempts(within, attempts, changed=changed)
+            since = _format_attempts(deadline.limit, attempts, changed=changed)
             raise error_type(
                 format_findings([observed], since=f"{since}{CONDITION_SEPARATOR}{description}")
             )
         if on_wait is not None:
-            on_wait(description, deadline.elapsed, within)
+            on_wait(description, deadline.elapsed, deadline.limit)
         sleep(min(every, deadline.remaining))
 
 
@@ -243,6 +251,7 @@ def check_eventually(
     findings: Findings = ()
     last_error: InconclusiveError | None = None
     attempts, states = 0, set[Findings]()
+    measured_wait = ""
 
     def attempt() -> Findings:
         nonlocal findings, last_error, attempts
@@ -261,6 +270,7 @@ def check_eventually(
 
     def poll(within: float, shared: str) -> bool:
         """Poll, and return whether the check settled before the timeout."""
+        nonlocal measured_wait
         try:
             wait(
                 attempt,
@@ -270,17 +280,17 @@ def check_eventually(
                 description=description,
                 shared=shared,
             )
-        except AssertionError:
+        except AssertionError as error:
             # The findings describe the failure better than the timeout error does.
+            measured_wait = _get_measured_wait(error) or measured_wait
             return False
-        except InconclusiveError:
+        except InconclusiveError as error:
             if last_error is None:
                 raise
-            raise InconclusiveError(
-                format_findings(
-                    [str(last_error)], since=_format_attempts(policy.within, attempts, changed=True)
-                )
-            ) from None
+            since = _get_measured_wait(error) or _format_attempts(
+                policy.within, attempts, changed=True
+            )
+            raise InconclusiveError(format_findings([str(last_error)], since=since)) from None
         return True
 
     in_time = poll(policy.within, policy.name)
@@ -297,12 +307,14 @@ def check_eventually(
         raise last_error
     if in_time:
         return findings
-    return (
-        *findings,
-        format_findings(
-            (), since=_format_attempts(policy.within, attempts, changed=len(states) > 1)
-        ),
-    )
+    since = measured_wait or _format_attempts(policy.within, attempts, changed=len(states) > 1)
+    return (*findings, format_findings((), since=since))
+
+
+def _get_measured_wait(error: Exception) -> str:
+    """Return how long a wait has lasted, if that differs from the timeout that it was given."""
+    since = getattr(str(error), "since", "")
+    return str.__str__(since) if isinstance(since, MeasuredWait) else ""
 
 
 def check_consistently(

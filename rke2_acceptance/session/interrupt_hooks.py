@@ -107,4 +107,5 @@ def _handle_interrupt(item: pytest.Item, signal: KeyboardInterrupt) -> RunInterr
     """Tell pytest to stop the session, and return the error that makes the gate UNKNOWN."""
     name = str(signal) or "SIGINT"
     item.session.shouldstop = f"interrupted by {name}"
-    return RunInterruptedError(f"interrupted by {name} before there was a verdict")
+    message = f"interrupted by {name} before there was a verdict"
+    return RunInterruptedError("; ".join([message, *getattr(signal, "__notes__", ())]))

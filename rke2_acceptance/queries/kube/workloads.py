@@ -100,6 +100,11 @@ class Workload(Object, frozen=True):
         return 0 if updated is None or self.spec.paused else self.desired - updated
 
     @property
+    def remaining_work(self) -> dict[str, int]:
+        """Return what its controller has left to do, for `Finding.remaining`."""
+        return {"outdated pods": self.outdated, "unavailable pods": self.desired - self.available}
+
+    @property
     def is_status_current(self) -> bool:
         """Return whether the status reflects the current generation of the spec."""
         return (self.status.observed_generation or 0) >= self.metadata.generation

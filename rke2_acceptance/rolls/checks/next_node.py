@@ -161,11 +161,14 @@ def _count_required_pods(roll: RollContext, key: str, workload: Workload) -> int
     return workload.desired if available >= desired else min(available, workload.desired)
 
 
-def _build_finding(key: str, observed: str, expected: str = "") -> Finding:
+def _build_finding(
+    key: str, observed: str, expected: str = "", *, workload: Workload | None = None
+) -> Finding:
     """Return a finding about the workload with this key, which can be accepted by its name."""
     kind, _, name = key.partition(" ")
     hint = Diagnose(format_kubectl("describe", kind, name))
-    return Finding(observed, where=name, expected=expected, hint=hint)
+    remaining = workload.remaining_work if workload else None
+    return Finding(observed, where=name, expected=expected, hint=hint, remaining=remaining)
 
 
 def check_add_ons(roll: RollContext) -> Query[Findings]:
@@ -192,9 +195,10 @@ def check_add_ons(roll: RollContext) -> Query[Findings]:
             required = max(required, 1)
         if available + excused[key] < required:
             observed = f"{subject} has {available} of {workload.desired} pods available"
-            findings.append(_build_finding(key, observed))
+            findings.append(_build_finding(key, observed, workload=workload))
         elif workload.is_rolling_out and required == workload.desired and not excused[key]:
-            findings.append(_build_finding(key, f"{subject} has not finished its rollout"))
+            observed = f"{subject} has not finished its rollout"
+            findings.append(_build_finding(key, observed, workload=workload))
     return tuple(findings)
 
 
@@ -209,6 +213,7 @@ def check_workloads(roll: RollContext) -> Query[Findings]:
             key,
             f"{key} has {workload.available} of {workload.desired} pods available",
             "but had {1} of {0} before the roll".format(*roll.baseline["workloads"][key]),
+            workload=workload,
         )
         for key, workload in workloads.items()
         if key in roll.baseline["workloads"] and _find_add_on(key) is None

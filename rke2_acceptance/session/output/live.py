@@ -65,10 +65,11 @@ class LiveLine:
                 return size
         return shutil.get_terminal_size((100, 24))
 
-    def show_progress(self, text: str) -> None:
+    def show_progress(self, text: str, *more_lines: str) -> None:
         """Show a short progress text, redacted and without control characters."""
         size = self.get_terminal_size()
-        width, lines = min(100, size.columns) - 1, [text]
+        width = min(100, size.columns) - 1
+        lines = [text, *more_lines]
         if self.footer:
             status, footer_text = re.sub(r"^\S+: (?:waiting )?", "", text), self.footer()
             footer = [footer_text] if len(footer_text) + 2 <= width else footer_text.split("  ")

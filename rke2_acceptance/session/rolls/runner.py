@@ -19,7 +19,6 @@ from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.prefetch import prefetch, sample_once
 from rke2_acceptance.report import layout
 from rke2_acceptance.rolls.checks.context import RollContext
@@ -30,6 +29,7 @@ from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.screen import RowBuffer, Screen
 from rke2_acceptance.session.rolls.procedure import ROLL, RollPhase
 from rke2_acceptance.session.rolls.shared_state import redact_event_data
+from rke2_acceptance.session.rolls.waits import RollWait
 from rke2_acceptance.session.state import ROLL_CONTEXT, ROLL_MODULES, ROLL_REQUEST, SIGNAL_HANDLER
 from rke2_acceptance.transport.adaptation import PathLookupClient
 
@@ -321,27 +321,30 @@ class RollRunner:
         description: str,
         shared: str = "",
     ) -> T:
-        """Poll with progress. Once a gate has failed, the others only report what they find."""
+        """Poll, and show the wait. Once a gate has failed, the others only report what they find.
 
-        def pause(description: str, elapsed: float, timeout: float) -> None:
+        A `shared` timeout counts from the last progress, up to a maximum for the whole step.
+        """
+
+        def before_pause() -> None:
             # Later gates must not judge results from before the wait, such as a node's old Ready.
             self._is_batch_current = False
             # A gate may poll large lists for half an hour.
             self.run.client.drop_repeated_evidence()
             self.screen.flush_rows()
-            self.run.live.show_wait(description, elapsed, timeout)
             self.on_wait()
 
-        within = 0.0 if self._has_failure else self.run.timeouts.remaining(shared, within)
+        wait = RollWait(self.run, description, within, before_pause=before_pause)
+        if self._has_failure:
+            wait.cut_short("not retried, because an earlier gate did not pass")
+        elif shared:
+            step_maximum = max(within, self.run.cluster.limits.roll_wait_max)
+            wait.maximum = self.run.timeouts.remaining(shared, step_maximum)
         try:
-            return poll_until(
-                observe, until, within=within, every=every, description=description, on_wait=pause
-            )
+            return wait.poll(observe, until, every)
         except StepCancelledError:
             self.is_cancelled = True
             raise
-        finally:
-            self.run.live.clear()
 
 
 def run_speculatively(declared: DeclaredGate, context: RollContext, client: Client) -> None:

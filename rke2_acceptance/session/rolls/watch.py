@@ -40,6 +40,7 @@ from rke2_acceptance.session.arguments.options import Terminal
 from rke2_acceptance.session.changes.drills import count_down
 from rke2_acceptance.session.rolls import steps
 from rke2_acceptance.session.rolls.runner import StepCancelledError
+from rke2_acceptance.session.rolls.waits import WaitDisplay
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -294,6 +295,13 @@ def plan_watch(cluster: Cluster, client: PlanningClient, roll: Roll, *, authoriz
         _plan_pacing(cluster, client, roll)
 
 
+def _describe_progress(roll: Roll) -> str:
+    """Return how many nodes have passed, and which are being changed."""
+    text = f"{len(roll.list_nodes(NodeStatus.PASSED))} of {len(roll.nodes)} nodes have passed"
+    changing = format_first_names(rules.list_nodes_in_transition(roll), _MAX_LISTED_NODES)
+    return f"{text}, and the roll waits for {changing}" if changing else text
+
+
 class Watch:
     """One run of `watch`. It keeps no state that a later run would need."""
 
@@ -414,21 +422,22 @@ class Watch:
         """Poll until the condition holds or the roll moves on, and return False on a timeout."""
         runner, deadline = self._runner, Deadline.after(self.limits.roll_idle)
         runner.screen.flush_rows()
-        try:
+        with WaitDisplay(runner.run, description) as display:
             while not deadline.expired:
                 runner.require_running()
-                with suppress(InconclusiveError):
+                try:
                     if condition():
                         return True
-                runner.run.live.show_wait(description, deadline.elapsed, deadline.limit)
+                    display.set_observation(_describe_progress(runner.roll))
+                except InconclusiveError as error:
+                    display.set_observation(error)
+                display.show(deadline.elapsed, deadline.limit)
                 time.sleep(self.limits.roll_poll)
                 roll = self._peek()
                 self._poll(roll or runner.roll)
                 if self._list_violations() or (roll and roll.events != runner.roll.events):
                     return True
             return False
-        finally:
-            runner.run.live.clear()
 
     def _poll_during_step(self, name: str | None) -> None:
         """Keep observing while a gate waits, and end the step if it has become pointless."""

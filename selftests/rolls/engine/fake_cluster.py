@@ -84,7 +84,8 @@ def pytest_collection_finish():
         @step.gate("first", stop="Repair it.", acceptable=True)
         def test_first(roll, run):
             """The first claim holds."""
-            exec(SETTINGS["first"])
+            # If SIGINT ends the `exec` of a string, Python dies of that signal when it exits.
+            exec(compile(SETTINGS["first"], "<first>", "exec"))
 
         @step.gate("second", stop="Repair that.", last=True)
         def test_second(roll):

@@ -117,7 +117,7 @@ def _find_current_node(roll: Roll, limits: Limits, now: datetime) -> str | None:
     """Return the one node that is reserved, unless it has used up its time."""
     match roll.list_nodes(NodeStatus.RESERVED):
         case [name] if reserved := roll.nodes[name].latest:
-            return name if _is_within(reserved.at, now, limits.roll_node) else None
+            return name if _is_within(reserved.occurred_at, now, limits.roll_node) else None
     return None
 
 
@@ -165,12 +165,14 @@ def _are_charts_waiting(roll: Roll, ctx: _Context) -> bool:
         return False
     if any(progress.status is not NodeStatus.PASSED for progress in servers):
         return True
-    return _is_within(max(event.at for event in events), ctx.now, ctx.limits.roll_recovery)
+    return _is_within(max(event.occurred_at for event in events), ctx.now, ctx.limits.roll_recovery)
 
 
 def is_excusing(roll: Roll, kind: RollKind, limits: Limits, now: datetime) -> bool:
     """Return whether the roll is of this kind, and young enough to explain mixed nodes."""
-    return roll.kind is kind and _is_within(roll.events[0].at, now, limits.roll_mixed_versions)
+    return roll.kind is kind and _is_within(
+        roll.events[0].occurred_at, now, limits.roll_mixed_versions
+    )
 
 
 def list_expected_versions(roll: Roll, name: str) -> set[str]:
@@ -188,7 +190,7 @@ def check_roll_age(ctx: _Context) -> Iterator[Finding]:
     """Warn about a roll that has been open for so long that it excuses no mixed nodes any more."""
     roll = ctx.roll
     limit = ctx.limits.roll_mixed_versions
-    if roll and not _is_within(opened := roll.events[0].at, ctx.now, limit):
+    if roll and not _is_within(opened := roll.events[0].occurred_at, ctx.now, limit):
         yield Finding(
             f"{_format_roll(roll)} has been open since {opened:%Y-%m-%d %H:%M}Z",
             code="H15.roll-overdue",

@@ -153,7 +153,7 @@ def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
 
     def describe(event: RollEvent) -> str:
         reason = f": {format_value(event.data['reason'])}" if event.data.get("reason") else ""
-        when = f"{event.at:%Y-%m-%d %H:%M}Z ({format_age(now - event.at)} ago)"
+        when = f"{event.at:%Y-%m-%d %H:%M}Z ({format_age(now - event.occurred_at)} ago)"
         return f"{when} by {event.operator}{reason}"
 
     yield "opened", describe(roll.events[0])

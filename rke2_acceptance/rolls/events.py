@@ -76,11 +76,14 @@ class RollEvent:
 
     Attributes:
         roll_id: The id of the roll, which is also a valid value for a label.
-        at: When it happened, by the clock of the workstation.
+        at: When it happened, by the clock of the workstation that caused it. This is only for
+            display; decisions use `occurred_at`.
         operator: Who caused it.
         run: The id of the run that caused it.
         node: The node that it concerns, if it concerns one.
         data: The details, which must be serializable as JSON and must contain no secret.
+        converted_at: The time by the clock of the host that keeps the roll, converted to this
+            workstation's clock. An event from a log or from an earlier release has none.
     """
 
     type: EventType
@@ -90,6 +93,12 @@ class RollEvent:
     run: str
     node: str | None = None
     data: Mapping[str, Any] = field(default_factory=dict)
+    converted_at: datetime | None = field(default=None, compare=False)
+
+    @property
+    def occurred_at(self) -> datetime:
+        """Return when it happened by this workstation's clock, whichever workstation caused it."""
+        return self.converted_at or self.at
 
     def to_json(self) -> dict[str, Any]:
         """Return the event as it is stored on the cluster and in the apply log."""

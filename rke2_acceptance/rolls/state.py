@@ -109,7 +109,7 @@ class Roll:
         self.accepted |= event.data.get("accepted", {})
         self.settings |= event.data.get("settings", {})
         if event.type in {EventType.OPENED, EventType.BEFORE_PASSED}:
-            self.before_passed_at = event.at
+            self.before_passed_at = event.occurred_at
             self.facts |= event.data.get("facts", {})
         elif event.type in {EventType.BEFORE_FAILED, EventType.VIOLATION}:
             self.before_passed_at = None
@@ -156,7 +156,7 @@ def replay_events(events: Iterable[RollEvent]) -> Roll | None:
                 roll = create_roll(event)
             if roll is not None and roll.id == event.roll_id and roll.is_open:
                 roll.apply(event)
-        except (KeyError, TypeError) as error:
+        except (AttributeError, KeyError, TypeError) as error:
             message = f"its `{event.type}` event is incomplete"
             raise ValueError(message) from error
     return roll

@@ -9,22 +9,29 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 import secrets
 import shlex
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, format_findings
-from rke2_acceptance.queries.host.state_directory import format_state_advice, get_state_directory
+from rke2_acceptance.queries.host.state_directory import get_state_directory
 from rke2_acceptance.queries.query import or_unknown, run_query
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import Unknown, excerpt, require_success
+from rke2_acceptance.queries.results import Unknown, excerpt, require_executed, require_success
+from rke2_acceptance.rolls.event_files import (
+    HostEvents,
+    encode_event,
+    format_file_name,
+    format_read_script,
+    parse_host_events,
+)
 from rke2_acceptance.rolls.events import EventType, NewerRollError, RollEvent, RollKind
-from rke2_acceptance.rolls.state import Roll, replay_events
+from rke2_acceptance.rolls.rules import format_before_arguments, list_nodes_in_transition
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -33,22 +40,23 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.queries.requests import Client, Result
+    from rke2_acceptance.rolls.rules import FormatCommand
+    from rke2_acceptance.rolls.state import Roll
 
 _MAX_DETAIL_LENGTH: Final = 200
-_PLAIN_WORD: Final = re.compile(r"\w[\w.+-]{0,62}", re.ASCII)
+_NO_BASELINE: Final = 66
 
 
 class RollConflictError(Exception):
     """Another run changed the roll after this one had read it, so this change was not made."""
 
 
-@dataclass(frozen=True, slots=True)
-class _HostEvents:
-    """The events that one host keeps, by their numbers, and the latest roll among them."""
+class DamagedRollError(InconclusiveError):
+    """The files of a roll are damaged. Waiting does not repair them."""
 
-    host: str
-    events: Mapping[int, RollEvent]
-    roll: Roll | None
+    def __init__(self, finding: Finding) -> None:
+        super().__init__(finding)
+        self.host = finding.where
 
 
 def create_roll_id(now: datetime) -> str:
@@ -65,13 +73,21 @@ class RollStore:
     Args:
         replaced_node: The node that a new roll is to replace. It may be unreachable, and it is not
             chosen to keep the roll.
+        format_command: Formats the commands in the advice about a damaged state.
     """
 
-    def __init__(self, cluster: Cluster, client: Client, replaced_node: str | None = None) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        client: Client,
+        replaced_node: str | None = None,
+        format_command: FormatCommand = f"{COMMAND_NAME} upgrade {{}}".format,
+    ) -> None:
         self.cluster, self.client, self.replaced_node = cluster, client, replaced_node
+        self._format_command = format_command
         self.directory = f"{get_state_directory(cluster)}/roll"
-        self._by_host: dict[str, _HostEvents] = {}
-        self._current: _HostEvents | None = None
+        self._by_host: dict[str, HostEvents] = {}
+        self._current: HostEvents | None = None
 
     @property
     def host(self) -> str:
@@ -85,32 +101,42 @@ class RollStore:
         """Return the open roll, or else the latest closed one, or None. This bypasses the cache.
 
         Raises:
-            InconclusiveError: The state is damaged, or a host that may keep it is unreachable.
+            DamagedRollError: The files of the roll are damaged.
+            InconclusiveError: A host that may keep the roll is unreachable.
         """
         return run_query(self.client, self.read_query(), refresh=True)
 
     def read_query(self) -> Query[Roll | None]:
         """Return `read` as a subquery, which may take its result from a batch."""
         if self._current and self._current.roll and self._current.roll.is_open:
-            self._current = yield self._read_host(self._current.host)
+            self._current = self._require_intact((yield self._read_host(self._current.host)))
             if self._current and self._current.roll and self._current.roll.is_open:
                 return self._current.roll
         results = yield {
             host: or_unknown(self._read_host(host)) for host in self._list_candidate_hosts()
         }
         self._by_host = {
-            host: result for host, result in results.items() if isinstance(result, _HostEvents)
+            host: result
+            for host, result in results.items()
+            if isinstance(result, HostEvents) and not result.damage
         }
         rolls = [(stored.roll, stored) for stored in self._by_host.values() if stored.roll]
         roll, self._current = max(
-            rolls, key=lambda pair: (pair[0].is_open, pair[0].events[0].at), default=(None, None)
+            rolls,
+            key=lambda pair: (pair[0].is_open, pair[0].events[0].occurred_at),
+            default=(None, None),
         )
+        if roll and roll.is_open:
+            return roll
+        for result in results.values():
+            if isinstance(result, HostEvents):
+                self._require_intact(result)
         errors = [
             result.reason
             for host, result in results.items()
             if isinstance(result, Unknown) and (host != self.replaced_node or not self._by_host)
         ]
-        if errors and not (roll and roll.is_open):
+        if errors:
             raise InconclusiveError(format_findings(errors, "cannot tell whether a roll is open"))
         return roll
 
@@ -160,16 +186,26 @@ class RollStore:
         """Return `read_baseline` as a subquery."""
         host = self._current.host if self._current else self.host
         path = self._get_baseline_path(roll.baseline_sha256)
-        content = require_success((yield self._build_command(host, f"cat {path}"))).text
-        if hashlib.sha256(content.encode()).hexdigest() != roll.baseline_sha256:
-            raise self._build_damage_error(host, "its baseline was changed")
-        baseline: dict[str, Any] = json.loads(content)
+        script = f"test -r {path} || exit {_NO_BASELINE}; cat {path}"
+        result = yield self._build_command(host, script)
+        if require_executed(result).rc == _NO_BASELINE:
+            raise self._build_damage_error(host, "its baseline is missing or unreadable", roll)
+        output = require_success(result)
+        if not output.cut and hashlib.sha256(output.stdout).hexdigest() != roll.baseline_sha256:
+            raise self._build_damage_error(host, "its baseline was changed", roll)
+        baseline: dict[str, Any] = json.loads(output.text)
         return baseline
+
+    def set_aside(self, host: str) -> str:
+        """Rename the directory of a damaged roll, and return its new path."""
+        path = f"{self.directory}.damaged-{secrets.token_hex(4)}"
+        self._send(self._build_command(host, f"mv {self.directory} {path}"))
+        return path
 
     def list_planned_writes(self, *, opens: bool) -> dict[str, HostCommand]:
         """Return the commands that would store an event or open a roll, by what they change."""
         move = f'mv "$new" {self.directory}/<digest>.baseline'
-        event = self._format_write("<random>", "<size>", self._format_link("<number>"))
+        event = self._format_write("<random>", "<size>", self._format_link("<number>.json"))
         scripts = {
             "store the baseline": self._format_write("<random>", "<size>", move) if opens else "",
             "store the event": event,
@@ -192,31 +228,15 @@ class RollStore:
         """Return the path of the baseline with this digest, as a word for the shell."""
         return f"{self.directory}/{shlex.quote(f'{digest}.baseline')}"
 
-    def _read_host(self, host: str) -> Query[_HostEvents]:
+    def _read_host(self, host: str) -> Query[HostEvents]:
         """Query the events that one host keeps."""
-        script = f'set -- {self.directory}/*.json; test ! -e "$1" || cat "$@"'
+        script = format_read_script(self.directory)
         return self._parse_events(host, (yield self._build_command(host, script)))
 
-    def _parse_events(self, host: str, result: Result) -> _HostEvents:
+    def _parse_events(self, host: str, result: Result) -> HostEvents:
         """Return the events in a command's output, or raise `InconclusiveError`."""
-        text = require_success(result).text
         try:
-            entries = [json.loads(line) for line in text.splitlines()]
-            events = {
-                int(entry["number"]): RollEvent.from_json(entry["event"]) for entry in entries
-            }
-            numbers = sorted(events)
-            openings = [number for number in numbers if events[number].type is EventType.OPENED]
-            if numbers and not openings:
-                raise self._build_damage_error(host, "its first event is missing")
-            latest = range(openings[-1], numbers[-1] + 1) if numbers else range(0)
-            if len(latest) > len(events) or not events.keys() >= set(latest):
-                raise self._build_damage_error(host, "one of its events is missing")
-            roll = replay_events(events[number] for number in latest)
-            # These two end up in commands and selectors that the operator copies.
-            if roll and not all(map(_PLAIN_WORD.fullmatch, (roll.id, roll.target or "none"))):
-                raise self._build_damage_error(host, "its id or its target is malformed")
-            return _HostEvents(host, events, roll)
+            return parse_host_events(host, result)
         except NewerRollError as error:
             finding = Finding(
                 "the latest roll was stored by a newer release of this suite",
@@ -225,17 +245,20 @@ class RollStore:
                 hint="install the release that your colleagues use, and run the command again",
             )
             raise InconclusiveError(finding) from None
-        except (ArithmeticError, LookupError, RecursionError, TypeError, ValueError) as error:
-            raise self._build_damage_error(host, excerpt(str(error))) from None
 
-    def _write_event(self, previous: _HostEvents, event: RollEvent) -> Roll:
+    def _require_intact(self, stored: HostEvents) -> HostEvents:
+        """Return the events, or raise `DamagedRollError`."""
+        if stored.damage:
+            raise self._build_damage_error(stored.host, stored.damage, stored.roll)
+        return stored
+
+    def _write_event(self, previous: HostEvents, event: RollEvent) -> Roll:
         """Store the event after the ones that were read, and verify that by reading it back."""
-        number = max(previous.events, default=0) + 1
-        content = json.dumps({"number": number, "event": event.to_json()}).encode() + b"\n"
-        link = self._format_link(f"{number:08}")
-        stored = self._parse_events(
-            previous.host, self._send(self._build_write(previous.host, content, link))
-        )
+        number = max(previous.numbers, default=0) + 1
+        content = encode_event(number, event, previous.clock)
+        link = self._format_link(format_file_name(number))
+        result = self._send(self._build_write(previous.host, content, link))
+        stored = self._require_intact(self._parse_events(previous.host, result))
         expected = RollEvent.from_json(json.loads(content)["event"])
         roll = stored.roll
         if roll is None or stored.events.get(number) != expected or expected not in roll.events:
@@ -244,12 +267,12 @@ class RollStore:
         self._current = self._by_host[stored.host] = stored
         return roll
 
-    def _format_link(self, number: str) -> str:
+    def _format_link(self, file_name: str) -> str:
         """Return the script that publishes `$new` as an event and prints all events."""
-        path = f"{self.directory}/{number}.json"
+        path = f"{self.directory}/{file_name}"
         return (
             f'{{ ln "$new" {path} || test -e {path}; }} && rm -f "$new" && '
-            f"sync {self.directory} && cat {self.directory}/*.json"
+            f"sync {self.directory} && {format_read_script(self.directory)}"
         )
 
     def _yield_to_other_roll(self, host: str, opened: RollEvent) -> None:
@@ -258,8 +281,8 @@ class RollStore:
         if RollKind(opened.data["kind"]) is RollKind.REPLACE:
             others = [other for other in others if other not in opened.data["order"]]
 
-        def read_others() -> Query[list[_HostEvents]]:
-            results: list[_HostEvents] = yield [self._read_host(other) for other in others]
+        def read_others() -> Query[list[HostEvents]]:
+            results: list[HostEvents] = yield [self._read_host(other) for other in others]
             return results
 
         for stored in run_query(self.client, read_others(), refresh=True) if others else ():
@@ -268,11 +291,11 @@ class RollStore:
                 self.append(replace(opened, type=EventType.ABANDONED, data=reason))
                 raise RollConflictError(describe_conflict(stored.roll))
 
-    def _remove_previous_roll(self, previous: _HostEvents, baseline_digest: str) -> None:
+    def _remove_previous_roll(self, previous: HostEvents, baseline_digest: str) -> None:
         """Delete the files of the closed roll, so that reading never gets slower."""
         if previous.roll is None:
             return
-        paths = [f"{number:08}.json" for number in previous.events]
+        paths = list(map(format_file_name, previous.numbers))
         if previous.roll.baseline_sha256 != baseline_digest:
             paths.append(self._get_baseline_path(previous.roll.baseline_sha256))
         with suppress(InconclusiveError):
@@ -304,15 +327,21 @@ class RollStore:
         """Send a command, and raise `InconclusiveError` unless it exits 0."""
         return require_success(self.client.refresh([request])[request])
 
-    def _build_damage_error(self, host: str, detail: str) -> InconclusiveError:
-        """Return the error for files that this suite did not write in that form."""
-        command = f"mv {self.directory} {self.directory}.damaged-{secrets.token_hex(2)}"
-        hint = (
-            "make sure that no node is being changed and that no Plan selects one; then "
-            f"{format_state_advice(self.cluster, host, command)}\nand start again with `before`"
-        )
+    def _build_damage_error(self, host: str, detail: str, roll: Roll | None) -> DamagedRollError:
+        """Return the error for damaged files, with what the intact events say about the roll."""
+        details = [detail]
+        steps = [
+            "make sure that no node is being changed",
+            "close the roll: " + self._format_command("abandon --reason='its state was damaged'"),
+        ]
+        if roll and roll.is_open:
+            names = sanitize(", ".join(list_nodes_in_transition(roll)), _MAX_DETAIL_LENGTH)
+            details.append(f"{names} may be down" if names else "a node may have been reserved")
+            before = format_before_arguments(roll) + (" --drain" if roll.drains else "")
+            steps.append(f"open a new one: {self._format_command(before)}")
         observed = f"the state of the roll in {self.directory} is damaged"
-        return InconclusiveError(Finding(observed, where=host, details=[detail], hint=Fix(hint)))
+        hint = Fix("\n".join(steps))
+        return DamagedRollError(Finding(observed, where=host, details=details, hint=hint))
 
 
 def describe_conflict(roll: Roll | None) -> Finding:

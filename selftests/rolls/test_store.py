@@ -5,15 +5,16 @@ import random
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.requests import CommandResult, NoResponse
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
 from rke2_acceptance.rolls import rules
+from rke2_acceptance.rolls.event_files import format_read_script
 from rke2_acceptance.rolls.events import EventType, RollEvent
 from rke2_acceptance.rolls.state import NodeStatus, replay_events
 from rke2_acceptance.rolls.store import RollConflictError, RollStore
@@ -28,6 +29,7 @@ class LocalHosts:
 
     def __init__(self, root):
         self.root, self.unreachable, self.loses_response, self.truncates = root, set(), False, False
+        self.workstation_ahead = timedelta()
 
     def refresh(self, requests):
         return {request: self.run(request) for request in requests}
@@ -42,6 +44,7 @@ class LocalHosts:
         command = request.command.removeprefix("sudo -n ").replace("/var/lib", str(home))
         stdin = (request.stdin or b"")[: -5 if self.truncates else None]
         environment = {"HOME": str(home), "PATH": os.defpath}
+        sent = datetime.now(UTC)
         result = subprocess.run(
             ["/bin/sh", "-c", command],
             input=stdin,
@@ -51,7 +54,9 @@ class LocalHosts:
         )
         if self.loses_response:
             return NoResponse(request, "the connection was lost", NOW, 0)
-        return CommandResult(request, result.returncode, result.stdout, result.stderr, NOW, 0)
+        seconds = (datetime.now(UTC) - sent).total_seconds()
+        at = sent + self.workstation_ahead
+        return CommandResult(request, result.returncode, result.stdout, result.stderr, at, seconds)
 
 
 @pytest.fixture(scope="module")
@@ -199,7 +204,8 @@ def test_saved_facts_keep_their_values_under_names_that_look_like_secrets():
 def test_damaged_state_never_gives_a_traceback(cluster, hosts):
     store, generator = open_roll(cluster, hosts), random.Random(1)
     store.append(build_event(EventType.RESERVED, cluster.nodes[0].name))
-    content = b"".join(path.read_bytes() for path in sorted(hosts.root.glob("*/*/roll/*.json")))
+    script = format_read_script(store.directory)
+    content = hosts.run(HostCommand(store.host, script, 1)).stdout
     pieces, refused = [b"", b"null", b"[]", b'"', b"1e999", b"\xff", b"{}", b"\n"], 0
     for _ in range(500):
         start = generator.randrange(len(content))

@@ -350,7 +350,7 @@ def _get_finish_time(roll: Roll) -> float:
     finished, passed = 0.0, set[str | None]()
     for event in roll.events:
         if event.type is EventType.NODE_PASSED and event.node not in passed:
-            finished = event.at.timestamp()
+            finished = event.occurred_at.timestamp()
             passed.add(event.node)
         elif event.type in {EventType.RESERVED, EventType.NODE_FAILED}:
             passed.discard(event.node)

@@ -13,6 +13,7 @@ from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, ROLL_TESTS
 from rke2_acceptance.inventory.text import find_similar, format_first_names, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import split_into_findings
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.report import rolls
 from rke2_acceptance.report.advice import parse_target_options
@@ -23,7 +24,7 @@ from rke2_acceptance.rolls.checks.plans import remove_release_labels
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL
-from rke2_acceptance.rolls.store import RollStore
+from rke2_acceptance.rolls.store import DamagedRollError, RollStore
 from rke2_acceptance.session import startup, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
@@ -91,15 +92,27 @@ def _require_acceptable(name: str) -> None:
         )
 
 
-def run_abandon(runner: RollRunner) -> bool:
-    """Close the roll, remove its labels, and return whether it is closed. The API may be down."""
+def run_abandon(runner: RollRunner, damage: DamagedRollError | None = None) -> bool:
+    """Close the roll, remove its labels, and return whether it is closed. The API may be down.
+
+    A roll with `damage` cannot take another event, so its files are set aside.
+    """
     run = runner.run
 
-    def abandon() -> None:
-        # Closing comes first, so that `watch` cannot release a node after the labels are gone.
+    def close() -> None:
+        if damage:
+            run.log_step("set the damaged roll aside", host=damage.host, state="intended")
+            runner.require_running()
+            path = runner.state.store.set_aside(damage.host)
+            run.add_note(f"the damaged files were moved to {path} on {damage.host}")
+            return
         runner.record(EventType.ABANDONED, reason=runner.request.reason)
         if changing := list_nodes_in_transition(runner.roll):
             run.add_note(f"not passed, and possibly still being changed: {_format(changing)}")
+
+    def abandon() -> None:
+        # Closing comes first, so that `watch` cannot release a node after the labels are gone.
+        close()
         for note in (*_remove_labels(run), *_describe_nodes(run)):
             run.add_note(note)
         run.record_fact("notes", list(run.notes))
@@ -172,7 +185,9 @@ def run_command(session: pytest.Session) -> None:
     finally:
         live.clear()
     runner = _start_run(session, live, state, roll, accepted)
-    if error:
+    if isinstance(error, DamagedRollError) and request.action == "abandon":
+        config.stash[COMMAND_FAILED] = not run_abandon(runner, error)
+    elif error:
         runner.report_error(f"{request.action}.state", STATE_TITLE, error)
     elif roll and (_run_action(runner, roll) if roll.is_open else _report_completed(runner)):
         runner.require_running()
@@ -186,7 +201,11 @@ def print_status(config: pytest.Config) -> bool:
     try:
         roll = _connect(config, live).read()
     except InconclusiveError as error:
-        live.print_notice(f"UNKNOWN  the state of the roll cannot be read: {error}")
+        for finding in split_into_findings(error):
+            problem = finding.copy_with(hint="")
+            live.print_notice(f"UNKNOWN  the state of the roll cannot be read: {problem}")
+            for step in finding.hint.splitlines():
+                live.print_notice(f"next: {step}")
         return False
     if roll and roll.is_open:
         opening.require_own_command(request, roll)
@@ -224,7 +243,7 @@ def _connect(config: pytest.Config, live: LiveLine) -> SharedState:
     replaced = request.node if request.kind is RollKind.REPLACE else None
     # The node that is being changed may carry the state, or the way to it.
     timeout = cluster.limits.roll_node if request.action in {"node", "watch"} else 0.0
-    return SharedState(RollStore(cluster, client, replaced), live, timeout)
+    return SharedState(RollStore(cluster, client, replaced, request.format_command), live, timeout)
 
 
 def _start_run(

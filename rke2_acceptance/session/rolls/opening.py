@@ -85,7 +85,7 @@ def select_roll(request: RollRequest, cluster: Cluster, latest: Roll | None) -> 
 def _was_just_completed_by_watch(request: RollRequest, cluster: Cluster, roll: Roll) -> bool:
     """Return whether `watch` has overtaken the caller, whose last steps have nothing left to do."""
     last = roll.events[-1]
-    age = (datetime.now(UTC) - last.at).total_seconds()
+    age = (datetime.now(UTC) - last.occurred_at).total_seconds()
     last_steps = [("next", None), ("after", None), *(("node", name) for name in roll.nodes)]
     return (
         (request.action, request.node) in last_steps

@@ -118,6 +118,9 @@ class _Planner:
             return
         if action == "abandon":
             yield self._plan_event("close the roll")
+            self.client.announce_change("set the files aside", self.store.directory)
+            self.store.set_aside(self.store.host)
+            yield self._flush("instead, if the state of the roll is damaged")
             remove_release_labels(self.cluster, self.client)
             Nodes(self.cluster, self.client).via_api.refresh()
             yield self._flush("remove the roll's labels, and list cordoned nodes and versions")

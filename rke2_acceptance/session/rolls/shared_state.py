@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
@@ -10,7 +10,7 @@ from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus
-from rke2_acceptance.rolls.store import RollConflictError, describe_conflict
+from rke2_acceptance.rolls.store import DamagedRollError, RollConflictError, describe_conflict
 from rke2_acceptance.session.outcomes import summarize_error
 
 if TYPE_CHECKING:
@@ -22,6 +22,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.output.live import LiveLine
 
 T = TypeVar("T")
+
+# Each attempt that fails means that another run has succeeded, so this is above any batch's size.
+_MAX_WRITE_ATTEMPTS: Final = 200
 
 
 class SharedState:
@@ -59,16 +62,26 @@ class SharedState:
         """
         # A response may be lost after the event was stored, which a second attempt finds out.
         retry_seconds = max(self.retry_seconds, self.store.cluster.limits.command)
-        while not _is_superfluous(event, self.roll):
+        for _ in range(_MAX_WRITE_ATTEMPTS):
+            if _is_superfluous(event, self.roll):
+                return
             if self.roll is None or not _still_stands(event, decided_on, self.roll):
                 hint = "run the command again, which decides on the present state"
                 raise CheckFailedError(Finding(describe_conflict(self.roll), hint=hint))
             try:
                 self._remember(self._retry(lambda: self.store.append(event), retry_seconds))
             except RollConflictError:
-                self.read()
+                known_events = self.roll.events
+                if (current := self.read()) and current.events == known_events:
+                    break
             else:
                 return
+        finding = Finding(
+            f"the event `{event.type}` could not be added to the roll",
+            where=self.store.host,
+            hint="run the command again, which decides on the present state",
+        )
+        raise InconclusiveError(finding)
 
     def _remember(self, roll: Roll | None) -> Roll | None:
         """Keep the roll as the latest known state, and return it."""
@@ -83,9 +96,11 @@ class SharedState:
             return action()
         errors: list[str] = []
 
-        def attempt() -> T:
+        def attempt() -> T | DamagedRollError:
             try:
                 return action()
+            except DamagedRollError as damage:
+                return damage
             except InconclusiveError as error:
                 if not errors:
                     errors.append(summarize_error(error))
@@ -93,7 +108,7 @@ class SharedState:
                 raise
 
         try:
-            return poll_until(
+            result = poll_until(
                 attempt,
                 lambda _: True,
                 within=within,
@@ -103,6 +118,9 @@ class SharedState:
             )
         finally:
             self._live.clear()
+        if isinstance(result, DamagedRollError):
+            raise result
+        return result
 
 
 def redact_event_data(value: Any) -> Any:

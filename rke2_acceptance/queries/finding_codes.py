@@ -12,6 +12,8 @@ class FindingCode(StrEnum):
     """The gate checks the state after a restore, and the log has no restore."""
     PREREQUISITE = "prerequisite"
     """The gate is blocked only because earlier gates have not passed."""
+    DEFERRED = "deferred"
+    """No further node of a roll can go until the reserved ones have passed."""
     SIGN_OFF_REQUIRED = "sign-off-required"
     """The gate needs an attestation, and none was given."""
     ATTESTATION_REJECTED = "attestation-rejected"

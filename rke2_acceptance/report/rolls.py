@@ -23,6 +23,7 @@ from rke2_acceptance.inventory.text import (
     format_first_names,
 )
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.advice import Advice, parse_target_options
 from rke2_acceptance.report.cards import (
@@ -114,7 +115,7 @@ def get_roll_advice(roll: Roll, target_options: Sequence[str]) -> Advice | None:
         return None
     for name in roll.list_nodes(NodeStatus.FAILED):
         return advise("node", name, first=f"wait for {name} to recover, or repair it")
-    for name in roll.list_nodes(NodeStatus.RESERVED):
+    for name in _list_latest_first(roll, roll.reserved_nodes):
         change = _NODE_CHANGES[roll.kind].format(name)
         # A node that is being replaced was drained before it was reserved.
         drains = roll.drains and roll.kind is not RollKind.REPLACE
@@ -130,6 +131,11 @@ def get_roll_advice(roll: Roll, target_options: Sequence[str]) -> Advice | None:
         return advise("next")
     # A roll that needed a snapshot at its start needs another one at its end.
     return advise("after", first=_TAKE_SNAPSHOT if "snapshot" in roll.facts else "")
+
+
+def _list_latest_first(roll: Roll, names: Sequence[str]) -> list[str]:
+    """Return these nodes by their latest event, so that advice is about the one just reserved."""
+    return [event.node for event in reversed(roll.events) if event.node and event.node in names]
 
 
 def format_roll_lines(
@@ -161,6 +167,8 @@ def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
         yield roll.events[-1].type.value, describe(roll.events[-1])
     elif roll.kind is RollKind.UPGRADE:
         yield "selector", _format_selector(roll)
+    if roll.parallel > 1:
+        yield "parallel", f"up to {roll.parallel} agents at once, after the first one has passed"
     if isinstance(snapshot := roll.facts.get("snapshot"), dict):
         yield "snapshot", f"{snapshot.get('name')} on {snapshot.get('node')}"
     yield from (("accepted", f"{name}: {reason}") for name, reason in roll.accepted.items())
@@ -182,6 +190,7 @@ def format_roll_json(roll: Roll | None) -> str:
     """Return the state of the latest roll as a JSON object, for playbooks and pipelines.
 
     A node that has failed its gates is still the reserved one, because no other node may go.
+    `in_progress` lists all nodes that are reserved or have failed, and `reserved` is the first.
     """
     nodes = {name: progress.status.value for name, progress in roll.nodes.items()} if roll else {}
     is_open = roll is not None and roll.is_open
@@ -197,6 +206,8 @@ def format_roll_json(roll: Roll | None) -> str:
         "nodes": nodes,
         "remaining": [name for name, status in nodes.items() if status != NodeStatus.PASSED],
         "reserved": next(iter(in_progress), None),
+        "in_progress": in_progress,
+        "parallel": roll.parallel if roll else 1,
     }
     return json.dumps(document, indent=2)
 
@@ -207,6 +218,9 @@ def build_roll_problem_cards(
     """Return the cards for the problems of a roll's run, which is always repeated as a whole."""
     # `watch` repeats gates, and only the latest verdict of each one stands.
     latest = {record.key: replace(record, roll_id=run.roll_id) for record in records}
+    for record in latest.values():
+        if any(finding.code == FindingCode.DEFERRED for finding in get_record_findings(record)):
+            return [_build_paused_card(record)]
     cards = build_problem_cards(list(latest.values()), log)
     for card in cards:
         if card.records[0].key not in latest:
@@ -224,10 +238,10 @@ def build_roll_problem_cards(
 
 
 def _build_paused_card(record: GateRecord) -> Card:
-    """Return the card of a `watch` whose authorization expired, with the command to continue."""
+    """Return the card of a run that cannot go on yet, with the commands to continue."""
     finding = get_record_findings(record)[0]
     footer = "Nothing has failed, and the roll stays open."
-    rows = {"next": [finding.hint]}
+    rows = {"next": finding.hint.splitlines()}
     return Card(CardStatus.PAUSED, "", format_finding_headline(finding), rows, footer)
 
 
@@ -362,9 +376,17 @@ class RollTimeline:
             ]
         )
         self._node_events: dict[str | None, list[RollEvent]] = {}
+        self._batch_sizes: dict[str | None, int] = {}
+        reserved: set[str | None] = set()
         for event in roll.events:
             if event.type in STATUS_AFTER_EVENT:
                 self._node_events.setdefault(event.node, []).append(event)
+            if event.type is EventType.RESERVED:
+                reserved.add(event.node)
+                for name in reserved:
+                    self._batch_sizes[name] = max(len(reserved), self._batch_sizes.get(name, 0))
+            else:
+                reserved.discard(event.node)
 
     def list_api_lanes(self) -> list[Lane]:
         """Return a lane for each kind of connection, whether it was observed or not."""
@@ -422,6 +444,8 @@ class RollTimeline:
         passes = [event for event in events if event.type is EventType.NODE_PASSED]
         if progress.reservation and passes and passes[0].at >= progress.reservation.at:
             summary = f"in {format_duration(passes[0].at - progress.reservation.at)}"
+        if (batch_size := self._batch_sizes.get(name, 1)) > 1:
+            summary = ", ".join(filter(None, (summary, f"one of {batch_size} at once")))
         # The thin line of a passed node is drawn first, so that it hides no short failure.
         bars.sort(key=lambda bar: ("passed", "reserved", "failed").index(bar[0]))
         return Lane(name, bars, summary, progress.status.value, self._format_versions(name, passes))

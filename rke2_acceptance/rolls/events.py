@@ -28,6 +28,8 @@ class RollKind(StrEnum):
 
 
 MAINTENANCE_KINDS: Final = tuple(kind for kind in RollKind if kind is not RollKind.UPGRADE)
+PARALLEL_KINDS: Final = (RollKind.UPGRADE, RollKind.RESTART, RollKind.REBOOT, RollKind.CERTIFICATES)
+"""The kinds in which agents may go in batches."""
 
 
 class RollSetting(StrEnum):

@@ -77,6 +77,11 @@ def list_blocking_nodes(roll: Roll, name: str, cluster: Cluster) -> list[str]:
     return reserved if len(reserved) >= batch_size else []
 
 
+def list_batch_mates(roll: Roll, name: str) -> list[str]:
+    """Return the reserved nodes that this one would join. A reserved node joins nothing."""
+    return [] if roll.nodes[name].status is NodeStatus.RESERVED else roll.reserved_nodes
+
+
 def explain_next_refusal(
     roll: Roll,
     name: str,

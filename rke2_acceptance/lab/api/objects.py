@@ -113,6 +113,7 @@ RESOURCE_TYPES = (
     ResourceType("NetworkPolicy", "networking.k8s.io/v1", ("netpol",)),
     ResourceType("Plan", "upgrade.cattle.io/v1", is_optional=True),
     ResourceType("Volume", "longhorn.io/v1beta2", is_optional=True),
+    ResourceType("Replica", "longhorn.io/v1beta2", is_optional=True),
 )
 RESOURCE_TYPES_BY_KIND = {resource.kind: resource for resource in RESOURCE_TYPES}
 

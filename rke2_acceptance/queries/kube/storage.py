@@ -111,6 +111,26 @@ class VolumeAttachment(Object, frozen=True):
     status: _AttachmentStatus = _AttachmentStatus()
 
 
+class _ReplicaSpec(Struct, frozen=True):
+    volume_name: str = ""
+    node_id: str = field(name="nodeID", default="")
+    healthy_at: str = ""
+    failed_at: str = ""
+
+
+class LonghornReplica(Object, frozen=True):
+    """One copy of a Longhorn volume."""
+
+    kind_name: ClassVar[str] = "Replica"
+    path: ClassVar[str] = "/apis/longhorn.io/v1beta2/replicas"
+    spec: _ReplicaSpec = _ReplicaSpec()
+
+    @property
+    def is_healthy(self) -> bool:
+        """Return whether it has all the data. A replica that is being rebuilt has not."""
+        return bool(self.spec.healthy_at) and not self.spec.failed_at
+
+
 class _Usage(Struct, frozen=True):
     pvc_ref: Reference | None = None
     available_bytes: int = 0

@@ -37,7 +37,7 @@ from rke2_acceptance.rolls.checks.waiting import (
     find_first_cause,
     with_acceptances_of,
 )
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.events import RollKind, RollSetting
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import NodeStatus
 
@@ -331,8 +331,16 @@ def check_safety_again(roll: RollContext) -> Query[Findings]:
 
 
 def _is_excused(roll: RollContext, node: Node) -> bool:
-    """Return whether the node may be broken: it is being repaired, or an agent that was down."""
+    """Return whether the node may be broken: it is being changed, or an agent that was down."""
     if node == roll.current_node and _may_be_broken(roll):
+        return True
+    # `next.batch` decides whether the cluster can spare the other agents of a batch too.
+    is_in_batch = node.role is Role.WORKER and RollSetting.PARALLEL in roll.state.settings
+    if (
+        is_in_batch
+        and node != roll.current_node
+        and node.name in list_nodes_in_transition(roll.state)
+    ):
         return True
     progress = roll.state.nodes.get(node.name)
     was_down = not roll.baseline.get("nodes", {}).get(node.name, {}).get("ready", True)

@@ -80,7 +80,7 @@ def check_access(roll: RollContext) -> Query[Findings]:
     for name in roll.state.nodes:
         roles = {
             "runs the suite": name in own_nodes,
-            "is the suite's jump host": _list_hosts_behind(roll, name),
+            "is the suite's jump host": list_hosts_behind(roll, name),
             "keeps the lock": name == roll.cluster.admin_host,
         }
         if carried := [role for role, applies in roles.items() if applies]:
@@ -112,7 +112,7 @@ def announce_outages(roll: RollContext) -> None:
             )
 
 
-def _list_hosts_behind(roll: RollContext, name: str) -> list[str]:
+def list_hosts_behind(roll: RollContext, name: str) -> list[str]:
     """Return the hosts that are reached through the node. Only a real client resolves aliases."""
     if isinstance(roll.client, RemoteClient):
         return roll.client.bastion.list_hosts_behind(name)
@@ -205,15 +205,10 @@ def _explain_blocked_eviction(
 def check_room(roll: RollContext) -> Query[Findings]:
     """Return a finding for each node of the roll whose pods would not fit on the other nodes."""
     nodes, pods = yield read_nodes(roll), read_pods(roll)
-    free = {
-        name: {key: parse_quantity(node.status.allocatable.get(key, 0)) for key in _RESOURCES}
-        for name, node in nodes.items()
-        if node.is_ready and not node.spec.unschedulable
-    }
+    free = compute_free_resources(nodes, pods)
     moving: dict[str, list[PodObject]] = {name: [] for name in roll.state.nodes}
     for pod in pods:
-        if (name := pod.spec.node_name) in free:
-            _subtract_requests(free[name], pod)
+        name = pod.spec.node_name
         # Nothing recreates a pod without an owner, and the pods of a dead node are already down.
         is_recreated = pod.is_evicted_by_drain and pod.metadata.owner_references
         if is_recreated and name in moving and name in nodes and nodes[name].is_ready:
@@ -221,7 +216,7 @@ def check_room(roll: RollContext) -> Query[Findings]:
     findings = []
     for name, evicted in moving.items():
         elsewhere = {other: dict(resources) for other, resources in free.items() if other != name}
-        if problems := list(_place_pods(evicted, nodes, elsewhere)):
+        if problems := list(place_pods(evicted, nodes, elsewhere)):
             finding = Finding(
                 f"there is no room elsewhere for {format_count(len(problems), 'pod')} of {name}",
                 where=name,
@@ -232,7 +227,22 @@ def check_room(roll: RollContext) -> Query[Findings]:
     return tuple(findings)
 
 
-def _place_pods(
+def compute_free_resources(
+    nodes: Mapping[str, RegisteredNode], pods: Sequence[PodObject]
+) -> dict[str, dict[str, float]]:
+    """Return what no pod has requested on each node that accepts new pods."""
+    free = {
+        name: {key: parse_quantity(node.status.allocatable.get(key, 0)) for key in _RESOURCES}
+        for name, node in nodes.items()
+        if node.is_ready and not node.spec.unschedulable
+    }
+    for pod in pods:
+        if pod.spec.node_name in free:
+            _subtract_requests(free[pod.spec.node_name], pod)
+    return free
+
+
+def place_pods(
     pods: Sequence[PodObject],
     nodes: Mapping[str, RegisteredNode],
     free: Mapping[str, dict[str, float]],

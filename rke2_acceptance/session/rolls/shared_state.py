@@ -27,6 +27,10 @@ T = TypeVar("T")
 _MAX_WRITE_ATTEMPTS: Final = 200
 
 
+class OutdatedDecisionError(CheckFailedError):
+    """Another run has changed the roll, so that a step's decision no longer stands."""
+
+
 class SharedState:
     """The roll as this run last saw it.
 
@@ -57,7 +61,7 @@ class SharedState:
         """Add an event, unless one that was added after `decided_on` was read contradicts it.
 
         Raises:
-            CheckFailedError: The roll has changed so that the decision no longer stands.
+            OutdatedDecisionError: The roll has changed so that the decision no longer stands.
             InconclusiveError: It is not known whether the event was stored.
         """
         # A response may be lost after the event was stored, which a second attempt finds out.
@@ -67,7 +71,7 @@ class SharedState:
                 return
             if self.roll is None or not _still_stands(event, decided_on, self.roll):
                 hint = "run the command again, which decides on the present state"
-                raise CheckFailedError(Finding(describe_conflict(self.roll), hint=hint))
+                raise OutdatedDecisionError(Finding(describe_conflict(self.roll), hint=hint))
             try:
                 self._remember(self._retry(lambda: self.store.append(event), retry_seconds))
             except RollConflictError:
@@ -151,11 +155,13 @@ def _still_stands(event: RollEvent, decided_on: Roll, current: Roll) -> bool:
         return False
     added = current.events[len(decided_on.events) :]
     if event.type in {EventType.RESERVED, EventType.COMPLETED, EventType.BEFORE_PASSED}:
-        # Only a repeated pass says nothing new about the cluster.
-        passed = decided_on.list_nodes(NodeStatus.PASSED)
+        # A repeated pass says nothing new, and the pass of a batch mate only shrinks the batch.
+        may_pass = decided_on.list_nodes(NodeStatus.PASSED)
+        if event.type is EventType.RESERVED:
+            may_pass += [name for name in decided_on.reserved_nodes if name != event.node]
         return all(
-            other.type is EventType.BEFORE_PASSED
-            or (other.type is EventType.NODE_PASSED and other.node in passed)
+            (other.type is EventType.BEFORE_PASSED and current.settings == decided_on.settings)
+            or (other.type is EventType.NODE_PASSED and other.node in may_pass)
             for other in added
         )
     if event.type is EventType.NODE_PASSED and event.node is not None:

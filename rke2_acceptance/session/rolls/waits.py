@@ -38,11 +38,15 @@ class WaitDisplay:
     A terminal gets lines that are rewritten in place. A pipe gets one line on stderr when the wait
     begins, and then reminders at growing intervals. As a context manager, it erases the lines at
     the end, and says what an interrupt has cut short.
+
+    Attributes:
+        label: What is shown in place of the gate if the wait is between gates.
     """
 
     run: Run
     description: str
     clock: Clock = time.monotonic
+    label: str = "watch"
     _observation: str = field(default="", init=False)
     _reminder_at: float | None = field(default=None, init=False)
     _reminder_interval: float = field(default=_FIRST_REMINDER_SECONDS, init=False)
@@ -82,7 +86,7 @@ class WaitDisplay:
     def show(self, elapsed: float, timeout: float) -> None:
         """Show the wait, unless the output is a pipe and no reminder is due."""
         live = self.run.live
-        gate = self.run.current.key if self.run.current else "watch"
+        gate = self.run.current.key if self.run.current else self.label
         status = f"{gate}: waiting ({elapsed:.0f} s of {timeout:.0f} s) until {self.description}"
         if live.is_tty:
             width = min(100, live.get_terminal_size().columns) - 1

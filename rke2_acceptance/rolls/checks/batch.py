@@ -1,0 +1,332 @@
+"""Checks that the cluster survives with all agents of a batch down at once.
+
+The checks count what would be left on the other nodes. So they give the same answer whether a
+reserved agent is still untouched, is being drained or is down.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.inventory.text import format_count, format_first_names, sanitize
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
+from rke2_acceptance.queries.kube.storage import LonghornReplica
+from rke2_acceptance.queries.kube.workloads import Budgets
+from rke2_acceptance.queries.requests import HttpResponse
+from rke2_acceptance.rolls.checks import preflight
+from rke2_acceptance.rolls.checks.baseline import query_workloads, read_list, read_nodes, read_pods
+from rke2_acceptance.rolls.checks.context import find_acceptance
+from rke2_acceptance.rolls.events import RollSetting
+from rke2_acceptance.rolls.rules import list_batch_mates
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.kube.model import Object, OwnerReference
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.kube.pod_model import PodObject
+    from rke2_acceptance.queries.kube.workloads import Budget, Workload
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.rolls.checks.context import RollContext
+
+_SAVED_PODS: Final = "ready_pods"
+"""The key of the fact that says how many Ready pods of each owner an agent had when reserved."""
+_STATELESS_KINDS: Final = frozenset({"Deployment", "ReplicaSet", "ReplicationController"})
+_SERVING_DAEMON_SET: Final = re.compile(r"ingress|traefik|coredns")
+"""Unlike other DaemonSets, these serve the whole cluster, sometimes from only a few nodes."""
+_MAX_LISTED: Final = 5
+_MAX_NAME_LENGTH: Final = 320
+
+
+@dataclass(slots=True)
+class _PodGroup:
+    """The pods of one workload, or of all workloads that belong to one resource of an operator.
+
+    Attributes:
+        one_at_a_time: Whether its pods may be members of a quorum or keep data, so that only a
+            budget can say that more than one may be down.
+        desired: How many pods it should have, or 0 if only its operator knows.
+    """
+
+    one_at_a_time: bool
+    desired: int = 0
+    pods: list[PodObject] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """Where the cluster's pods and volume replicas are, read once for any number of batches.
+
+    Attributes:
+        groups: The pods by their owner, such as `StatefulSet namespace/name`.
+        budgets: The pods that each PodDisruptionBudget covers, except those of DaemonSets.
+        volumes: For each replicated volume, whether the replica on each node is healthy.
+    """
+
+    nodes: Mapping[str, RegisteredNode]
+    pods: Sequence[PodObject]
+    groups: Mapping[str, _PodGroup]
+    budgets: Mapping[Budget, Sequence[PodObject]]
+    volumes: Mapping[str, Mapping[str, bool]]
+
+
+def read_placement(roll: RollContext) -> Query[Placement]:
+    """Query everything that a batch is judged by."""
+    nodes, pods, workloads, budgets, volumes = yield (
+        read_nodes(roll),
+        read_pods(roll),
+        query_workloads(roll.cluster),
+        roll.query(Budgets).all_budgets.subquery(),
+        _read_volumes(roll),
+    )
+    by_namespace: dict[str, list[PodObject]] = {}
+    for pod in pods:
+        if pod.is_evicted_by_drain:
+            by_namespace.setdefault(pod.namespace, []).append(pod)
+    covered = {
+        budget: [
+            pod
+            for pod in by_namespace.get(budget.namespace, ())
+            if budget.covers(pod.namespace, pod.metadata.labels)
+        ]
+        for budget in budgets
+    }
+    return Placement(nodes, pods, _group_pods(pods, workloads), covered, volumes)
+
+
+def _read_volumes(roll: RollContext) -> Query[dict[str, dict[str, bool]]]:
+    """Query the replicas of each Longhorn volume, if the cluster has Longhorn."""
+    result = yield objects.build_list_request(roll.cluster, LonghornVolume.path)
+    if isinstance(result, HttpResponse) and result.status == 404:
+        return {}
+    volumes: dict[str, dict[str, bool]] = {name: {} for name in read_list(result, LonghornVolume)}
+    result = yield objects.build_list_request(roll.cluster, LonghornReplica.path)
+    if isinstance(result, HttpResponse) and result.status == 404:
+        return volumes
+    for replica in read_list(result, LonghornReplica).values():
+        if (by_node := volumes.get(f"{replica.namespace}/{replica.spec.volume_name}")) is not None:
+            node = replica.spec.node_id
+            by_node[node] = by_node.get(node, False) or replica.is_healthy
+    return volumes
+
+
+def _group_pods(
+    pods: Iterable[PodObject], workloads: Mapping[str, Workload]
+) -> dict[str, _PodGroup]:
+    """Return the long-running pods by their workload, and also by the operator that owns it."""
+    groups: dict[str, _PodGroup] = {}
+
+    def add(pod: PodObject, key: str, *, one_at_a_time: bool, desired: int = 0) -> None:
+        key = sanitize(key, _MAX_NAME_LENGTH)
+        groups.setdefault(key, _PodGroup(one_at_a_time, desired)).pods.append(pod)
+
+    for pod in pods:
+        owner = _get_owner(pod)
+        if owner is None or owner.kind in {"Node", "Job"} or pod.spec.restart_policy != "Always":
+            continue
+        key = f"{owner.kind} {pod.namespace}/{owner.name}"
+        if owner.kind == "DaemonSet":
+            if _SERVING_DAEMON_SET.search(owner.name):
+                add(pod, key, one_at_a_time=False)
+            continue
+        deployment = f"Deployment {pod.namespace}/{owner.name.rpartition('-')[0]}"
+        if owner.kind == "ReplicaSet" and deployment in workloads:
+            key = deployment
+        workload = workloads.get(key)
+        desired = workload.desired if workload else 0
+        add(pod, key, one_at_a_time=owner.kind not in _STATELESS_KINDS, desired=desired)
+        # Rook, for example, runs each member of Ceph's quorum as a Deployment with one replica.
+        if workload and (operator := _get_owner(workload)):
+            add(pod, f"{operator.kind} {pod.namespace}/{operator.name}", one_at_a_time=True)
+    return groups
+
+
+def _get_owner(item: Object) -> OwnerReference | None:
+    """Return the object's controller or, because some operators mark none, its first owner."""
+    return item.controller or next(iter(item.metadata.owner_references), None)
+
+
+def _is_ready(pod: PodObject) -> bool:
+    """Return whether the pod is Ready and is not being deleted."""
+    return not pod.deleting and pod.status.find("Ready", "True") is not None
+
+
+def check_batch(roll: RollContext) -> Query[Findings]:
+    """Return the reasons why the step's agent may not join the reserved ones.
+
+    It also saves what runs on the agent, because a drain removes that from the API.
+    """
+    placement = yield from read_placement(roll)
+    name = roll.node.name
+    roll.saved[_SAVED_PODS] = {
+        key: count
+        for key, group in placement.groups.items()
+        if group.one_at_a_time or max(group.desired, len(group.pods)) > 1
+        if (count := sum(pod.spec.node_name == name and _is_ready(pod) for pod in group.pods))
+    }
+    return explain_misfit(roll, placement, name)
+
+
+def explain_misfit(roll: RollContext, placement: Placement, name: str) -> Findings:
+    """Return the first kind of reason why this agent may not go beside the reserved ones."""
+    if not (mates := list_batch_mates(roll.state, name)):
+        return ()
+    batch = _Batch(roll, placement, [*mates, name])
+    checks = (
+        batch.check_access,
+        batch.check_replicas,
+        batch.check_budgets,
+        batch.check_volumes,
+        batch.check_room,
+    )
+    for check in checks:
+        if findings := tuple(check()):
+            return findings
+    return ()
+
+
+def check_no_custom_checks(roll: RollContext) -> Findings:
+    """Return a finding, for the operator to accept, if a roll with batches has custom checks."""
+    if not roll.state.settings.get(RollSetting.CHECKS):
+        return ()
+    finding = Finding(
+        f"up to {roll.state.parallel} agents may go at once, but your own checks cannot see "
+        "which nodes are about to go down",
+        details=["a check such as `Ceph is HEALTH_OK` passes for every agent of the same batch"],
+        hint="to change one node at a time, use --parallel=1",
+    )
+    return (finding,)
+
+
+class _Batch:
+    """The reserved agents together with the one that is to join them."""
+
+    def __init__(self, roll: RollContext, placement: Placement, names: Sequence[str]) -> None:
+        self._roll = roll
+        self._placement = placement
+        self._names = frozenset(names)
+        self._all_down = f"with {format_first_names(names, _MAX_LISTED)} down at once"
+        self._saved_pods: dict[str, Mapping[str, int]] = {}
+        for name in names:
+            if reservation := roll.state.nodes[name].reservation:
+                self._saved_pods[name] = reservation.data.get("facts", {}).get(_SAVED_PODS, {})
+
+    def check_access(self) -> Iterator[Finding]:
+        """Yield a finding for each agent without which the suite cannot check the others."""
+        for name in sorted(self._names):
+            if name == self._roll.cluster.admin_host or preflight.list_hosts_behind(
+                self._roll, name
+            ):
+                yield Finding(
+                    f"{name} goes alone, because the suite reaches the cluster through it"
+                )
+
+    def check_replicas(self) -> Iterator[Finding]:
+        """Yield a finding for each workload or operator that would lose too many pods."""
+        for key, group in self._placement.groups.items():
+            inside = self._list_inside(group.pods)
+            # A pod that was evicted from a reserved agent may not have come back yet.
+            ready = Counter(pod.spec.node_name for pod in inside if _is_ready(pod))
+            saved = Counter({name: pods.get(key, 0) for name, pods in self._saved_pods.items()})
+            lost = (ready | saved).total()
+            if not inside or not lost:
+                continue
+            where = key.partition(" ")[2]
+            has_several = max(group.desired, len(group.pods), lost) > 1
+            if has_several and not self._count_survivors(group.pods):
+                yield Finding(f"{key} would have no Ready pod {self._all_down}", where=where)
+                continue
+            held = (Counter(pod.spec.node_name for pod in inside) | saved).total()
+            if group.one_at_a_time and held > 1 and not self._has_budget_for(inside, held):
+                yield Finding(
+                    f"{key} would lose {held} pods {self._all_down}",
+                    where=where,
+                    expected="expected at most 1, unless a PodDisruptionBudget allows more",
+                )
+
+    def _has_budget_for(self, pods: Collection[PodObject], count: int) -> bool:
+        """Return whether one budget covers all these pods, and lets that many be down."""
+        return any(
+            set(pods) <= set(covered)
+            and (budget.status.expected_pods or len(covered)) - budget.status.desired_healthy
+            >= count
+            for budget, covered in self._placement.budgets.items()
+        )
+
+    def check_budgets(self) -> Iterator[Finding]:
+        """Yield a finding for each PodDisruptionBudget that the batch would break."""
+        for budget, covered in self._placement.budgets.items():
+            inside = [pod for pod in self._list_inside(covered) if _is_ready(pod)]
+            survivors = self._count_survivors(covered)
+            status = budget.status
+            # The status may be a few seconds old, so it can only make the answer stricter.
+            is_kept = (
+                survivors >= status.desired_healthy and len(inside) <= status.disruptions_allowed
+            )
+            if not inside or is_kept:
+                continue
+            name = sanitize(str(budget), _MAX_NAME_LENGTH)
+            # Longhorn has a budget for each node that is zero by design. A batch adds nothing.
+            is_on_one_node = len({pod.spec.node_name for pod in covered}) == 1
+            if not (is_on_one_node and self._is_accepted("budgets", name)):
+                yield Finding(
+                    f"the PodDisruptionBudget {name} would lose "
+                    f"{format_count(len(inside), 'pod')} {self._all_down}",
+                    where=name,
+                    expected=f"but it allows {status.disruptions_allowed}",
+                    details=[budget.format_counts()],
+                )
+
+    def check_volumes(self) -> Iterator[Finding]:
+        """Yield a finding for each replicated volume that would lose its last healthy replica."""
+        for name, by_node in self._placement.volumes.items():
+            # A volume with one replica is down with its node, whether that goes alone or not.
+            is_affected = len(by_node) > 1 and not self._names.isdisjoint(by_node)
+            if not by_node:
+                yield Finding(f"the replicas of the Longhorn volume {name} are unknown", where=name)
+            elif is_affected and not any(by_node[node] for node in by_node.keys() - self._names):
+                observed = f"the Longhorn volume {name} would have no healthy replica"
+                yield Finding(f"{observed} {self._all_down}", where=name)
+
+    def check_room(self) -> Iterator[Finding]:
+        """Yield a finding if the pods of the batch would not all fit on the other nodes."""
+        nodes = self._placement.nodes
+        evicted = {
+            pod
+            for key, group in self._placement.groups.items()
+            if any(key in pods for pods in self._saved_pods.values())
+            for pod in group.pods
+            if not pod.spec.node_name
+        }
+        moving = [
+            pod
+            for pod in (*self._list_inside(self._placement.pods), *evicted)
+            if pod.is_evicted_by_drain and pod.metadata.owner_references
+            if not self._is_accepted("room", pod.spec.node_name)
+            # A pod that is tied to its node is down with it, whether that goes alone or not.
+            if any(pod.can_run_on(nodes[name]) for name in nodes if name != pod.spec.node_name)
+        ]
+        free = preflight.compute_free_resources(nodes, self._placement.pods)
+        elsewhere = {name: free[name] for name in free if name not in self._names}
+        if problems := list(preflight.place_pods(moving, nodes, elsewhere)):
+            observed = f"there is no room for {format_count(len(problems), 'pod')} {self._all_down}"
+            yield Finding(observed, details=problems[:_MAX_LISTED])
+
+    def _list_inside(self, pods: Iterable[PodObject]) -> list[PodObject]:
+        """Return those of the pods that are on the agents of the batch."""
+        return [pod for pod in pods if pod.spec.node_name in self._names]
+
+    def _count_survivors(self, pods: Iterable[PodObject]) -> int:
+        """Return how many of the pods are Ready on other nodes."""
+        return sum(pod.spec.node_name not in self._names and _is_ready(pod) for pod in pods)
+
+    def _is_accepted(self, gate: str, location: str) -> bool:
+        """Return whether the operator has accepted this problem for a node that goes alone."""
+        names = [f"before.{gate}", f"next.{gate}"]
+        return find_acceptance(self._roll.state.accepted, names, [location]) is not None

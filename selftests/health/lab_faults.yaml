@@ -233,7 +233,8 @@ not_breaking:
     faults:
       [plans-of-earlier-roll, plan-for-os, plan-without-tolerations, plan-follows-channel,
        plan-concurrency, plan-without-selector, plan-has-wrong-version, release-label-left,
-       upgrade-job-fails, upgrade-pod-stays-pending]
+       plan-is-invalid, plan-window-closed, plan-drains, upgrade-job-fails, upgrade-job-hangs,
+       upgrade-pod-stays-pending]
   - reason: This is a harmless variation of a healthy cluster. An unlisted node gives a warning.
     faults:
       [login-prints, speaks-spanish, api-slow, decoy-address, keepalived-included, policies-late,

@@ -1,6 +1,6 @@
 """The gates that keep system-upgrade-controller from starting a node out of turn."""
 
-from rke2_acceptance.rolls.checks import plans
+from rke2_acceptance.rolls.checks import plans, upgrade_jobs
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import after, before, next_node
@@ -30,12 +30,12 @@ def test_plan_selector(roll: RollContext) -> None:
 
 @before.gate(
     "release-label",
-    stop="Remove the label, because a Plan may start any node that has it.",
+    stop="A Plan may start any node that has the label, and a leftover job needs no label.",
     kinds=[RollKind.UPGRADE],
 )
 def test_no_earlier_release(roll: RollContext) -> None:
-    """No node carries the label of an earlier roll."""
-    roll.require(plans.check_no_stray_labels)
+    """No node has the label or a job of an earlier roll."""
+    roll.require(upgrade_jobs.check_no_other_release)
 
 
 @next_node.gate(
@@ -52,20 +52,20 @@ def test_plans_start_no_other_node(roll: RollContext) -> None:
 
 @next_node.gate(
     "release-label",
-    stop="Remove the label, because only one node at a time may have it.",
+    stop="That node could be upgraded together with this one, without any gate.",
     kinds=[RollKind.UPGRADE],
     depends_on=["next.quorum", "next.api"],
 )
 def test_no_other_release(roll: RollContext) -> None:
-    """No other node carries the release label."""
-    roll.require(plans.check_no_stray_labels)
+    """No node has the release label or a job out of turn."""
+    roll.require(upgrade_jobs.check_no_other_release)
 
 
 @after.gate(
     "release-label",
-    stop="Remove the label, because the next edit of a Plan would start that node.",
+    stop="The next edit of a Plan would start that node, and a leftover job can start it now.",
     kinds=[RollKind.UPGRADE],
 )
 def test_no_release_is_left(roll: RollContext) -> None:
-    """No node carries the release label any more."""
-    roll.require(plans.check_no_stray_labels)
+    """No node has the release label or a job any more."""
+    roll.require(upgrade_jobs.check_no_other_release)

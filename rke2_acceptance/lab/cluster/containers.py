@@ -126,9 +126,8 @@ def find_non_root_violation(pod: KubeObject) -> str:
 
 def get_container_spec(pod: KubeObject, name: str) -> KubeObject:
     """Return the spec of the named container; raise KeyError if the pod has none."""
-    specs: dict[str, KubeObject] = {
-        container["name"]: container for container in pod["spec"]["containers"]
-    }
+    containers = (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])
+    specs: dict[str, KubeObject] = {container["name"]: container for container in containers}
     return specs[name]
 
 

@@ -19,7 +19,8 @@ def resolve_container_name(pod: KubeObject, requested_name: str) -> str:
     if not requested_name and len(names) > 1:
         choice = f"choose one of: [{' '.join(names)}]"
         raise bad_request_error(f"a container name must be specified for pod {name}, {choice}")
-    if requested_name and requested_name not in names:
+    init_names = [container["name"] for container in pod["spec"].get("initContainers", ())]
+    if requested_name and requested_name not in (*init_names, *names):
         raise bad_request_error(f"container {requested_name} is not valid for pod {name}")
     return requested_name or str(names[0])
 

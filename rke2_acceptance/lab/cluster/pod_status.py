@@ -16,9 +16,9 @@ def get_container_statuses(pod: KubeObject) -> list[KubeObject]:
 
 def get_container_status(pod: KubeObject, name: str) -> KubeObject:
     """Return the status of the named container, or an empty mapping."""
-    return next(
-        (container for container in get_container_statuses(pod) if container["name"] == name), {}
-    )
+    init_statuses = pod.get("status", {}).get("initContainerStatuses") or []
+    statuses = (*init_statuses, *get_container_statuses(pod))
+    return next((container for container in statuses if container["name"] == name), {})
 
 
 def mark_pod_accepted(pod: KubeObject, host_addresses: tuple[str, ...], now: datetime) -> None:

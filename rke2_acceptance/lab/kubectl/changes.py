@@ -19,7 +19,7 @@ from rke2_acceptance.lab.api.objects import (
     get_object_key,
 )
 from rke2_acceptance.lab.api.protocol import RequestTarget, StatusError, require_existing_object
-from rke2_acceptance.lab.api.selectors import get_nested_field
+from rke2_acceptance.lab.api.selectors import get_nested_field, list_matching_objects
 from rke2_acceptance.lab.cluster.pod_index import get_controller_reference, is_pod_finished
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods.objects import MIRROR_ANNOTATION
@@ -309,7 +309,8 @@ def _drain_error(node: str, errors: list[str]) -> KubectlError:
 def _plan_evictions(session: KubectlSession, node: str) -> tuple[list[KubeObject], list[str]]:
     """Return the pods to evict, and the errors and warnings with their pods grouped by reason."""
     pods, messages = [], defaultdict(list)
-    for pod in session.store.select("Pod", node_name=node):
+    selector = session.options.get("--pod-selector") or ""
+    for pod in list_matching_objects(session.store, "Pod", "", selector, f"spec.nodeName={node}"):
         if MIRROR_ANNOTATION not in pod["metadata"].get("annotations", {}):
             message = (
                 "" if is_pod_finished(pod) else _get_drain_warning_or_error(pod, session.options)

@@ -31,7 +31,8 @@ _FLAGS_BY_VERB = {
     "delete": "--ignore-not-found -l|--selector= --all -f|--filename= --wait= --timeout= --force "
     "--now --grace-period=",
     "describe": "",
-    "drain": "--ignore-daemonsets --delete-emptydir-data --force --timeout= --grace-period=",
+    "drain": "--ignore-daemonsets --delete-emptydir-data --force --timeout= --grace-period= "
+    "--pod-selector=",
     "exec": "-c|--container= -i|--stdin -t|--tty -q|--quiet",
     "expose": "--port=",
     "get": "-A|--all-namespaces --ignore-not-found -l|--selector= --field-selector= --raw= "

@@ -52,15 +52,17 @@ class _PlanSpec(Struct, frozen=True):
     node_selector: Selector | None = None
     tolerations: tuple[Toleration, ...] | None = None
     upgrade: ContainerSpec | None = None
+    drain: Struct | None = None
 
 
-class _PlanStatus(Struct, frozen=True):
+class _PlanStatus(Status, frozen=True):
+    applying: tuple[str, ...] = ()
     latest_version: str = ""
     latest_hash: str = ""
 
 
 class UpgradePlan(Object, frozen=True):
-    """A Plan. Its `Complete` condition is not read, because it is also true if nothing matches."""
+    """A Plan. `Complete=True` proves nothing, because that is also its state if no node matches."""
 
     kind_name: ClassVar[str] = "Plan"
     path: ClassVar[str] = "/apis/upgrade.cattle.io/v1/plans"

@@ -16,15 +16,12 @@ from rke2_acceptance.queries.kube.nodes import Nodes, parse_node, parse_nodes
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange
 from rke2_acceptance.rolls.checks.baseline import format_taint
-from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.kube.nodes import NodeList, RegisteredNode
-    from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.rolls.checks.context import RollContext
 
 _TRANSIENT_TAINT_PREFIX: Final = "node.kubernetes.io/"
@@ -56,6 +53,12 @@ class Plan(UpgradePlan, frozen=True):
         matching = (e for e in self.selector if (e.key, e.operator) == (RELEASE_LABEL, "In"))
         return {value for expression in matching for value in expression.values}
 
+    @property
+    def waits_for_window(self) -> bool:
+        """Return whether it has a node to upgrade, but is outside its `window`."""
+        complete = self.status.find("Complete", "False")
+        return complete is not None and complete.reason == "Waiting"
+
     def covers(self, node: RegisteredNode) -> bool:
         """Return whether it is meant for the node, whatever the node's release label says."""
         labels = node.metadata.labels
@@ -75,6 +78,10 @@ class Plan(UpgradePlan, frozen=True):
     def format_kubectl(self, arguments: str) -> str:
         """Return a kubectl command for the Plan's namespace."""
         return f"kubectl -n {format_word(self.namespace)} {arguments}"
+
+    def format_controller_logs(self) -> str:
+        """Return the command that shows what the controller has logged."""
+        return self.format_kubectl("logs deployment/system-upgrade-controller --tail=50")
 
     def describe(self, problem: str, remedy: str, expected: str = "") -> PermanentFinding:
         """Return a finding about this Plan, with the change that it needs."""
@@ -99,13 +106,13 @@ class Plans(Observer):
         return objects.parse_response(result, parse_plans)
 
     @query
-    def labelled_nodes(self) -> Query[dict[str, str]]:
-        """Return the value of the release label for each node that has it."""
+    def released_nodes(self) -> Query[dict[str, RegisteredNode]]:
+        """Return the nodes that have the release label of any roll, by name."""
         request = objects.build_list_request(
             self.cluster, "/api/v1/nodes", label_selector=RELEASE_LABEL
         )
         nodes = objects.parse_response((yield request), parse_nodes).nodes
-        return {node.name: node.get_label(RELEASE_LABEL) or "" for node in nodes}
+        return {node.name: node for node in nodes}
 
     @query
     def set_label(self, name: str, roll_id: str | None) -> Query[None]:
@@ -121,20 +128,6 @@ def parse_plans(text: str) -> tuple[Plan, ...]:
     return tuple(plan for plan in parse_list(text, Plan) if plan.upgrades_rke2)
 
 
-def remove_release_labels(cluster: Cluster, client: Client) -> list[str]:
-    """Remove the release label from every node, and return the names of those that had it.
-
-    Raises:
-        InconclusiveError: The nodes could not be listed, or a label could not be removed.
-    """
-    plans = Plans(cluster, client)
-    labelled = plans.labelled_nodes.refresh()
-    names = plans.or_placeholder(lambda: sorted(labelled), ["<node>"])
-    for name in names:
-        plans.set_label.refresh(name, None)
-    return names
-
-
 def format_selector(roll_id: str) -> str:
     """Return the entry of `nodeSelector.matchLabels` by which a Plan waits for this roll."""
     return f'{RELEASE_LABEL}: "{roll_id}"'
@@ -146,7 +139,7 @@ def format_word(text: str) -> str:
 
 
 def check_plan_settings(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each channel, missing toleration and concurrency on servers."""
+    """Return a finding for each Plan that is invalid or has an unsafe setting."""
     plans, nodes = yield from _read_plans_and_nodes(roll)
     return tuple(finding for plan in plans for finding in _check_settings(roll, plan, nodes))
 
@@ -183,20 +176,23 @@ def check_no_other_node_can_start(roll: RollContext) -> Query[Findings]:
     return tuple(findings)
 
 
-def check_no_stray_labels(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each node that has the release label although it is not its turn."""
-    labelled: dict[str, str] = yield roll.query(Plans).labelled_nodes.subquery()
-    state = roll.state
-    allowed = [roll.current_node.name] if roll.current_node else list_nodes_in_transition(state)
-    return tuple(
-        PermanentFinding(
-            f"{sanitize(name, 253)} has the label {RELEASE_LABEL}={sanitize(value, 63)}",
-            where=sanitize(name, 253),
-            expected="but it is not its turn" if value == state.id else "left by an earlier roll",
-            hint=Fix(f"kubectl label node {format_word(name)} {RELEASE_LABEL}-"),
-        )
-        for name, value in labelled.items()
-        if value != state.id or name not in allowed
+def check_plan_is_valid(plan: Plan) -> tuple[Finding, ...]:
+    """Return a finding if the controller has rejected the Plan, which then starts no node."""
+    for kind in ("Validated", "LatestResolved"):
+        if condition := plan.status.find(kind, "False"):
+            problem = f"is invalid: {condition.message or condition.reason}"
+            return (plan.describe(problem, "correct it"),)
+    return ()
+
+
+def find_drained_nodes(roll: RollContext) -> Query[frozenset[str]]:
+    """Return the nodes of the roll that a Plan will drain."""
+    plans, nodes = yield from _read_plans_and_nodes(roll)
+    draining = [plan for plan in plans if plan.spec.drain is not None]
+    return frozenset(
+        node.name
+        for node in nodes.nodes
+        if node.name in roll.state.nodes and any(plan.covers(node) for plan in draining)
     )
 
 
@@ -231,10 +227,11 @@ def _check_plan_for_node(
     if plan.spec.version.replace("+", "-") != target.replace("+", "-"):
         problem = f"has the version {plan.spec.version or '(none)'}"
         yield plan.describe(problem, f"set `version: {target}`", f"expected {target}")
+    elif invalid := check_plan_is_valid(plan):
+        yield from invalid
     elif plan.status.latest_version != target.replace("+", "-") or not plan.status.latest_hash:
-        logs = plan.format_kubectl("logs deployment/system-upgrade-controller --tail=50")
         observed = f"system-upgrade-controller has not picked up {target} in Plan {plan}"
-        yield Finding(observed, hint=Diagnose(logs))
+        yield Finding(observed, hint=Diagnose(plan.format_controller_logs()))
     elif plan.is_done_with(node):
         yield PermanentFinding(
             f"Plan {plan} counts {node.name} as done, but it runs {sanitize(node.kubelet, 63)}",
@@ -244,6 +241,7 @@ def _check_plan_for_node(
 
 def _check_settings(roll: RollContext, plan: Plan, nodes: NodeList) -> Iterator[str]:
     """Yield the settings of a Plan that would make an upgrade unsafe or leave it stuck."""
+    yield from check_plan_is_valid(plan)
     if plan.spec.channel:
         problem = f"follows the channel {plan.spec.channel}, which can change at any time"
         yield plan.describe(problem, "remove `channel`, and set `version`")

@@ -20,7 +20,7 @@ from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks.encryption_key import find_rotated_server
 from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
-from rke2_acceptance.rolls.checks.plans import remove_release_labels
+from rke2_acceptance.rolls.checks.withdrawal import Withdrawal
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL
@@ -113,22 +113,34 @@ def run_abandon(runner: RollRunner, damage: DamagedRollError | None = None) -> b
     def abandon() -> None:
         # Closing comes first, so that `watch` cannot release a node after the labels are gone.
         close()
-        for note in (*_remove_labels(run), *_describe_nodes(run)):
+        for note in (*_withdraw_nodes(run), *_describe_nodes(run)):
             run.add_note(note)
         run.record_fact("notes", list(run.notes))
 
     return runner.run_check("abandon.state", "The roll is closed", "", abandon)
 
 
-def _remove_labels(run: Run) -> Iterator[str]:
-    """Remove the label that releases a node to a Plan, and yield a note about it."""
+def _withdraw_nodes(run: Run) -> Iterator[str]:
+    """Remove the release labels and the Jobs that have not started, and yield notes about that."""
+    withdrawal = Withdrawal(run.cluster, run.client, run.log_step)
     try:
-        if names := remove_release_labels(run.cluster, run.client):
-            yield f"removed the label {RELEASE_LABEL} from {_format(names)}"
+        withdrawal.withdraw()
     except InconclusiveError as error:
         yield (
             f"the label {RELEASE_LABEL} could not be removed: {_first_finding(error)}. Once the "
-            f"API answers, run `kubectl label nodes --all {RELEASE_LABEL}-`"
+            "API answers, run `kubectl get jobs,pods -A -l upgrade.cattle.io/node`. Wait for a job "
+            "that has started, delete one that has not, and then run "
+            f"`kubectl label nodes --all {RELEASE_LABEL}-`"
+        )
+    if withdrawal.deleted_jobs:
+        yield f"deleted the job that had not started on {_format(sorted(withdrawal.deleted_jobs))}"
+    if withdrawal.unlabelled:
+        yield f"removed the label {RELEASE_LABEL} from {_format(withdrawal.unlabelled)}"
+    if withdrawal.running:
+        yield (
+            f"system-upgrade-controller is still upgrading {_format(sorted(withdrawal.running))}, "
+            "and may kill a job whose node loses its label. Once it has finished, run "
+            f"`kubectl label nodes --all {RELEASE_LABEL}-`"
         )
 
 

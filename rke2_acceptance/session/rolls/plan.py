@@ -18,7 +18,7 @@ from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.encryption_key import find_rotated_server
 from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
-from rke2_acceptance.rolls.checks.plans import remove_release_labels
+from rke2_acceptance.rolls.checks.withdrawal import plan_withdrawal
 from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
 from rke2_acceptance.rolls.store import RollStore
 from rke2_acceptance.session.commands import plan
@@ -121,7 +121,7 @@ class _Planner:
             self.client.announce_change("set the files aside", self.store.directory)
             self.store.set_aside(self.store.host)
             yield self._flush("instead, if the state of the roll is damaged")
-            remove_release_labels(self.cluster, self.client)
+            plan_withdrawal(self.cluster, self.client, ["<node>"])
             Nodes(self.cluster, self.client).via_api.refresh()
             yield self._flush("remove the roll's labels, and list cordoned nodes and versions")
         if action == "watch":

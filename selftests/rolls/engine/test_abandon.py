@@ -25,6 +25,7 @@ def test_abandon_removes_the_label_and_lists_cordoned_and_mixed_nodes(tmp_path):
             notes=notes,
             add_note=notes.append,
             record_fact=lambda *_: None,
+            log_step=lambda *_, **__: None,
         )
         run_abandon(
             SimpleNamespace(

@@ -10,7 +10,7 @@ import yaml
 from rke2_acceptance.lab.api.objects import apply_merge_patch
 from rke2_acceptance.queries.results import ParseError
 from rke2_acceptance.rolls.checks import plans
-from rke2_acceptance.rolls.checks.pacing import parse_job_failures
+from rke2_acceptance.rolls.checks.withdrawal import Withdrawal
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 from selftests.health.harness import fault
@@ -167,8 +167,10 @@ def test_only_the_reserved_node_may_have_the_label(lab):
 def test_abandoning_removes_the_labels_of_any_roll(lab):
     label(lab, SERVER, {RELEASE_LABEL: "test"})
     label(lab, OTHER_SERVER, {RELEASE_LABEL: "old"})
-    assert plans.remove_release_labels(lab.cluster, lab.client) == [SERVER, OTHER_SERVER]
-    assert plans.remove_release_labels(lab.cluster, lab.client) == []
+    for expected in ([SERVER, OTHER_SERVER], []):
+        withdrawal = Withdrawal(lab.cluster, lab.client, lambda *_, **__: None)
+        withdrawal.withdraw()
+        assert list(withdrawal.unlabelled) == expected
 
 
 def _corrupt(value, generator):
@@ -180,14 +182,13 @@ def _corrupt(value, generator):
     return [_corrupt(child, generator) for child in value] if isinstance(value, list) else value
 
 
-@pytest.mark.parametrize("parse", [plans.parse_plans, parse_job_failures])
-def test_a_malformed_list_raises_only_parse_errors(parse):
+def test_a_malformed_list_raises_only_parse_errors():
     failed = {"status": {"conditions": [{"type": "Failed", "status": "True", "reason": "x"}]}}
     items = [apply_merge_patch(plan, failed) for plan in read_example()]
     generator, outcomes = random.Random(1), set()
     for _ in range(300):
         try:
-            parse(json.dumps(_corrupt({"kind": "List", "items": items}, generator)))
+            plans.parse_plans(json.dumps(_corrupt({"kind": "List", "items": items}, generator)))
             outcomes.add("parsed")
         except ParseError:
             outcomes.add("refused")

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.lab.components.rolls.history import History
 
 if TYPE_CHECKING:
-    import asyncio
     from collections.abc import Callable
     from pathlib import Path
 
@@ -81,11 +80,10 @@ class MaintenanceState:
 
 @dataclass(slots=True)
 class UpgradeControllerState:
-    """Whether the controller runs, its jobs, and the faults that wait for them."""
+    """Whether the controller runs, and the faults that wait for its jobs."""
 
     is_running: bool = False
-    # The task that plays each job, by the job's kind, namespace and name.
-    tasks: dict[tuple[str, str, str], asyncio.Task[int]] = field(default_factory=dict)
     failing_nodes: set[str] = field(default_factory=set)
+    hanging_nodes: set[str] = field(default_factory=set)
     # The version that the operator writes into the Plans instead of the target.
     wrong_version: str = ""

@@ -1,137 +1,40 @@
-"""The simulated system-upgrade-controller, which runs one Job on each node that a Plan selects."""
+"""The simulated system-upgrade-controller, which runs one Job on each node that a Plan selects.
+
+Like the real one, it acts only on events. It does not notice that a node stops matching a Plan or
+that a Job is deleted, and it creates Jobs only for a Plan that has changed since it last did so.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
+from datetime import time
+from functools import partial
 from typing import TYPE_CHECKING
+from zoneinfo import ZoneInfo
 
-from rke2_acceptance.lab.api.objects import CONTROL_PLANE_ROLE_KEY, build_object, get_object_key
+from rke2_acceptance.lab.api.objects import CONTROL_PLANE_ROLE_KEY, get_object_key
 from rke2_acceptance.lab.api.selectors import get_nested_field, matches_label_selector
-from rke2_acceptance.lab.cluster.conditions import set_condition
 from rke2_acceptance.lab.cluster.work_queue import find_ready_api_server
-from rke2_acceptance.lab.components.nodes import taints
-from rke2_acceptance.lab.components.pods.objects import build_owner_references
-from rke2_acceptance.lab.components.rolls import operator, persistence
+from rke2_acceptance.lab.components.rolls import persistence, upgrade_jobs
+from rke2_acceptance.lab.components.rolls.upgrade_jobs import NODE_LABEL, PLAN_LABEL
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.api.objects import KubeObject
     from rke2_acceptance.lab.model.world import World
 
-_PLAN_LABEL = "upgrade.cattle.io/plan"
-NODE_LABEL = "upgrade.cattle.io/node"
-
 _POLL_SECONDS = 0.05
-
-
-def _get_done_label(plan: KubeObject) -> str:
-    """Return the label that holds the hash of the Plan that a node has finished."""
-    return f"plan.upgrade.cattle.io/{plan['metadata']['name']}"
-
-
-def _get_job_key(plan: KubeObject, node: str) -> tuple[str, str, str]:
-    """Return the kind, namespace and name of the Plan's job for a node."""
-    _, namespace, name = get_object_key(plan)
-    return "Job", namespace, f"apply-{name}-on-{node}-with-{plan['status']['latestHash'][:10]}"
-
-
-def _create_job(world: World, plan: KubeObject, node: str) -> KubeObject:
-    """Create the job and its pod, which tolerates only the cordon and what the Plan lists."""
-    _, namespace, name = _get_job_key(plan, node)
-    labels = {
-        _PLAN_LABEL: plan["metadata"]["name"],
-        NODE_LABEL: node,
-        "upgrade.cattle.io/version": plan["status"]["latestVersion"],
-        "upgrade.cattle.io/controller": "system-upgrade-controller",
-    }
-    image = f"{get_nested_field(plan, 'spec.upgrade.image')}:{plan['status']['latestVersion']}"
-    cordon = {"key": taints.UNSCHEDULABLE, "operator": "Exists", "effect": "NoSchedule"}
-    pod_spec = {
-        "containers": [{"name": "upgrade", "image": image}],
-        "hostNetwork": True,
-        "nodeSelector": {"kubernetes.io/hostname": node},
-        "restartPolicy": "Never",
-        "tolerations": [cordon, *(plan["spec"].get("tolerations") or ())],
-    }
-    job_uid, pod_uid = (world.seed.derive_uuid("upgrade", world.next_serial()) for _ in range(2))
-    job = build_object("Job", namespace, name, world.now(), job_uid, labels=labels)
-    job |= {"spec": {"template": {"spec": pod_spec}}, "status": {"active": 1}}
-    pod = build_object(
-        "Pod", namespace, f"{name}-{pod_uid[:5]}", world.now(), pod_uid, labels=labels
-    )
-    pod["metadata"]["ownerReferences"] = build_owner_references(
-        "Job", name, job_uid, controller=True
-    )
-    world.cluster.pullable_images.add(image)
-    world.objects.put(job)
-    world.objects.put(pod | {"spec": dict(pod_spec), "status": {"phase": "Pending"}})
-    return job
-
-
-def _delete_job(world: World, job: KubeObject) -> None:
-    """Delete a job with its pods."""
-    _delete_pods(world, job)
-    world.objects.delete(*get_object_key(job))
-
-
-async def _run_job(world: World, plan: KubeObject, job: KubeObject, *, fails: bool) -> int:
-    """Wait until the job's pod runs, and then do what its containers would."""
-    spec, host = plan["spec"], world.hosts[job["metadata"]["labels"][NODE_LABEL]]
-    await operator.wait_until(
-        lambda: any(pod["status"]["phase"] == "Running" for pod in _list_pods(world, job))
-    )
-    persistence.begin_change(world, host.name)
-    operator.reboot_bastion_if_asked(world)
-    if cordons := bool(spec.get("cordon") or "drain" in spec):
-        persistence.set_cordon(world, host.name, cordoned=True)
-    if "drain" in spec:
-        # The real drain leaves the job's own pod alone.
-        _delete_pods(world, job)
-        fails = fails or not await operator.drain_node(world, host)
-    if not fails:
-        # With an equal binary, the real script exits without restarting anything.
-        if host.rke2.binary != spec["version"]:
-            await operator.upgrade_node(world, host, spec["version"])
-        await operator.wait_until(lambda: find_ready_api_server(world))
-    _finish(world, job, fails=fails)
-    if not fails:
-        labels = {_get_done_label(plan): plan["status"]["latestHash"]}
-        world.objects.merge("Node", "", host.name, {"metadata": {"labels": labels}})
-        if cordons:
-            await operator.uncordon_node(world, host)
-    return 0
-
-
-def _finish(world: World, job: KubeObject, *, fails: bool) -> None:
-    """Give the job its final condition, and remove its pods."""
-    _delete_pods(world, job)
-    if current := world.objects.get_current(job):
-        current["status"] = {"failed" if fails else "succeeded": 1}
-        outcome, reason, message = (
-            ("Failed", "BackoffLimitExceeded", "Job has reached the specified backoff limit")
-            if fails
-            else ("Complete", "CompletionsReached", "Reached expected number of succeeded pods")
-        )
-        set_condition(current, outcome, world.now(), value=True, reason=reason, message=message)
-        world.objects.put(current)
-
-
-def _list_pods(world: World, job: KubeObject) -> list[KubeObject]:
-    """Return the pods of a job."""
-    return world.objects.select("Pod", job["metadata"]["namespace"], job["metadata"]["labels"])
-
-
-def _delete_pods(world: World, job: KubeObject) -> None:
-    """Delete the pods of a job."""
-    for pod in _list_pods(world, job):
-        world.objects.delete(*get_object_key(pod))
 
 
 def list_rke2_plans(world: World) -> list[KubeObject]:
     """Return the Plans that upgrade RKE2. The lab does not run any others."""
-    plans = world.objects.select("Plan")
-    return [p for p in plans if "rke2-upgrade" in get_nested_field(p, "spec.upgrade.image")]
+    return list(filter(_is_for_rke2, world.objects.select("Plan")))
+
+
+def _is_for_rke2(plan: KubeObject) -> bool:
+    """Return whether a Plan upgrades RKE2."""
+    return "rke2-upgrade" in get_nested_field(plan, "spec.upgrade.image")
 
 
 def watch_plans(world: World) -> None:
@@ -148,64 +51,171 @@ def watch_plans(world: World) -> None:
 
 def start(world: World) -> None:
     """Start reconciling, if the cluster has a Plan."""
-    if not world.upgrade_controller.is_running and list_rke2_plans(world):
+    if not world.upgrade_controller.is_running and (plans := list_rke2_plans(world)):
         world.upgrade_controller.is_running = True
-        world.timeline.start_task(_run(world))
+        queue = {get_object_key(plan) for plan in plans}
+        world.objects.watch(partial(_enqueue, world, queue))
+        world.timeline.start_task(_run(world, queue))
 
 
-async def _run(world: World) -> int:
-    """Reconcile every Plan whenever the API is available."""
+def _enqueue(
+    world: World,
+    queue: set[tuple[str, str, str]],
+    _before: KubeObject | None,
+    after: KubeObject | None,
+) -> None:
+    """Queue a changed Plan or Job, or the Plans that select a changed node as it is now."""
+    if after is None:
+        return
+    if after["kind"] in {"Plan", "Job"}:
+        queue.add(get_object_key(after))
+    elif after["kind"] == "Node":
+        for plan in world.objects.iterate("Plan"):
+            if matches_label_selector(plan["spec"].get("nodeSelector"), after):
+                queue.add(get_object_key(plan))
+
+
+async def _run(world: World, queue: set[tuple[str, str, str]]) -> int:
+    """Handle the queued objects whenever the API is available."""
+    applied_versions: dict[str, str] = {}
     while True:
         await asyncio.sleep(_POLL_SECONDS)
-        if find_ready_api_server(world):
-            for plan in list_rke2_plans(world):
-                _reconcile(world, plan)
+        if not queue or not find_ready_api_server(world):
+            continue
+        keys = sorted(queue)
+        queue.clear()
+        for key in keys:
+            item = world.objects.get(*key)
+            if item and item["kind"] == "Job":
+                queue.update(_handle_job(world, item))
+            elif item and _is_for_rke2(item) and _handle_plan(world, item, applied_versions):
+                queue.add(key)
+        world.timeline.notify_watchers()
 
 
-def _reconcile(world: World, plan: KubeObject) -> None:
-    """Update the Plan's status, start the jobs that are due, and delete those out of turn."""
-    spec, old_status = plan.get("spec", {}), plan.get("status", {})
-    if not spec.get("version"):
-        return  # The lab has no channel server.
-    version = spec["version"].replace("+", "-")
-    digest = hashlib.sha224(f"{version}{spec.get('serviceAccountName')}".encode()).hexdigest()
-    due = [
+def _handle_job(world: World, job: KubeObject) -> list[tuple[str, str, str]]:
+    """Mark the node of a completed Job as done, and return the key of the Plan to look at."""
+    labels = job["metadata"].get("labels", {})
+    plan = world.objects.get("Plan", job["metadata"]["namespace"], labels.get(PLAN_LABEL, ""))
+    node = labels.get(NODE_LABEL, "")
+    if plan is None or world.objects.peek("Node", "", node) is None:
+        return []
+    status = plan.get("status", {})
+    outcome = next(iter(get_nested_field(job, "status.conditions") or ()), None)
+    is_out_of_turn = outcome is None and node not in status.get("applying", ())
+    if is_out_of_turn or labels.get("upgrade.cattle.io/version") != status.get("latestVersion"):
+        upgrade_jobs.delete_job(world, job)
+    elif outcome and outcome["type"] == "Failed":
+        message = (
+            f"Job {job['metadata']['namespace']}/{job['metadata']['name']} failed on Node {node}: "
+            f"{outcome['reason']}: {outcome['message']}"
+        )
+        _set_condition(status, "Complete", "False", "JobFailed", message)
+        world.objects.put(plan)
+    elif outcome:
+        label = upgrade_jobs.get_done_label(plan)
+        world.objects.merge("Node", "", node, {"metadata": {"labels": {label: labels[label]}}})
+        if plan["spec"].get("cordon") or "drain" in plan["spec"]:
+            persistence.set_cordon(world, node, cordoned=False)
+    return [get_object_key(plan)]
+
+
+def _handle_plan(world: World, plan: KubeObject, applied_versions: dict[str, str]) -> bool:
+    """Update the Plan's status and create its Jobs. Return whether to look at it again soon."""
+    stored = world.objects.get(*get_object_key(plan))
+    spec = plan["spec"]
+    status = plan.setdefault("status", {})
+    is_waiting = False
+    if {"deleteEmptydirData", "deleteLocalData"} <= (spec.get("drain") or {}).keys():
+        problem = "spec.drain cannot specify both deleteEmptydirData and deleteLocalData"
+        _set_condition(status, "Validated", "False", "Error", problem)
+        _set_condition(status, "Complete", "False", "NotReady", "plan is not valid and resolved")
+        is_ready = False
+    else:
+        # The lab has no channel server, so only a version is resolved.
+        is_ready = bool(spec.get("version"))
+        _set_condition(status, "Validated", "True", "PlanIsValid")
+    if is_ready:
+        _set_condition(status, "LatestResolved", "True", "Version")
+        status["latestVersion"] = spec["version"].replace("+", "-")
+        hashed = f"{status['latestVersion']}{spec.get('serviceAccountName')}"
+        status["latestHash"] = hashlib.sha224(hashed.encode()).hexdigest()
+        is_waiting = _select_nodes(world, plan)
+    if plan != stored:
+        world.objects.put(plan)
+        return True
+    if not is_ready or is_waiting:
+        # The real controller looks at a waiting Plan again too, though only after a minute.
+        return is_waiting
+    if status.get("applying") and not _may_start(world, plan):
+        return True
+    metadata = plan["metadata"]
+    if applied_versions.get(metadata["name"]) != metadata["resourceVersion"]:
+        applied_versions[metadata["name"]] = metadata["resourceVersion"]
+        for name in status.get("applying", ()):
+            upgrade_jobs.ensure_job(world, plan, name)
+    return False
+
+
+def _list_due_nodes(world: World, plan: KubeObject) -> list[str]:
+    """Return the nodes that the Plan selects and has not finished."""
+    done = {plan["status"]["latestHash"], "disabled"}
+    return [
         node["metadata"]["name"]
         for node in world.objects.iterate("Node")
-        if matches_label_selector(spec.get("nodeSelector"), node)
-        and node["metadata"]["labels"].get(_get_done_label(plan)) not in {digest, "disabled"}
+        if matches_label_selector(plan["spec"].get("nodeSelector"), node)
+        and node["metadata"]["labels"].get(upgrade_jobs.get_done_label(plan)) not in done
     ]
+
+
+def _select_nodes(world: World, plan: KubeObject) -> bool:
+    """Update `status.applying`, and return whether a closed window keeps a node waiting."""
+    status = plan["status"]
+    previous = status.get("applying", [])
     # Nodes that have begun stay selected, and the others are ordered by a hash.
-    due.sort(
+    due = sorted(
+        _list_due_nodes(world, plan),
         key=lambda name: (
-            name not in old_status.get("applying", ()),
-            hashlib.sha256(f"{name}{digest}".encode()).digest(),
-        )
+            name not in previous,
+            hashlib.sha256(f"{name}{status['latestHash']}".encode()).digest(),
+        ),
     )
-    applying = sorted(due[: spec.get("concurrency", 0)])
-    complete = {"type": "Complete", "status": str(not applying)}
-    complete["reason"] = "SyncJob" if applying else "Complete"
-    resolved = [{"type": name, "status": "True"} for name in ("LatestResolved", "Validated")]
-    plan["status"] = {
-        "latestVersion": version,
-        "latestHash": digest,
-        "applying": applying,
-        "conditions": [*resolved, complete],
-    }
-    if plan["status"] != old_status:
-        world.objects.put(plan)
-    wanted = {_get_job_key(plan, name): name for name in applying}
-    for job in world.objects.select("Job", labels={_PLAN_LABEL: plan["metadata"]["name"]}):
-        if (key := get_object_key(job)) not in wanted and not job["status"].get("conditions"):
-            # This is how a node whose label is removed too early is left cordoned.
-            if task := world.upgrade_controller.tasks.pop(key, None):
-                task.cancel()
-            _delete_job(world, job)
-    for key, name in wanted.items():
-        if world.objects.peek(*key) is None and _may_start(world, plan):
-            job = _create_job(world, plan, name)
-            run = _run_job(world, plan, job, fails=name in world.upgrade_controller.failing_nodes)
-            world.upgrade_controller.tasks[key] = world.timeline.start_task(run)
+    applying = sorted(due[: plan["spec"].get("concurrency", 0)])
+    if not applying:
+        status.pop("applying", None)
+        _set_condition(status, "Complete", "True", "Complete")
+    elif not previous and not _is_in_window(world, plan["spec"].get("window")):
+        message = "current time is not within configured window"
+        _set_condition(status, "Complete", "False", "Waiting", message)
+        return True
+    elif applying != previous:
+        status["applying"] = applying
+        _set_condition(status, "Complete", "False", "SyncJob")
+    return False
+
+
+def _is_in_window(world: World, window: KubeObject | None) -> bool:
+    """Return whether a Plan with this `window` may start its first Job now."""
+    if not window:
+        return True
+    zone = window.get("timeZone", "UTC")
+    now = world.now() if zone == "UTC" else world.now().astimezone(ZoneInfo(zone))
+    start = time.fromisoformat(window.get("startTime", "00:00"))
+    end = time.fromisoformat(window.get("endTime", "23:59:59"))
+    is_in_hours = start <= now.time() <= end if start <= end else not end < now.time() < start
+    today = f"{now:%A}".lower()
+    return is_in_hours and any(today.startswith(day.lower()) for day in window.get("days", [""]))
+
+
+def _set_condition(
+    status: KubeObject, kind: str, value: str, reason: str, message: str = ""
+) -> None:
+    """Set one of a Plan's conditions."""
+    condition = {"type": kind, "status": value, "reason": reason}
+    if message:
+        condition["message"] = message
+    conditions = {item["type"]: item for item in status.get("conditions", ())}
+    status["conditions"] = list((conditions | {kind: condition}).values())
 
 
 def _may_start(world: World, plan: KubeObject) -> bool:

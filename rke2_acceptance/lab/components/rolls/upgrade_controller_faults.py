@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.lab.api.objects import (
@@ -108,6 +109,26 @@ def plan_without_selector(world: World) -> None:
     _edit_plan(world, _AGENTS, nodeSelector={"matchLabels": None}, prepare=prepare)
 
 
+@fault("plan-is-invalid", "the controller rejects the servers' Plan")
+def plan_is_invalid(world: World) -> None:
+    """Give the Plan two settings for its drain that exclude each other."""
+    _edit_plan(world, _SERVERS, drain={"deleteEmptydirData": True, "deleteLocalData": True})
+
+
+@fault("plan-window-closed", "the window of the servers' Plan opens only in three days")
+def plan_window_closed(world: World) -> None:
+    """Give the Plan a window on another day of the week."""
+    day = f"{world.now() + timedelta(days=3):%A}".lower()
+    window = {"days": [day], "startTime": "03:00", "endTime": "04:00", "timeZone": "UTC"}
+    _edit_plan(world, _SERVERS, window=window)
+
+
+@fault("plan-drains", "the Plan of the `servers` or of the `agents` drains each node")
+def plan_drains(world: World, role: str = "agents") -> None:
+    """Add a drain to one of the Plans."""
+    _edit_plan(world, _SERVERS if role == "servers" else _AGENTS, drain={"force": True})
+
+
 @fault("plan-has-wrong-version", "the operator writes `version` into the Plans, not the target")
 def plan_has_wrong_version(world: World, version: str = "v1.37.0+rke2r1") -> None:
     """Make the operator apply another version."""
@@ -124,6 +145,14 @@ def release_label_left(world: World, node: str = "rke-cp02") -> None:
 def upgrade_job_fails(world: World, node: str = "rke-cp02") -> None:
     """Make the node's job fail before it changes RKE2."""
     world.upgrade_controller.failing_nodes.add(require_host(world, node).name)
+
+
+@fault("upgrade-job-hangs", "the controller's job hangs until its deadline of `seconds` ends it")
+def upgrade_job_hangs(world: World, node: str = "rke-cp02", seconds: int = 5) -> None:
+    """Make the node's job hang before it changes RKE2, and shorten the Plans' deadline."""
+    world.upgrade_controller.hanging_nodes.add(require_host(world, node).name)
+    for name in (_SERVERS, _AGENTS):
+        _edit_plan(world, name, jobActiveDeadlineSecs=seconds)
 
 
 @fault("upgrade-pod-stays-pending", "the pod of the controller's job cannot be scheduled")

@@ -67,7 +67,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         run.client.quiet = False
         # Health checks would store large object lists on every run. Their findings are enough.
         is_health_check = item.get_closest_marker("health_check")
-        run.current.results = [
+        run.current.results += [
             replace(evidence, body=b"")
             if is_health_check and isinstance(evidence, HttpResponse) and evidence.status == 200
             else evidence

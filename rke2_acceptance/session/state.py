@@ -10,7 +10,7 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
 
 if TYPE_CHECKING:
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.rolls.checks.context import RollContext
     from rke2_acceptance.session.interrupts import SignalHandler
     from rke2_acceptance.session.rolls.request import RollRequest
@@ -32,6 +32,8 @@ ROLL_MODULES: pytest.StashKey[dict[str, pytest.Module]] = pytest.StashKey()
 """The collected files that declare the gates of a roll, by their names without the suffix."""
 ROLL_CONTEXT: pytest.StashKey[RollContext] = pytest.StashKey()
 """The context of a gate of a roll, in the stash of its item."""
+NEXT_NODE: pytest.StashKey[Node | None] = pytest.StashKey()
+"""The node that `next` is about to release, for the custom checks of a roll."""
 
 
 def require_current_run(config: pytest.Config) -> Run:

@@ -113,6 +113,7 @@ def test_volumes(roll: RollContext) -> None:
 @next_node.gate(
     "recheck",
     stop="The cluster changed while the other gates were waiting. Wait for it, or repair it.",
+    depends_on=["next.checks"],
     last=True,
 )
 def test_recheck(roll: RollContext) -> None:

@@ -16,7 +16,7 @@ from rke2_acceptance.inventory.health_checks import explain_left_out
 from rke2_acceptance.queries.context import VALUES, Context
 from rke2_acceptance.queries.findings import Finding, Findings, Level, Urgency, get_level
 from rke2_acceptance.queries.polling import WaitPolicy
-from rke2_acceptance.queries.prefetch import RefreshingClient, prefetch
+from rke2_acceptance.queries.prefetch import RefreshingClient, end_speculation, prefetch
 from rke2_acceptance.queries.query import Query
 
 if TYPE_CHECKING:
@@ -49,6 +49,7 @@ class RollContext(Context):
         note: Shows a sentence to the operator, such as what to do next.
         add_history: Gives the context of a health check what this workstation's log knows.
         list_open_undos: Returns the undos that are still open in this workstation's log.
+        require_custom_checks: Runs the operator's own checks, and raises unless they pass.
     """
 
     now: datetime = field(default_factory=lambda: datetime.now(UTC))
@@ -62,6 +63,7 @@ class RollContext(Context):
     note: Callable[[str], None] = lambda _: None
     add_history: Callable[[HealthContext], HealthContext] = lambda context: context
     list_open_undos: Callable[[], Iterable[GateRecord]] = tuple
+    require_custom_checks: Callable[[RollContext], None] = end_speculation
 
     @property
     def node(self) -> Node:

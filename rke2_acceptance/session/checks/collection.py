@@ -48,7 +48,7 @@ def get_host_resolver(config: pytest.Config) -> HostResolver:
     return config.stash[_RESOLVER]
 
 
-def _provide_molecule_inventory(config: pytest.Config) -> None:
+def provide_molecule_inventory(config: pytest.Config) -> None:
     """Let test files that read Molecule's inventory be imported without Molecule or Ansible."""
     from testinfra.utils import ansible_runner
 
@@ -231,7 +231,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         and invocation.runs_custom_checks(config)
         and target.load_cluster(config)
     ):
-        _provide_molecule_inventory(config)
+        provide_molecule_inventory(config)
 
 
 def pytest_pycollect_makemodule(
@@ -276,12 +276,17 @@ def register_custom_checks(session: pytest.Session) -> list[pytest.Item]:
     checks, all_are_checks = [], _treats_all_tests_as_checks(session.config)
     for item in session.items:
         if not get_gate(item) and (all_are_checks or invocation.uses_cluster(item)):
-            if mistake := _find_usage_error(item):
-                raise pytest.UsageError(f"{_format_check_id(item)}: {mistake}")
-            item.stash[CUSTOM_CHECK] = _build_gate_for_check(item)
-            item.add_marker(pytest.mark.filterwarnings("error::pytest.PytestReturnNotNoneWarning"))
+            register_custom_check(item)
             checks.append(item)
     return checks
+
+
+def register_custom_check(item: pytest.Item) -> None:
+    """Mark a test as a custom check, or raise `UsageError` if its markers or hosts are wrong."""
+    if mistake := _find_usage_error(item):
+        raise pytest.UsageError(f"{_format_check_id(item)}: {mistake}")
+    item.stash[CUSTOM_CHECK] = _build_gate_for_check(item)
+    item.add_marker(pytest.mark.filterwarnings("error::pytest.PytestReturnNotNoneWarning"))
 
 
 def _treats_all_tests_as_checks(config: pytest.Config) -> bool:

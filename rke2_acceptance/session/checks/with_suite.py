@@ -50,13 +50,18 @@ def _import_suite_file(path: Path, config: pytest.Config) -> ModuleType:
     return module
 
 
+def relax_strict_settings(config: pytest.Config) -> None:
+    """Turn off the suite's own strict settings, which reject tests that plain pytest accepts."""
+    if config.inipath == _SUITE_PYPROJECT:
+        config._inicache |= dict.fromkeys(_STRICT_SETTINGS, False)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     """Add the suite's tests if `-m` or `--gate` selects some and the paths name only others."""
-    own_settings, custom = config.inipath == _SUITE_PYPROJECT, invocation.list_custom_paths(config)
-    if custom and own_settings:
-        # The suite's strict settings would reject or fail tests that plain pytest accepts.
-        config._inicache |= dict.fromkeys(_STRICT_SETTINGS, False)
+    custom = invocation.list_custom_paths(config)
+    if custom:
+        relax_strict_settings(config)
     selects_suite = config.option.gate or _list_selected_suite_markers(config)
     if (
         selects_suite

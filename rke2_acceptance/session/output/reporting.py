@@ -10,6 +10,7 @@ from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.describe import Attestation, format_evidence_lines
 from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.marks import IS_NESTED
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_error
 from rke2_acceptance.session.output.sanitize import sanitize_output
 from rke2_acceptance.session.records import keep_first_and_last_results
@@ -38,7 +39,7 @@ def annotate_report(
         path, line, _ = item.location
         report.longrepr = (path, (line or 0) + 1, sanitize_output(report.longrepr[2]))
     vars(report)["rke2_verdict"] = verdict
-    if report.when == "teardown":
+    if report.when == "teardown" and IS_NESTED not in item.stash:
         record = run.finish_gate(attempt)
         for stage_report in attempt.reports:
             vars(stage_report)["rke2"] = record

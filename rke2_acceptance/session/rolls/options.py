@@ -28,6 +28,17 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
         "metavar": "PATH",
         "help": "before: where the off-node copy of the snapshot is",
     },
+    "--checks": {
+        "action": "append",
+        "metavar": "PATH",
+        "help": "before, next, node, after, watch: your own pytest checks, which run in before, "
+        "before each node and in after",
+    },
+    "--no-checks": {
+        "action": "store_true",
+        "default": None,
+        "help": "before: go on without the checks that the roll or the inventory has",
+    },
 }
 """The options whose values a gate finds in `roll.options`, such as `snapshot_copy`.
 

@@ -148,6 +148,10 @@ def _check_options(given: Mapping[str, Any], command: str, action: str) -> Itera
             yield f"{name} belongs to {', '.join(f'`{other}`' for other in actions)}"
         elif isinstance(value, str) and not value.strip():
             yield f"{name}= is empty: is a variable unset?"
+        elif name.startswith("--no-") and f"--{name.removeprefix('--no-')}" in given:
+            yield f"{name} contradicts --{name.removeprefix('--no-')}"
+    if not all(path.strip() for path in given.get("--checks", ())):
+        yield "--checks= is empty: is a variable unset?"
     if not all(name.strip() for name in nodes):
         yield "the node's name is empty: is a variable unset?"
     if action == "node" and not nodes:

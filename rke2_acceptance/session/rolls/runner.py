@@ -27,6 +27,7 @@ from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.session import marks
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.screen import RowBuffer, Screen
+from rke2_acceptance.session.rolls.custom_checks import CustomChecks
 from rke2_acceptance.session.rolls.procedure import ROLL, RollPhase
 from rke2_acceptance.session.rolls.shared_state import redact_event_data
 from rke2_acceptance.session.rolls.waits import RollWait
@@ -123,6 +124,7 @@ class RollRunner:
     def __post_init__(self) -> None:
         self.config = self.session.config
         self.request = self.config.stash[ROLL_REQUEST]
+        self._custom_checks = CustomChecks(self.session, self.run)
         self.state.on_read = self.log_events
 
     @property
@@ -184,6 +186,7 @@ class RollRunner:
             note=run.add_note,
             add_history=partial(add_health_history, run, roll),
             list_open_undos=lambda: run.ledger.read().open_undos,
+            require_custom_checks=self._custom_checks.require_passing,
         )
 
     def run_check(

@@ -17,7 +17,7 @@ from rke2_acceptance.report.findings import format_finding_headline, get_record_
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
-from rke2_acceptance.session.rolls import procedure
+from rke2_acceptance.session.rolls import optional_gates, procedure
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, STATE_TITLE
 
 if TYPE_CHECKING:
@@ -134,6 +134,7 @@ def run_before(runner: RollRunner, roll: Roll) -> StepResult:
         if roll.events:
             runner.record(EventType.BEFORE_FAILED, decided_on=roll, reason=reason)
 
+    roll.settings |= optional_gates.choose_settings(runner.request, runner.run.cluster, roll)
     return _Step(runner, procedure.before, roll).run(None, record_pass, record_failure)
 
 
@@ -251,6 +252,7 @@ class _Step:
         if self.obeys_flags:
             require_no_flags(runner, roll)
         require_no_findings((refusal,) if refusal else ())
+        optional_gates.require_checks_are_used(runner.request, roll)
         if runner.request.action != "watch":
             runner.config.hook.rke2_roll_step_starting(
                 config=runner.config, step=self.step.name, roll=roll, node=self.node

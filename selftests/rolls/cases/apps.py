@@ -79,6 +79,8 @@ def _build_status(problem, since):
     is_crashing = problem == "CrashLoopBackOff"
     container = {
         "name": "app",
+        "image": "registry.example/app:1",
+        "imageID": "",
         "ready": not problem,
         "restartCount": 5 if is_crashing else 0,
         "state": {"waiting": {"reason": problem}} if problem else {"running": {"startedAt": since}},

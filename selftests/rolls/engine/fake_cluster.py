@@ -27,6 +27,7 @@ from selftests.rolls.test_store import LocalHosts
 
 SETTINGS = json.loads(os.environ["FAKE_CLUSTER"])
 ROOT = Path(SETTINGS["root"])
+_REAL_GATES = {"before.checks", "next.checks"}
 
 
 class FakeClient(RemoteClient):
@@ -79,7 +80,7 @@ def meet(count):
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish():
     for step in ROLL.steps:
-        step._gates.clear()
+        step._gates = {name: gate for name, gate in step._gates.items() if name in _REAL_GATES}
 
         @step.gate("first", stop="Repair it.", acceptable=True)
         def test_first(roll, run):

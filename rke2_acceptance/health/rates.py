@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.queries.context import Measurement
 
+MIN_OBSERVATIONS: Final = 100
+"""One slow operation among fewer than this says nothing about the 99th percentile."""
 _FORECAST_BASIS: Final = timedelta(hours=6)
 _MIN_FORECAST_BASIS: Final = timedelta(hours=1)
 _START_TOLERANCE_SECONDS: Final = 60  # The kernel's boot time moves when the clock is adjusted.
@@ -31,6 +33,49 @@ def measure_increase(
         if abs(started - started_then) < _START_TOLERANCE_SECONDS and min(increases) >= 0:
             return increases
     return list(counters)
+
+
+def measure_share(
+    ctx: HealthContext, name: str, started: float, counters: Sequence[float]
+) -> list[float]:
+    """Return `measure_increase` for counters of which the first is a part of the second.
+
+    A part that has grown more than the whole also shows a restart, even without a start time.
+    """
+    increases = measure_increase(ctx, name, started, counters)
+    return increases if increases[0] <= increases[1] else list(counters)
+
+
+def measure_process_growth(
+    ctx: HealthContext, name: str, value: int, started: float, *, initial: int = 0
+) -> int:
+    """Record a counter that a restart resets, and return how much it has grown in 24 hours.
+
+    A counter that has already reached its old value again does not show the restart, so the start
+    time is recorded with it.
+
+    Args:
+        ctx: The context of the check.
+        name: The name of the counter in the check's history.
+        value: Its value.
+        started: The Unix time at which it was reset, by the node's clock, or 0 if that is unknown.
+        initial: The value that a start alone gives it.
+    """
+    previous = ctx.history.counters.get(f"{name} started")
+    if started:
+        ctx.measure_growth(f"{name} started", round(started))
+    if (
+        not started
+        or value <= initial
+        or previous is None
+        or abs(started - previous.value) < _START_TOLERANCE_SECONDS
+    ):
+        return ctx.measure_growth(name, value)
+    # The restart happened since the last reading, whatever the node's clock says.
+    last_read = ctx.history.counters.get(name, previous).read_at
+    earliest = last_read.timestamp() + 1
+    restarted = datetime.fromtimestamp(max(earliest, min(started, ctx.now.timestamp())), UTC)
+    return ctx.measure_growth(name, value, started=restarted)
 
 
 def forecast_hours(ctx: HealthContext, measurement: Measurement, bound: float) -> float | None:

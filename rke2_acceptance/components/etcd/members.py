@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
 from rke2_acceptance.components.etcd.status import EtcdStatus, MemberState
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.metrics import Metrics, parse_metrics
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
 from rke2_acceptance.queries.results import (
     Unknown,
@@ -36,31 +37,6 @@ _SERIES: Final = (
 _DEFAULT_QUOTA_BYTES: Final = 2 << 30
 
 
-@dataclass(frozen=True, slots=True)
-class Metrics:
-    """The series of one member: for each name, the labels as text and the value."""
-
-    series: dict[str, list[tuple[str, float]]]
-
-    def total(self, name: str, labels: str = "") -> float:
-        """Return the sum of the series whose labels match a pattern. The metric must exist."""
-        return sum(value for text, value in self.series[name] if re.search(labels, text))
-
-    @property
-    def start_time(self) -> float:
-        """Return the Unix time at which the member started, or 0 if it does not say."""
-        return max(value for _, value in self.series.get("process_start_time_seconds", [("", 0)]))
-
-    def count_slower(self, histogram: str, seconds: float) -> tuple[float, float]:
-        """Return how many observations certainly took longer than that, and how many there are."""
-        buckets: dict[float, float] = {}
-        for labels, count in self.series[f"{histogram}_bucket"]:
-            bound = float(re.findall(r'\ble="([^"]+)"', labels)[0])
-            buckets[bound] = buckets.get(bound, 0) + count
-        total = buckets[float("inf")]
-        return total - buckets[min(bound for bound in buckets if bound >= seconds)], total
-
-
 class EtcdMetrics(Observer):
     """The metrics port of a server's etcd."""
 
@@ -69,10 +45,7 @@ class EtcdMetrics(Observer):
         """Return the metrics that the checks use."""
         command = f"{_CURL}/metrics | grep -E '^({'|'.join(_SERIES)})'"
         text = require_success((yield self.command_on(node.name, command))).text
-        series: dict[str, list[tuple[str, float]]] = {}
-        for name, labels, value in re.findall(r"(?m)^(\w+)(\{.*\}|) (\S+)$", text):
-            series.setdefault(name, []).append((labels, float(value)))
-        return Metrics(series)
+        return parse_metrics(text)
 
     @query
     def alarms(self, node: Node) -> Query[tuple[str, ...] | None]:

@@ -416,11 +416,13 @@ def _was_serving(agent: Pod | None, probe: EndpointProbe) -> bool:
 
 def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a warning for each agent whose count of lost events has grown in 24 hours."""
-    status, total = ctx.query(CiliumStatus).report(), 0
-    for name, subject, agent in _list_agents(ctx, status, _get_pods(ctx)):
+    status = ctx.query(CiliumStatus).report()
+    pods = _get_pods(ctx)
+    total = 0
+    for name, subject, agent in _list_agents(ctx, status, pods):
         if isinstance(agent, Finding):
             yield agent
-        elif lost := ctx.measure_growth(name, agent.node_monitor.lost):
+        elif lost := _measure_lost_events(ctx, name, pods.get(name), agent.node_monitor.lost):
             total += lost
             message = f"{excerpt(name)} lost {lost} events in 24 hours, so Hubble's flows have gaps"
             yield Finding(
@@ -431,6 +433,16 @@ def _check_lost_events(ctx: HealthContext) -> Iterator[Finding]:
                 urgency=Urgency.AT_RISK,
             )
     ctx.record(Measurement("hubble_lost_events", total, maximum=0))
+
+
+def _measure_lost_events(ctx: HealthContext, name: str, pod: Pod | None, lost: int) -> int:
+    """Return how many events an agent has lost in 24 hours. Each restart begins a new counter."""
+    restarts = sum(count for _, count in pod.restart_counts) if pod else 0
+    if pod is None or not restarts:
+        return ctx.measure_growth(name, lost)
+    counter = f"{name} after restart {restarts}"
+    started = None if counter in ctx.history.counters else pod.since
+    return ctx.measure_growth(counter, lost, started=started)
 
 
 def _list_agents(

@@ -22,7 +22,12 @@ from rke2_acceptance.health.causes import (
     etcd_member_cause,
     list_etcd_outage_causes,
 )
-from rke2_acceptance.health.rates import forecast_hours, measure_increase
+from rke2_acceptance.health.rates import (
+    MIN_OBSERVATIONS,
+    forecast_hours,
+    measure_process_growth,
+    measure_share,
+)
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement
@@ -33,10 +38,10 @@ from rke2_acceptance.queries.kube.nodes import Nodes
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from rke2_acceptance.components.etcd.members import Metrics
     from rke2_acceptance.components.etcd.status import MemberState
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.metrics import Metrics
 
 _ALARM_CAUSES: Final = {"NOSPACE": ETCD_NOSPACE_CAUSE, "CORRUPT": "etcd CORRUPT alarm"}
 _COUNT_OBJECTS_COMMAND: Final = (
@@ -53,8 +58,6 @@ _SERVER_ERRORS: Final = (
     'code="(Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss'
     '|DeadlineExceeded)"'
 )
-_MIN_OBSERVATIONS: Final = 100
-"""One slow operation among fewer than this says nothing about the 99th percentile."""
 
 
 def check_quota(ctx: HealthContext) -> Iterator[Finding]:
@@ -313,13 +316,14 @@ def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             and f"{histogram}_bucket" not in metrics.series
         ):
             continue
-        counts = metrics.count_slower(histogram, seconds)
+        slower = metrics.count_slower(histogram, seconds)
+        counts = (slower.slow, slower.total)
         percent = _measure_percent(ctx, f"{node.name} {operations} {seconds:g}", metrics, counts)
         if level is Level.FAIL:
             name, limit = f"etcd_slow_{operations}", limits.etcd_slow_percent
             ctx.record(Measurement(name, percent, "percent", node.name, maximum=limit))
         if percent > limits.etcd_slow_percent:
-            message = f"{percent:.1f} % of etcd's {operations} took longer than {seconds:g} s"
+            message = f"{percent:.1f} % of etcd's {operations} took longer than {slower.describe()}"
             yield _build_finding(code, node, message, level)
     if _HANDLED_REQUESTS_METRIC in metrics.series:
         counts = (
@@ -337,11 +341,14 @@ def _check_member(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 def _check_counters(ctx: HealthContext, node: Node, metrics: Metrics) -> Iterator[Finding]:
     """Yield findings for the last day's leader elections, slow applies and failed proposals."""
 
-    def measure(counter: str, metric: str) -> int:
-        return ctx.measure_growth(f"{node.name} {counter}", int(metrics.total(metric)))
+    def measure(counter: str, metric: str, initial: int = 0) -> int:
+        name = f"{node.name} {counter}"
+        value = int(metrics.total(metric))
+        return measure_process_growth(ctx, name, value, metrics.start_time, initial=initial)
 
     limits = ctx.limits
-    elections = measure("elections", "etcd_server_leader_changes_seen_total")
+    # A member that starts counts the leader that it finds, even without an election.
+    elections = measure("elections", "etcd_server_leader_changes_seen_total", initial=1)
     ctx.record(Measurement("etcd_elections", elections, "", node.name, None, limits.etcd_elections))
     if elections:
         level = Level.FAIL if elections > limits.etcd_elections else Level.WARN
@@ -364,8 +371,8 @@ def _measure_percent(
     ctx: HealthContext, name: str, metrics: Metrics, counts: tuple[float, float]
 ) -> float:
     """Return the increase of the first counter as a percentage of that of the second."""
-    part, total = measure_increase(ctx, name, metrics.start_time, counts)
-    return 100 * part / max(total, _MIN_OBSERVATIONS)
+    part, total = measure_share(ctx, name, metrics.start_time, counts)
+    return 100 * part / max(total, MIN_OBSERVATIONS)
 
 
 def _build_finding(code: str, node: Node, message: str, level: Level = Level.WARN) -> Finding:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 import shlex
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.rates import forecast_hours, measure_increase
+from rke2_acceptance.health.rates import forecast_hours, measure_increase, measure_process_growth
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.query import Observer, Query, query
@@ -306,6 +308,15 @@ def _check_raid(node: Node, mdstat: str) -> Iterator[Finding]:
             message = f"{', '.join(failed)} in RAID array {name} has failed"
             warning = _warn("H41.raid-disk", node, message, "cat /proc/mdstat")
             yield warning.copy_with(cause=f"RAID {node.name}")
+
+
+def measure_growth_since_boot(ctx: HealthContext, node: Node, name: str, value: int) -> int:
+    """Record a counter that a reboot resets, and return how much it has grown in 24 hours."""
+    booted = 0.0
+    # A counter that is zero needs no boot time, and one without it still shows a reboot by falling.
+    with suppress(InconclusiveError, LookupError):
+        booted = _get_boot_time(ctx.query(Kernel).files(node)) if value else 0.0
+    return measure_process_growth(ctx, name, value, booted)
 
 
 def _get_boot_time(files: dict[str, str]) -> float:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.health import causes
+from rke2_acceptance.health.checks.resources import measure_growth_since_boot
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -111,7 +112,7 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
         message = f"systemd does not report NRestarts for {unit.name}"
         yield Finding(message, code="H13.unknown", where=node.name, level=Level.UNKNOWN)
         return
-    restarts = ctx.measure_growth(f"{node.name} {unit.name}", unit.restarts)
+    restarts = measure_growth_since_boot(ctx, node, f"{node.name} {unit.name}", unit.restarts)
     limit = ctx.limits.service_restarts
     subject = f"{node.name}:{unit.name}"
     ctx.record(Measurement("service_restarts", restarts, "", subject, maximum=limit, trend=True))

@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
-from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics, Metrics
+from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
 from rke2_acceptance.components.etcd.status import (
     check_member,
     check_single_leader,
 )
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Finding, Findings
+from rke2_acceptance.queries.metrics import Metrics
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.requests import HttpResponse, KubeGet
 

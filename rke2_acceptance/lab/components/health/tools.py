@@ -3,6 +3,7 @@
 import json
 import re
 from datetime import timedelta
+from itertools import zip_longest
 from typing import Final
 
 from cryptography import x509
@@ -21,6 +22,7 @@ from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation, UsageError
 
 _NODE_PROXY_PATTERN: Final = re.compile(r"api/v1/nodes/([^/]+)/proxy/(metrics|stats/summary)")
+_ETCD_BOUNDS: Final = (*(0.001 * 2**power for power in range(14)), "+Inf")
 _API_SERVER_METRICS: Final = """\
 # TYPE apiserver_request_total counter
 apiserver_request_total{code="200",resource="pods",verb="LIST",version="v1"} 48211
@@ -58,7 +60,7 @@ def render_etcd_metrics(cluster: EtcdCluster, node: str) -> str:
     lines = [
         f'etcd_disk_{name}_duration_seconds_bucket{{le="{bound}"}} {count}'
         for name in ("backend_commit", "wal_fsync")
-        for bound, count in ((0.002, 7100), (0.004, 9950), (0.008, 9999), ("+Inf", 10000))
+        for bound, count in zip_longest(_ETCD_BOUNDS, (3000, 7100, 9950, 9999), fillvalue=10000)
     ]
     leader, size = cluster.leader, 2**31 * cluster.quota_used_percent // 100
     lines += [
@@ -147,5 +149,7 @@ def serve_metrics(world: World, host: Host, path: str) -> ApiResponse | None:
             503, "ServiceUnavailable", f"error trying to reach service: {refused}"
         )
     if endpoint == "metrics":
-        return ApiResponse(200, _KUBELET_METRICS, PLAIN_TEXT_CONTENT_TYPE)
+        started = (node and node.kubelet_started_at) or world.seed.created_at
+        metrics = f"{_KUBELET_METRICS}process_start_time_seconds {started.timestamp():.2f}\n"
+        return ApiResponse(200, metrics, PLAIN_TEXT_CONTENT_TYPE)
     return build_json_response(200, {"node": {"nodeName": name}, "pods": []})

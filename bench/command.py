@@ -37,6 +37,12 @@ def run_suite(arguments: Sequence[str], *, setup: str = "") -> Seconds:
     return Seconds(time.perf_counter() - started, _read_cpu_seconds_of_children() - cpu_before)
 
 
+def try_suite(arguments: Sequence[str]) -> bool:
+    """Run the command, and return whether it exits 0."""
+    command = [sys.executable, "-c", _MAIN, *arguments]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
 def _read_cpu_seconds_of_children() -> float:
     """Return the CPU time of all child processes that have exited."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)

@@ -220,7 +220,8 @@ def build_roll_problem_cards(
     latest = {record.key: replace(record, roll_id=run.roll_id) for record in records}
     for record in latest.values():
         if any(finding.code == FindingCode.DEFERRED for finding in get_record_findings(record)):
-            return [_build_paused_card(record)]
+            footer = "Start no further node yet. The reserved ones may go on."
+            return [replace(_build_paused_card(record), footer=footer)]
     cards = build_problem_cards(list(latest.values()), log)
     for card in cards:
         if card.records[0].key not in latest:

@@ -72,7 +72,10 @@ def list_blocking_nodes(roll: Roll, name: str, cluster: Cluster) -> list[str]:
         # The agents of a batch may finish, even if one has failed or `parallel` has been lowered.
         servers = {node.name for node in cluster.control_planes}
         has_batches = RollSetting.PARALLEL in roll.settings
-        return [] if has_batches and servers.isdisjoint([name, *others]) else others
+        if has_batches and servers.isdisjoint([name, *others]):
+            return []
+        # A repair that was interrupted can be taken over, although other nodes have failed too.
+        return reserved if roll.nodes[name].needs_repair else others
     # Several nodes can have failed, but the repairs are limited like any other change.
     return reserved if len(reserved) >= batch_size else []
 

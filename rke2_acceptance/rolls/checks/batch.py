@@ -85,6 +85,17 @@ def read_placement(roll: RollContext) -> Query[Placement]:
         roll.query(Budgets).all_budgets.subquery(),
         _read_volumes(roll),
     )
+    return build_placement(nodes, pods, workloads, budgets, volumes)
+
+
+def build_placement(
+    nodes: Mapping[str, RegisteredNode],
+    pods: Sequence[PodObject],
+    workloads: Mapping[str, Workload],
+    budgets: Iterable[Budget],
+    volumes: Mapping[str, Mapping[str, bool]],
+) -> Placement:
+    """Return the placement of these objects, with the pods sorted by owner and by budget."""
     by_namespace: dict[str, list[PodObject]] = {}
     for pod in pods:
         if pod.is_evicted_by_drain:
@@ -163,14 +174,19 @@ def check_batch(roll: RollContext) -> Query[Findings]:
     It also saves what runs on the agent, because a drain removes that from the API.
     """
     placement = yield from read_placement(roll)
-    name = roll.node.name
-    roll.saved[_SAVED_PODS] = {
+    roll.saved.update(summarize_agent(placement, roll.node.name))
+    return explain_misfit(roll, placement, roll.node.name)
+
+
+def summarize_agent(placement: Placement, name: str) -> dict[str, dict[str, int]]:
+    """Return the facts that an agent's reservation keeps for judging the agents that join it."""
+    counts = {
         key: count
         for key, group in placement.groups.items()
         if group.one_at_a_time or max(group.desired, len(group.pods)) > 1
         if (count := sum(pod.spec.node_name == name and _is_ready(pod) for pod in group.pods))
     }
-    return explain_misfit(roll, placement, name)
+    return {_SAVED_PODS: counts}
 
 
 def explain_misfit(roll: RollContext, placement: Placement, name: str) -> Findings:

@@ -34,6 +34,7 @@ from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
 from rke2_acceptance.session.rolls import opening, steps
+from rke2_acceptance.session.rolls.batches import BatchReservation
 from rke2_acceptance.session.rolls.procedure import ROLL, STATE_TITLE
 from rke2_acceptance.session.rolls.runner import RollRunner, RollScreen
 from rke2_acceptance.session.rolls.shared_state import SharedState
@@ -321,17 +322,28 @@ def _report_completed(runner: RollRunner) -> bool:
 def _run_next(runner: RollRunner, roll: Roll) -> bool:
     """Reserve the named node, or else the next one, whose name is then the only output."""
     request, run, resume = runner.request, runner.run, bool(runner.request.options["resume"])
+    may_wait = not request.options["no_wait"]
+    if roll.parallel > 1:
+        reservation = BatchReservation(runner)
+        may_go_on = reservation.run()
+        if reservation.name and not request.node:
+            _print_name_at_exit(runner, reservation.name)
+        return may_go_on
     if request.node:
-        return bool(steps.run_next(runner, request.node, resume=resume))
+        return bool(steps.run_next(runner, request.node, resume=resume, may_wait=may_wait))
     if (name := rules.find_next_node(roll)) is None:
-        return runner.run_check(
-            "next.state", "Every node has passed", "", lambda: steps.require_no_flags(runner, roll)
-        )
+        return steps.report_nothing_left(runner)
     try:
         name = find_rotated_server(run.cluster, run.client, roll) or name
     except InconclusiveError as error:
         runner.report_error("next.state", STATE_TITLE, error)
         return False
+    _print_name_at_exit(runner, name)
+    return bool(steps.run_next(runner, name, resume=resume, may_wait=may_wait))
+
+
+def _print_name_at_exit(runner: RollRunner, name: str) -> None:
+    """Print the name of the node that `next` has reserved, if the run ends with exit 0."""
 
     def print_name() -> None:
         # Until the log is closed, the run can still fail.
@@ -339,4 +351,3 @@ def _run_next(runner: RollRunner, roll: Roll) -> bool:
             LiveLine().print_results([name])
 
     runner.config.add_cleanup(print_name)
-    return bool(steps.run_next(runner, name, resume=resume))

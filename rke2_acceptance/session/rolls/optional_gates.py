@@ -16,9 +16,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.rolls.request import RollRequest
 
 
-def choose_settings(request: RollRequest, cluster: Cluster, roll: Roll) -> dict[str, bool]:
+def choose_settings(request: RollRequest, cluster: Cluster, roll: Roll) -> dict[str, int]:
     """Return the settings that `before` changes. A roll keeps those that it does not mention."""
-    settings: dict[str, bool] = {}
+    settings: dict[str, int] = {}
+    if (parallel := int(request.options["parallel"] or roll.parallel)) != roll.parallel:
+        settings[RollSetting.PARALLEL] = parallel
     is_in_inventory = "checks" in cluster.controller and not roll.events
     if request.options["no_checks"]:
         if roll.settings.get(RollSetting.CHECKS):

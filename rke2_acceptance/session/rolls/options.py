@@ -24,6 +24,15 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
         "default": None,
         "help": "next: continue with a node that is already reserved or has failed",
     },
+    "--no-wait": {
+        "action": "store_true",
+        "default": None,
+        "help": "next: exit 1 at once if the node cannot go yet, instead of waiting",
+    },
+    "--parallel": {
+        "metavar": "N",
+        "help": "before: let up to N agents go at once, after the first one has passed alone",
+    },
     "--snapshot-copy": {
         "metavar": "PATH",
         "help": "before: where the off-node copy of the snapshot is",

@@ -20,7 +20,7 @@ from rke2_acceptance.inventory.text import (
     sanitize,
 )
 from rke2_acceptance.report.advice import parse_target_options
-from rke2_acceptance.rolls.events import MAINTENANCE_KINDS, RollKind
+from rke2_acceptance.rolls.events import MAINTENANCE_KINDS, PARALLEL_KINDS, RollKind
 from rke2_acceptance.rolls.version import Rke2Version
 from rke2_acceptance.session.arguments.parsing import parse_required_text
 from rke2_acceptance.session.rolls.options import (
@@ -161,6 +161,19 @@ def _check_options(given: Mapping[str, Any], command: str, action: str) -> Itera
     if action == "abandon" and "--reason" not in given:
         yield "say why, with --reason=TEXT"
     yield from _check_subject(given, command, action)
+    if "--parallel" in given:
+        yield from _check_parallel(given["--parallel"], given.get("--kind", RollKind.UPGRADE))
+
+
+def _check_parallel(text: str, kind: str) -> Iterator[str]:
+    """Yield a message unless this many agents may go at once in this kind of roll."""
+    if not re.fullmatch(r"[1-9][0-9]{0,3}", text.strip()):
+        yield f"--parallel={quote_argument(text)}: expected a number of agents from 1 to 9999"
+    elif int(text) > 1 and kind not in PARALLEL_KINDS:
+        yield (
+            f"`{kind}` changes one node at a time, so leave out --parallel. "
+            f"It applies to {', '.join(PARALLEL_KINDS)}."
+        )
 
 
 def _check_subject(given: Mapping[str, Any], command: str, action: str) -> Iterator[str]:

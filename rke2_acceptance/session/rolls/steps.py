@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import Enum, auto
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.applylog.record import LineKind
@@ -19,6 +20,7 @@ from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.session.rolls import optional_gates, procedure
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, STATE_TITLE
+from rke2_acceptance.session.rolls.shared_state import OutdatedDecisionError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.procedure.repeatable import RepeatableStep
+    from rke2_acceptance.queries.findings import Wait
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.queries.requests import Client
     from rke2_acceptance.rolls.checks.context import RollContext
@@ -94,6 +97,7 @@ class Outcome(Enum):
     FAILED = auto()
     REFUSED = auto()  # The state of the roll does not allow the step, or its decision.
     CANCELLED = auto()
+    DEFERRED = auto()  # The node may be able to go once the reserved ones have passed.
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,8 +142,14 @@ def run_before(runner: RollRunner, roll: Roll) -> StepResult:
     return _Step(runner, procedure.before, roll).run(None, record_pass, record_failure)
 
 
-def run_next(runner: RollRunner, name: str, *, resume: bool = False) -> StepResult:
-    """Check that the node may go now, and reserve it unless another run has been faster."""
+def run_next(
+    runner: RollRunner, name: str, *, resume: bool = False, may_wait: bool = True
+) -> StepResult:
+    """Check that the node may go now, and reserve it unless another run has been faster.
+
+    Beside reserved agents, no gate waits and a failure only defers the node: they may be its cause,
+    and the caller may be the one who has to finish them.
+    """
     refusal = rules.explain_next_refusal(
         runner.roll,
         name,
@@ -149,7 +159,30 @@ def run_next(runner: RollRunner, name: str, *, resume: bool = False) -> StepResu
         resume=resume,
     )
     step = _Step(runner, procedure.next_node, runner.roll, name, resume=resume)
-    return step.run(refusal, lambda context: step.record(EventType.RESERVED, context))
+    has_mates = refusal is None and bool(rules.list_batch_mates(runner.roll, name))
+    if has_mates or not may_wait:
+        step.context = replace(step.context, wait=partial(_sample_once, step.context.wait))
+    try:
+        result = step.run(refusal, lambda context: step.record(EventType.RESERVED, context))
+    except OutdatedDecisionError as error:
+        result = StepResult(Outcome.DEFERRED, Finding(error.args[0]).observed)
+    if result.outcome is Outcome.FAILED and has_mates:
+        result = StepResult(Outcome.DEFERRED, f"{name} cannot go yet: {result.reason}")
+    if result.outcome is Outcome.DEFERRED:
+        for gate_id in ("next.state", *(task.gate.id for task, _ in step.expanded.tasks)):
+            runner.forget(gate_id, name)
+    return result
+
+
+def _sample_once(wait: Wait, *arguments: Any, **keywords: Any) -> Any:
+    """Call `wait` without any time to wait."""
+    return wait(*arguments, **keywords | {"within": 0.0})
+
+
+def report_nothing_left(runner: RollRunner) -> bool:
+    """Report that `next` has no node to reserve, and return whether the caller may go on."""
+    check = partial(require_no_flags, runner, runner.roll)
+    return runner.run_check("next.state", "Every node has passed", "", check)
 
 
 def run_node(runner: RollRunner, name: str) -> StepResult:
@@ -275,10 +308,17 @@ class _Step:
             self.runner.run.log_step("leave out gates", node=self.node, left_out_gates=left_out)
 
     def _try_recording(self, record: Callable[[], None]) -> bool:
-        """Record a decision and return True, or else report the problem as a gate that fails."""
+        """Record a decision and return True, or else report the problem as a gate that fails.
+
+        Raises:
+            OutdatedDecisionError: Another `next` has changed the batch, which is no failure.
+        """
         try:
             record()
         except (CheckFailedError, InconclusiveError) as error:
+            joins_batch = self.step is procedure.next_node and self.roll.parallel > 1
+            if joins_batch and isinstance(error, OutdatedDecisionError):
+                raise
             self.runner.report_error(f"{self.step.name}.record", RECORD_TITLE, error, self.node)
             return False
         self.runner.forget(f"{self.step.name}.record", self.node)

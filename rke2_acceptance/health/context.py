@@ -30,11 +30,19 @@ from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+    from collections.abc import (
+        Callable,
+        Collection,
+        Generator,
+        Iterable,
+        Iterator,
+        Mapping,
+        Sequence,
+    )
 
     from rke2_acceptance.applylog.health.history import Sample
     from rke2_acceptance.applylog.state.drills import RunningDrill
-    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.parts import Part
     from rke2_acceptance.queries.context import Check
     from rke2_acceptance.queries.requests import Client
@@ -133,6 +141,7 @@ class HealthContext(Context):
         drill_count: How many drills so far may have increased its counters.
         running_drills: The drills that other runs are performing right now.
         roll: The open upgrade or maintenance, which excuses the findings that it explains.
+        hosts: The only nodes on which checks of single nodes run, or None for all nodes.
     """
 
     previous_facts: Mapping[str, Any]
@@ -140,12 +149,24 @@ class HealthContext(Context):
     drill_count: int = 0
     running_drills: Sequence[RunningDrill] = ()
     roll: Roll | None = None
+    hosts: Collection[str] | None = None
     _removals: list[Finding] = field(default_factory=list)
 
     @classmethod
     def without_history(cls, cluster: Cluster, client: Client, check: str) -> Self:
         """Return a context that knows of no earlier run, and whose facts go nowhere."""
         return cls(cluster, client, check, datetime.now(UTC), {}, {}, CheckHistory())
+
+    def includes(self, name: str) -> bool:
+        """Return whether checks of single nodes run on that node."""
+        return self.hosts is None or name in self.hosts
+
+    def for_each_node(
+        self, nodes: Iterable[Node], check: Callable[[Self, Node], Iterable[str]]
+    ) -> Generator[Finding, Any, None]:
+        """Yield the findings of a check for each included node, even if it cannot run for some."""
+        included = [node for node in nodes if self.includes(node.name)]
+        return Context.for_each_node(self, included, check)
 
     def leave_out(self, portion: str, reason: str, *marks: str) -> None:
         """Record that a portion of the check does not apply to this cluster.

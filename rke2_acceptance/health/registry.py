@@ -34,7 +34,7 @@ from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.transport.adaptation import PathLookupClient
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.context import Check
@@ -49,12 +49,9 @@ class _PerNode:
 
     check: Callable[[HealthContext, Node], Iterable[Finding]]
     servers_only: bool = False
-    only_node: Node | None = None
 
     def __call__(self, ctx: HealthContext) -> Iterator[Finding]:
         candidates = ctx.cluster.control_planes if self.servers_only else ctx.cluster.nodes
-        if self.only_node:
-            candidates = tuple(node for node in candidates if node.name == self.only_node.name)
         return ctx.for_each_node(candidates, self.check)
 
 
@@ -103,14 +100,12 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H41": [_PerNode(resources.check_devices)],
     "H42": [_PerNode(resources.check_load)],
 }
-
-
-def _list_parts(check_id: str, node: Node | None) -> list[Check]:
-    """Return the functions of a check. With a node, those that can will run only on that node."""
-    return [
-        replace(part, only_node=node) if isinstance(part, _PerNode) else part
-        for part in _PARTS[check_id]
-    ]
+HOST_CHECKS: Final = tuple(
+    check_id
+    for check_id, parts in _PARTS.items()
+    if all(isinstance(part, _PerNode) for part in parts)
+)
+"""The checks that ask each node only about itself, and need no Kubernetes API."""
 
 
 def with_path_lookups(ctx: HealthContext) -> HealthContext:
@@ -129,7 +124,7 @@ def run_health_check(ctx: HealthContext, node: Node | None = None) -> list[Findi
     With a node, the findings that are only about other nodes are left out. Those about the whole
     cluster stay, because they affect that node too.
     """
-    findings = with_path_lookups(ctx).list_findings(*_list_parts(ctx.check, node))
+    findings = with_path_lookups(ctx).list_findings(*_PARTS[ctx.check])
     if node is None:
         return findings
     others = {other.name for other in ctx.cluster.nodes} - {node.name}
@@ -142,19 +137,19 @@ def run_health_check(ctx: HealthContext, node: Node | None = None) -> list[Findi
 
 
 def list_speculative_checks(
-    cluster: Cluster, check_ids: Iterable[str], node: Node | None = None
+    cluster: Cluster, check_ids: Iterable[str], hosts: Collection[str] | None = None
 ) -> list[SpeculativeCheck]:
     """Return what `prefetch` must run for those of these checks that are built in."""
 
     def run(check_id: str, part: Check, client: Client) -> None:
         ctx = with_path_lookups(HealthContext.without_history(cluster, client, check_id))
-        ctx.evaluate(part)
+        replace(ctx, hosts=hosts).evaluate(part)
 
     return [
         partial(run, check_id, part)
         for check_id in check_ids
         if check_id in _PARTS and not explain_left_out(cluster, check_id)
-        for part in _list_parts(check_id, node)
+        for part in _PARTS[check_id]
     ]
 
 

@@ -1,21 +1,28 @@
 """Excuses, for a limited time, the findings that an open upgrade or maintenance explains.
 
-Lost quorum, a second node and a node that has failed its gates are never excused.
+Lost quorum, a node that is not reserved and a node that has failed its gates are never excused.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
+from rke2_acceptance.components.control_plane.charts import has_bundled_name, is_bundled
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus
 from rke2_acceptance.health.causes import etcd_member_cause
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.context import VALUES, node_cause
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import VALUES, Context, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.custom_resources import HelmChart
+from rke2_acceptance.queries.kube.lists import get_objects
+from rke2_acceptance.queries.kube.model import Reference
+from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX
 from rke2_acceptance.queries.query import DryRunClient, Observer, Query, or_unknown, query
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.events import RollKind, RollSetting
 from rke2_acceptance.rolls.state import NodeStatus, Roll
 from rke2_acceptance.rolls.store import RollStore
 
@@ -42,7 +49,7 @@ _CHART_CODES: Final = frozenset(
     {"H19.incomplete", "H17.crash-loop", "H17.not-ready", "H17.restarts"}
 )
 _SERVER_ERROR_CODES: Final = frozenset({"H34.client-errors", "H35.client-errors", "H35.errors"})
-CHART_INSTALLER_PREFIX: Final = "kube-system/helm-install-rke2-"
+_INSTALLER_PREFIX: Final = f"kube-system/{HELM_JOB_PREFIX}"
 
 
 class _Context(Protocol):
@@ -93,19 +100,20 @@ def excuse(finding: Finding, roll: Roll, reason: str) -> Finding:
 
 
 def apply_roll(finding: Finding, ctx: _Context) -> Finding:
-    """Excuse the finding if the current node, RKE2's charts or a key rotation explain it."""
+    """Excuse the finding if the reserved nodes, RKE2's charts or a key rotation explain it."""
     roll = ctx.roll
     if roll is None or finding.urgency is Urgency.CLUSTER_DOWN or finding.waived:
         return finding
-    name = _find_current_node(roll, ctx.limits, ctx.now)
-    if name and _list_suspects(finding, ctx.cluster) == {name}:
+    suspects = _list_suspects(finding, ctx.cluster)
+    if suspects and suspects <= _list_changing_nodes(roll, ctx.limits, ctx.now):
+        name = min(suspects)
         if finding.level is Level.UNKNOWN:
             return _excuse_unchecked_node(finding, ctx, roll, name)
         is_replaced = roll.kind is RollKind.REPLACE and finding.code in _CAUSED_BY_REPLACEMENT
         if is_replaced or _is_caused_by_restart(finding, name):
             return excuse(finding, roll, f"{name} is being changed")
-    is_chart = finding.code in _CHART_CODES and finding.where.startswith(CHART_INSTALLER_PREFIX)
-    if is_chart and _are_charts_waiting(roll, ctx):
+    is_waiting = finding.code in _CHART_CODES and _are_charts_waiting(roll, ctx)
+    if is_waiting and is_about_chart_installer(finding, cast("Context", ctx)):
         return excuse(finding, roll, "RKE2's charts cannot be installed until the servers are done")
     is_rotating = is_excusing(roll, RollKind.ENCRYPTION_KEY, ctx.limits, ctx.now)
     if is_rotating and finding.code in _SERVER_ERROR_CODES:
@@ -113,12 +121,29 @@ def apply_roll(finding: Finding, ctx: _Context) -> Finding:
     return finding
 
 
-def _find_current_node(roll: Roll, limits: Limits, now: datetime) -> str | None:
-    """Return the one node that is reserved, unless it has used up its time."""
-    match roll.list_nodes(NodeStatus.RESERVED):
-        case [name] if reserved := roll.nodes[name].latest:
-            return name if _is_within(reserved.occurred_at, now, limits.roll_node) else None
-    return None
+def _list_changing_nodes(roll: Roll, limits: Limits, now: datetime) -> set[str]:
+    """Return the reserved nodes that have not used up their time, unless there are too many."""
+    if len(roll.reserved_nodes) > 1 and RollSetting.PARALLEL not in roll.settings:
+        return set()
+    return {
+        name
+        for name in roll.reserved_nodes
+        if (reserved := roll.nodes[name].latest)
+        if _is_within(reserved.occurred_at, now, limits.roll_node)
+    }
+
+
+def is_about_chart_installer(finding: Finding, ctx: Context) -> bool:
+    """Return whether the finding is about the Job that installs one of RKE2's own charts."""
+    if not finding.where.startswith(_INSTALLER_PREFIX):
+        return False
+    name = Reference(finding.where.removeprefix(_INSTALLER_PREFIX), "kube-system")
+    if has_bundled_name(name):
+        return True
+    with suppress(InconclusiveError):
+        charts = get_objects(ctx, HelmChart)
+        return any(str(chart) == str(name) and is_bundled(chart) for chart in charts)
+    return False
 
 
 def _list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
@@ -165,7 +190,8 @@ def _are_charts_waiting(roll: Roll, ctx: _Context) -> bool:
         return False
     if any(progress.status is not NodeStatus.PASSED for progress in servers):
         return True
-    return _is_within(max(event.occurred_at for event in events), ctx.now, ctx.limits.roll_recovery)
+    grace = min(ctx.limits.roll_recovery, ctx.limits.transition)
+    return _is_within(max(event.occurred_at for event in events), ctx.now, grace)
 
 
 def is_excusing(roll: Roll, kind: RollKind, limits: Limits, now: datetime) -> bool:

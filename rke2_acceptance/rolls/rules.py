@@ -123,6 +123,22 @@ def explain_next_refusal(
     )
 
 
+def explain_node_refusal(
+    roll: Roll, name: str, cluster: Cluster, format_command: FormatCommand
+) -> Finding | None:
+    """Return why a node that was never released may not pass now, or None if it may.
+
+    Exit 0 means "go on", which must not be the answer to a node that went out of turn.
+    """
+    if roll.nodes[name].status is not NodeStatus.PENDING:
+        return None
+    if blocking := list_blocking_nodes(roll, name, cluster):
+        return _describe_transition(roll, blocking[0], format_command)
+    return _explain_before_is_due(roll, format_command) or _explain_wrong_order(
+        roll, name, cluster, format_command
+    )
+
+
 def explain_after_refusal(roll: Roll, format_command: FormatCommand) -> Finding | None:
     """Return why `after` may not run yet, or None if every node has passed."""
     if in_transition := list_nodes_in_transition(roll):

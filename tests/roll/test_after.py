@@ -1,20 +1,20 @@
 """The gates of `after`, and the gate of `before` that records the baseline which they expect."""
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.rolls.checks import baseline, next_node
+from rke2_acceptance.rolls.checks import baseline, next_node, workloads
 from rke2_acceptance.rolls.checks.after import (
-    check_charts,
     check_encryption_hashes,
     check_etcd,
     check_labels_and_taints,
     check_versions,
 )
+from rke2_acceptance.rolls.checks.charts import check_charts
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.session.rolls.procedure import after, before
 
 REPAIR = "The roll stays open. Wait or repair, and then run `after` again."
-WORKLOAD_CHECKS = [next_node.check_add_ons, next_node.check_workloads]
+WORKLOAD_CHECKS = [workloads.check_add_ons, workloads.check_workloads]
 VOLUME_CHECKS = [next_node.check_claims, next_node.check_longhorn_volumes]
 
 

@@ -2,12 +2,12 @@
 
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.repeatable import Condition
-from rke2_acceptance.rolls.checks import preflight, snapshots, target
+from rke2_acceptance.rolls.checks import preflight, rollback, snapshots, target
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls import health
-from rke2_acceptance.session.rolls.procedure import after, before, next_node
+from rke2_acceptance.session.rolls.procedure import after, before, next_node, node
 
 UPGRADE = [RollKind.UPGRADE]
 SERVERS_CHANGE: Condition = (snapshots.changes_a_server, "this roll changes only agents")
@@ -115,12 +115,12 @@ def test_disk(roll: RollContext) -> None:
 
 @before.gate(
     "budgets",
-    stop="A drain would wait forever. Change the budget, or accept one that is zero by design.",
+    stop="A drain would not finish. Remove the obstacle, or accept one that is there by design.",
     only_if=DRAINS_ARE_AHEAD,
     acceptable=True,
 )
 def test_budgets(roll: RollContext) -> None:
-    """No PodDisruptionBudget forbids a drain."""
+    """No PodDisruptionBudget or unmanaged pod blocks a drain."""
     roll.require(preflight.check_budgets)
 
 
@@ -157,15 +157,60 @@ def test_snapshot_still_recent(roll: RollContext) -> None:
 
 
 @next_node.gate(
+    "rollback",
+    stop="Without this snapshot there is no way back to the state before the roll.",
+    requires=[Part.ETCD],
+    only_if=SERVERS_CHANGE,
+    depends_on=["next.snapshot"],
+    acceptable=True,
+)
+def test_snapshot_kept(roll: RollContext) -> None:
+    """The roll's snapshot and its copy are still intact."""
+    roll.require(rollback.check_snapshot_kept)
+
+
+@next_node.gate(
+    "disk",
+    stop="RKE2 cannot start if it fails to unpack its new images. Free some space first.",
+    kinds=UPGRADE,
+    depends_on=["next.nodes"],
+    acceptable=True,
+)
+def test_disk_of_node(roll: RollContext) -> None:
+    """This node has disk space for the new version."""
+    roll.require(preflight.check_disk_space)
+
+
+@next_node.gate(
     "budgets",
-    stop="The drain of this node would wait forever. Wait for the pods, or change the budget.",
+    stop="The drain of this node would not finish. Wait for the pods, or remove the obstacle.",
     kinds=[kind for kind in RollKind if kind is not RollKind.REPLACE],
     only_if=DRAINS,
     acceptable=True,
 )
 def test_budgets_for_node(roll: RollContext) -> None:
-    """No PodDisruptionBudget forbids this node's drain."""
+    """No PodDisruptionBudget or unmanaged pod blocks this node's drain."""
     wait_until(roll, f"the budgets allow the drain of {roll.node.name}", preflight.check_budgets)
+
+
+@next_node.gate(
+    "health",
+    stop="These problems are new since `before`, and the next node could spread them.",
+    depends_on=["next.vip", "next.order", "next.workloads", "next.volumes", "next.disk"],
+)
+def test_health_between_nodes(roll: RollContext) -> None:
+    """Health has no new failure."""
+    health.require_healthy_between_nodes(roll)
+
+
+@node.gate(
+    "health",
+    stop="These problems of the node are new since `before`. Change no other node, and repair it.",
+    depends_on=["node.schedulable"],
+)
+def test_health_of_node(roll: RollContext) -> None:
+    """The node's host has no new health failure."""
+    health.require_healthy_node(roll)
 
 
 @after.gate(

@@ -2,20 +2,21 @@
 
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.rolls.checks.charts import check_charts_before_node
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.next_node import (
-    check_add_ons,
     check_claims,
     check_longhorn_volumes,
     check_no_outage,
     check_nodes,
     check_other_api_server,
+    check_other_vip_holder,
     check_quorum_without_node,
     check_safety_again,
     check_servers_upgraded,
-    check_workloads,
 )
 from rke2_acceptance.rolls.checks.waiting import wait_until
+from rke2_acceptance.rolls.checks.workloads import check_add_ons, check_workloads
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import next_node
 
@@ -55,6 +56,20 @@ def test_api(roll: RollContext) -> None:
 
 
 @next_node.gate(
+    "vip",
+    stop="The API would lose its address. Start keepalived on the other servers first.",
+    requires=[Part.KEEPALIVED],
+    applies=lambda node: node.runs_api_server,
+    only_if=(lambda _, cluster: len(cluster.api_servers) > 1, "there is only one API server"),
+    depends_on=["next.api"],
+    acceptable=True,
+)
+def test_vip(roll: RollContext) -> None:
+    """Another server can hold the VIP."""
+    wait_until(roll, "keepalived runs on another server", check_other_vip_holder)
+
+
+@next_node.gate(
     "nodes",
     stop="Only one node may be in transition. Wait for the node that is named, or repair it.",
     depends_on=["next.quorum", "next.api"],
@@ -85,7 +100,8 @@ def test_order(roll: RollContext) -> None:
 )
 def test_add_ons(roll: RollContext) -> None:
     """DNS, the CNI and ingress are available."""
-    wait_until(roll, "DNS, the CNI and ingress are available", check_add_ons)
+    description = "DNS, the CNI and ingress are available"
+    wait_until(roll, description, check_add_ons, check_charts_before_node)
 
 
 @next_node.gate(

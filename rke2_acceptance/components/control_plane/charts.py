@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.queries.kube.model import Reference
 from rke2_acceptance.queries.kube.workloads import HELM_JOB_PREFIX
@@ -14,6 +14,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.custom_resources import HelmChart
     from rke2_acceptance.queries.kube.model import Condition
     from rke2_acceptance.queries.kube.workloads import Job
+
+_BUNDLED_PREFIXES: Final = ("rke2-", "rancher-vsphere-", "harvester-")
+_BUNDLED_SOURCE: Final = "https://rke2-charts.rancher.io/"
+CHART_URL_ANNOTATION: Final = "helm.cattle.io/chart-url"
+"""The annotation with the address from which RKE2's build took a bundled chart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +45,17 @@ class PendingChart:
     def logs_command(self) -> str:
         """Return the command that shows the log of that Job."""
         return Reference(f"job/{self.installer.name}", self.name.namespace).kubectl("logs")
+
+
+def has_bundled_name(name: Reference) -> bool:
+    """Return whether a chart has a name that RKE2 is known to give to those that it bundles."""
+    return name.namespace == "kube-system" and name.name.startswith(_BUNDLED_PREFIXES)
+
+
+def is_bundled(chart: HelmChart) -> bool:
+    """Return whether the chart comes with RKE2, by its source or else by its name."""
+    source = chart.metadata.annotations.get(CHART_URL_ANNOTATION, "")
+    return source.startswith(_BUNDLED_SOURCE) or has_bundled_name(chart.metadata)
 
 
 def list_pending_charts(charts: Iterable[HelmChart], jobs: Iterable[Job]) -> list[PendingChart]:

@@ -72,7 +72,7 @@ def _request_metrics(cluster: Cluster, node: Node) -> Request:
 def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Ready nodes whose kubelet is unreachable from the API server, or in trouble."""
     reachable = 0
-    for name, result in query_kubelets(ctx, "metrics"):
+    for name, result in query_kubelets(ctx, "metrics", ctx.hosts):
         reachable += isinstance(result, HttpResponse) and result.status == 200
         yield from ctx.isolate(name, _check_kubelet(ctx, name, result))
     ctx.record(Measurement("reachable_kubelets", reachable))

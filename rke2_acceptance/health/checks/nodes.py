@@ -123,6 +123,9 @@ def check_heartbeats(ctx: HealthContext) -> Iterator[Finding]:
             yield _build_node_down_finding(
                 "H16.heartbeat", name, "is Ready but has never renewed its Lease"
             )
+        elif not ctx.includes(name) and (read_at - written).total_seconds() <= ctx.limits.lease_age:
+            # The Lease looks fresh, so this node's clock is not worth a login.
+            continue
         elif (age := measure_age(ctx, written, read_at, name)) > ctx.limits.lease_age:
             message = f"is Ready but has not renewed its Lease for {format_age(age)}"
             yield _build_node_down_finding("H16.heartbeat", name, message)

@@ -116,8 +116,8 @@ def _find_problem(ctx: HealthContext, pod: PodSummary) -> tuple[str, str] | None
     # A Job need never become Ready, and its init containers may work for a long time.
     if pod.ready or pod.working or is_recent(ctx, pod.since):
         return None
-    duration = format_age(ctx.limits.transition)
-    return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready for over {duration}"
+    duration = f" for over {format_age(ctx.limits.transition)}" if ctx.limits.transition else ""
+    return "H17.not-ready", f"is {pod.phase or 'Pending'} and not Ready{duration}"
 
 
 def waits_by_design(ctx: HealthContext, pod: PodSummary) -> bool:

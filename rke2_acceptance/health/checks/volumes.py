@@ -219,6 +219,7 @@ def check_ceph_driver(ctx: HealthContext) -> Iterator[Finding]:
 def check_free_space(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the mounted volumes that are running out of space or inodes."""
     nodes = {pod.node for pod in get_pods(ctx) if pod.claims and pod.phase == "Running"}
+    nodes = set(filter(ctx.includes, nodes))
     read_only = {
         str(claim.metadata)
         for claim in get_objects(ctx, Claim)

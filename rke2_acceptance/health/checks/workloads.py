@@ -119,6 +119,7 @@ def _check_controller(
         details=(str(failure),) if failure else (),
         cause=workload_cause(name),
         waivable_as=tuple(("H17", str(pod)) for pod in broken),
+        remaining=controller.remaining_work,
         **fields,
     )
 

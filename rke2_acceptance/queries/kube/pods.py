@@ -171,7 +171,8 @@ class PodSummary(Reference, frozen=True, kw_only=True):
         workload: `namespace/name` of its Deployment, CronJob or other controller. A static pod
             and a pod without a controller stand for themselves.
         owner: The kind of its direct owner, which is `Node` for a static pod.
-        working: Whether it is meant to end, as a Job's pod is, and has a running container.
+        runs_to_completion: Whether it is meant to end, as a Job's pod is.
+        working: Whether it is meant to end, and has a running container.
         since: When its readiness last changed, or else when it was created.
         deletion_due: The end of its grace period, if it is terminating.
         reason: Why it is not scheduled or not running, in Kubernetes' words.
@@ -187,6 +188,7 @@ class PodSummary(Reference, frozen=True, kw_only=True):
     node: str
     phase: str
     ready: bool
+    runs_to_completion: bool
     working: bool
     started: datetime | None
     since: datetime
@@ -304,6 +306,7 @@ def summarize_pod(pod: PodObject) -> PodSummary:
     if condition and not reason and condition.type == "PodScheduled":
         reason = ": ".join(filter(None, (condition.reason, condition.message)))
     containers = status.init_container_statuses + status.container_statuses
+    runs_to_completion = owner.kind == "Job" or spec.restart_policy != "Always"
     return PodSummary(
         name=metadata.name,
         namespace=intern(metadata.namespace),
@@ -315,8 +318,8 @@ def summarize_pod(pod: PodObject) -> PodSummary:
         ready=is_ready
         and status.phase == "Running"
         and all(container.ready for container in status.container_statuses),
-        working=(owner.kind == "Job" or spec.restart_policy != "Always")
-        and any(container.state.running for container in containers),
+        runs_to_completion=runs_to_completion,
+        working=runs_to_completion and any(container.state.running for container in containers),
         started=status.start_time,
         since=(condition and condition.last_transition_time) or created,
         deletion_due=metadata.deletion_due,

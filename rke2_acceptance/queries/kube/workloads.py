@@ -47,6 +47,7 @@ class _WorkloadSpec(Struct, frozen=True):
 
 class _WorkloadStatus(Status, frozen=True):
     observed_generation: int | None = None
+    replicas: int = 0
     available_replicas: int = 0
     unavailable_replicas: int = 0
     ready_replicas: int = 0
@@ -103,6 +104,12 @@ class Workload(Object, frozen=True):
     def remaining_work(self) -> dict[str, int]:
         """Return what its controller has left to do, for `Finding.remaining`."""
         return {"outdated pods": self.outdated, "unavailable pods": self.desired - self.available}
+
+    @property
+    def has_old_pods(self) -> bool:
+        """Return whether a rollout is under way, and pods of an earlier template still exist."""
+        updated = self.status.updated_replicas
+        return updated is not None and updated < self.status.replicas and not self.spec.paused
 
     @property
     def is_status_current(self) -> bool:

@@ -1,21 +1,23 @@
-"""Checks of the versions, charts, labels, taints and encryption at the end of a roll."""
+"""Checks of the versions, labels, taints and encryption at the end of a roll."""
 
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Final
+from collections import Counter
+from typing import TYPE_CHECKING
 
-from rke2_acceptance.components.control_plane.charts import list_pending_charts
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.secrets.encryption import Encryption, check_servers_agree
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
-from rke2_acceptance.queries.kube.custom_resources import HelmChart
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, Level
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.kube.workloads import Job
-from rke2_acceptance.queries.results import excerpt
 from rke2_acceptance.rolls.checks import versions
-from rke2_acceptance.rolls.checks.baseline import get_labels, get_taints, query_list, query_versions
+from rke2_acceptance.rolls.checks.baseline import (
+    get_labels,
+    get_taints,
+    is_managed_label,
+    query_versions,
+)
 from rke2_acceptance.rolls.checks.etcd import check_leader_and_alarms, query_members
 from rke2_acceptance.rolls.checks.next_node import VERSION_CHECKS
 from rke2_acceptance.rolls.checks.waiting import check_each_node
@@ -23,8 +25,6 @@ from rke2_acceptance.rolls.checks.waiting import check_each_node
 if TYPE_CHECKING:
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
-
-_RKE2_CHART_PREFIX: Final = "kube-system/rke2-"
 
 
 def check_etcd(roll: RollContext) -> Query[Findings]:
@@ -61,41 +61,31 @@ def check_versions(roll: RollContext) -> Query[Findings]:
     )
 
 
-def check_charts(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each of RKE2's charts whose installation has not succeeded."""
-    charts, jobs = yield (
-        query_list(roll.cluster, HelmChart.path, HelmChart),
-        query_list(roll.cluster, Job.path_in("kube-system"), Job),
-    )
-    return tuple(
-        Finding(
-            f"the chart {chart.name} is not installed",
-            where=str(chart.name),
-            details=[
-                excerpt(str(chart.failure))
-                if chart.failure
-                else f"{chart.installer.name} has not succeeded"
-            ],
-            hint=Diagnose(chart.logs_command),
-        )
-        for chart in list_pending_charts(charts.values(), jobs.values())
-        if str(chart.name).startswith(_RKE2_CHART_PREFIX) and str(chart.name) in charts
-    )
-
-
 def check_labels_and_taints(roll: RollContext) -> Query[Findings]:
     """Return a finding for each node that lost a label, or whose taints have changed."""
     nodes = yield roll.query(Nodes).via_api.subquery()
     findings = []
+    # A label that another node has gained was moved, as a controller does to mark its leader.
+    gained = Counter(
+        label
+        for node in nodes.nodes
+        if node.name in roll.baseline["nodes"]
+        for label in get_labels(node).items() - roll.baseline["nodes"][node.name]["labels"].items()
+    )
     for node in nodes.nodes:
         if (recorded := roll.baseline["nodes"].get(node.name)) is None:
             continue
         labels, taints, name = get_labels(node), get_taints(node), sanitize(node.name, 253)
-        lost_labels = [
-            f"{key}={value}"
-            for key, value in recorded["labels"].items()
-            if labels.get(key) != value
-        ]
+        lost_labels = []
+        for key, value in recorded["labels"].items():
+            if labels.get(key) == value or is_managed_label(key):
+                continue
+            if gained[key, value]:
+                gained[key, value] -= 1
+                moved = f"the label {key}={value} has moved from {name} to another node"
+                findings.append(Finding(sanitize(moved, 600), level=Level.WARN))
+            else:
+                lost_labels.append(f"{key}={value}")
         lost_taints = [taint for taint in recorded["taints"] if taint not in taints]
         new_taints = [taint for taint in taints if taint not in recorded["taints"]]
         for change, items, verb, suffix in (

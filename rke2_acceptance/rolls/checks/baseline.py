@@ -4,6 +4,8 @@ The baseline has these keys, and contains no annotation and no Secret:
 
 - `nodes`: for each node, its `labels`, `taints` and `versions`, and whether it was `ready`.
 - `workloads`: for each workload, the numbers of desired and of available pods.
+- `workload_records`: what else tells a workload's damage from its owner's changes.
+- `charts`: for each of RKE2's charts, its revision and the time of its Job.
 - `claims`: for each bound PersistentVolumeClaim, the name of its volume.
 """
 
@@ -23,13 +25,15 @@ from rke2_acceptance.queries.kube.model import ObjectT, decode_page
 from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.storage import Claim
-from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, Workload
 from rke2_acceptance.queries.requests import KubeGet
+from rke2_acceptance.rolls.checks.charts import record_charts
+from rke2_acceptance.rolls.checks.workload_states import query_workload_states, store_in_baseline
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Taint
     from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.kube.workloads import Workload
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.queries.requests import Result
     from rke2_acceptance.rolls.checks.context import RollContext
@@ -37,11 +41,11 @@ if TYPE_CHECKING:
 CNI_AGENT: Final = r"[^/]+/((rke2-)?canal|calico-node|cilium|kube-flannel(-ds)?)"
 """Matches `namespace/name` of the DaemonSet of every CNI that RKE2 bundles."""
 
-# The suite, the upgrade controller, RKE2, Kubernetes and hardware discovery change these.
+# The suite, the upgrade controller, RKE2, Kubernetes, kube-vip and hardware discovery change these.
 _MANAGED_LABEL: Final = re.compile(
     rf"{RELEASE_LABEL}|node-role\.kubernetes\.io/master|([^/]+\.)?(upgrade\.cattle\.io"
     r"|rke2?\.cattle\.io|rke2\.io|beta\.kubernetes\.io|feature\.node\.kubernetes\.io"
-    r"|nvidia\.com)/.*"
+    r"|nvidia\.com|kube-vip\.io|kubevirt\.io)/.*"
 )
 # These follow a node's conditions and its cordon, which other gates check.
 _MANAGED_TAINT: Final = re.compile(r"node\.(kubernetes|cilium)\.io/.*|\w+ClusterAutoscaler")
@@ -68,10 +72,10 @@ def query_claims(cluster: Cluster) -> Query[dict[str, Claim]]:
     }
 
 
-def query_workloads(cluster: Cluster) -> Query[dict[str, Workload]]:
+def query_workloads(roll: RollContext) -> Query[dict[str, Workload]]:
     """Return the workloads of all namespaces, by keys such as `Deployment namespace/name`."""
-    lists = yield [query_list(cluster, kind.path, kind) for kind in WORKLOAD_KINDS]
-    return {f"{item.kind_name} {name}": item for items in lists for name, item in items.items()}
+    states = yield from query_workload_states(roll)
+    return {key: state.controller for key, state in states.items() if state.controller}
 
 
 def read_nodes(roll: RollContext) -> Query[dict[str, RegisteredNode]]:
@@ -98,7 +102,12 @@ def format_kubectl(verb: str, kind: str, name: str) -> str:
 
 def get_labels(node: RegisteredNode) -> dict[str, str]:
     """Return the labels that a roll must not change."""
-    return {item.key: item.value for item in node.labels if not _MANAGED_LABEL.fullmatch(item.key)}
+    return {item.key: item.value for item in node.labels if not is_managed_label(item.key)}
+
+
+def is_managed_label(key: str) -> bool:
+    """Return whether a well-known controller sets and removes this label of a node."""
+    return _MANAGED_LABEL.fullmatch(key) is not None
 
 
 def format_taint(taint: Taint) -> str:
@@ -127,12 +136,14 @@ def record_baseline(roll: RollContext) -> Query[Findings]:
     """Fill the baseline of a new roll. A roll that is resumed keeps the one that it has."""
     if not roll.is_opening:
         return ()
-    nodes, versions, workloads, claims = yield (
+    nodes, versions, workloads, claims, charts = yield (
         roll.query(Nodes).via_api.subquery(),
         query_versions(roll),
-        query_workloads(roll.cluster),
+        query_workload_states(roll),
         query_claims(roll.cluster),
+        record_charts(roll),
     )
+    roll.baseline["charts"] = charts
     roll.baseline["nodes"] = {
         node.name: {
             "labels": get_labels(node),
@@ -142,9 +153,7 @@ def record_baseline(roll: RollContext) -> Query[Findings]:
         }
         for node in nodes.nodes
     }
-    roll.baseline["workloads"] = {
-        key: [workload.desired, workload.available] for key, workload in workloads.items()
-    }
+    store_in_baseline(roll, workloads)
     roll.baseline["claims"] = {
         name: claim.spec.volume_name
         for name, claim in claims.items()
@@ -154,9 +163,9 @@ def record_baseline(roll: RollContext) -> Query[Findings]:
     roll.saved["cordoned"] = [node.name for node in nodes.nodes if node.unschedulable]
     unready_nodes = sum(node.ready_status != "True" for node in nodes.nodes)
     roll.saved["degraded_daemon_sets"] = [
-        workload.name
-        for workload in workloads.values()
-        if workload.kind == "DaemonSet" and workload.available + unready_nodes < workload.desired
+        key.partition(" ")[2]
+        for key, state in workloads.items()
+        if key.startswith("DaemonSet ") and state.available + unready_nodes < state.desired
     ]
     roll.facts.update({key: len(roll.baseline[key]) for key in ("nodes", "workloads", "claims")})
     return ()

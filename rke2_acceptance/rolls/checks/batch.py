@@ -81,7 +81,7 @@ def read_placement(roll: RollContext) -> Query[Placement]:
     nodes, pods, workloads, budgets, volumes = yield (
         read_nodes(roll),
         read_pods(roll),
-        query_workloads(roll.cluster),
+        query_workloads(roll),
         roll.query(Budgets).all_budgets.subquery(),
         _read_volumes(roll),
     )

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
 from rke2_acceptance.health import registry
 from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
@@ -16,7 +16,12 @@ from rke2_acceptance.inventory.health_checks import explain_left_out
 from rke2_acceptance.queries.context import VALUES, Context
 from rke2_acceptance.queries.findings import Finding, Findings, Level, Urgency, get_level
 from rke2_acceptance.queries.polling import WaitPolicy
-from rke2_acceptance.queries.prefetch import RefreshingClient, end_speculation, prefetch
+from rke2_acceptance.queries.prefetch import (
+    BatchClient,
+    RefreshingClient,
+    end_speculation,
+    prefetch,
+)
 from rke2_acceptance.queries.query import Query
 
 if TYPE_CHECKING:
@@ -30,6 +35,8 @@ RollCheck: TypeAlias = Callable[["RollContext"], Query[Findings]]
 """A check that yields its requests, like a query, and returns its findings."""
 
 _PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})
+# Their grace period is for a node that an autoscaler adds, a user's deployment, or a burst of load.
+_KEEPS_GRACE_PERIOD: Final = frozenset({"H16", "H27", "H42"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,9 +84,14 @@ class RollContext(Context):
         return not self.state.events
 
     def check_health(
-        self, *check_ids: str, node: Node | None = None, excuse_roll: bool = False
+        self,
+        *check_ids: str,
+        node: Node | None = None,
+        hosts: Collection[str] | None = None,
+        excuse_roll: bool = False,
+        after_change: bool = False,
     ) -> list[Finding]:
-        """Run built-in health checks on new results, and return their findings of every level.
+        """Run built-in health checks, and return their findings of every level.
 
         The checks use the history in the log, but add nothing to it. A check for a part that the
         cluster does not have is left out.
@@ -87,22 +99,31 @@ class RollContext(Context):
         Args:
             check_ids: The ids of the checks, such as `H13`.
             node: Leaves out the findings that are only about other nodes.
+            hosts: The only nodes on which the checks of single nodes run.
             excuse_roll: Whether a finding that the roll explains becomes a warning.
+            after_change: Whether a fault counts at once, without health's grace period. The checks
+                then share the results of the step's other gates instead of asking again.
         """
         # The inventory names either the old version or the new one. The roll's gates check both.
         pins = {key: pin for key, pin in self.cluster.versions.items() if key not in _PINS_OF_RKE2}
         cluster = replace(self.cluster, versions=pins)
-        checks = registry.list_speculative_checks(cluster, check_ids, node)
-        # The step's batch may be minutes old, for example after hashing a large snapshot.
-        client = RefreshingClient(self.client)
+        without_grace = replace(cluster, limits=replace(cluster.limits, transition=0.0))
+        hosts = [node.name] if node else hosts
+        checks = registry.list_speculative_checks(cluster, check_ids, hosts)
+        client = cast("BatchClient", self.client if after_change else RefreshingClient(self.client))
+        # This ends a speculative run. The step's batch is sent again whenever a gate has waited,
+        # and health's many requests are needed only once.
+        client.prefetch([])
         now = prefetch(client, checks, include_secrets=True)
         findings: list[Finding] = []
         consistency_facts: Mapping[str, Any] = {}
         for check_id in check_ids:
             if explain_left_out(cluster, check_id) and not cluster.discovery_errors:
                 continue
-            ctx = self.add_history(HealthContext.without_history(cluster, client, check_id))
-            ctx = replace(ctx, now=now, roll=self.state if excuse_roll else None)
+            has_grace = not after_change or check_id in _KEEPS_GRACE_PERIOD
+            checked = cluster if has_grace else without_grace
+            ctx = self.add_history(HealthContext.without_history(checked, client, check_id))
+            ctx = replace(ctx, now=now, hosts=hosts, roll=self.state if excuse_roll else None)
             findings += registry.run_health_check(ctx, node)
             if check_id == "H8":
                 consistency_facts = ctx.facts
@@ -110,8 +131,16 @@ class RollContext(Context):
             findings += _check_quorum(consistency_facts)
         return findings
 
-    def drop_accepted(self, findings: Iterable[str]) -> Findings:
-        """Return the findings that were not accepted, and turn the others into warnings."""
+    def drop_accepted(self, findings: Iterable[str], *, by_name_only: bool = False) -> Findings:
+        """Return the findings that were not accepted, and turn the others into warnings.
+
+        With `by_name_only`, accepting the whole gate is not enough: the object must be named.
+        """
+        accepted = {
+            entry: reason
+            for entry, reason in self.state.accepted.items()
+            if "=" in entry or not by_name_only
+        }
         step, _, name = self.check.partition(".")
         # What was accepted before the first node holds when it is measured again for each node.
         gate_ids = [self.check, f"before.{name}"] if step == "next" else [self.check]
@@ -121,7 +150,7 @@ class RollContext(Context):
             locations = parts.where.split(", ") if parts.where else []
             if not self.acceptable or get_level(finding) is not Level.FAIL:
                 remaining.append(finding)
-            elif reason := find_acceptance(self.state.accepted, gate_ids, locations):
+            elif reason := find_acceptance(accepted, gate_ids, locations):
                 brief = Finding(parts.observed, where=parts.where, expected=parts.expected)
                 self.warn(f"accepted ({reason}): {brief}")
             else:

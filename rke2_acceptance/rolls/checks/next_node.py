@@ -1,9 +1,7 @@
-"""Checks that the cluster can spare the next node: its control plane, workloads and nodes."""
+"""Checks that the cluster can spare the next node: its control plane, volumes and nodes."""
 
 from __future__ import annotations
 
-import re
-from collections import Counter
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -11,23 +9,22 @@ from rke2_acceptance.components.etcd.etcdctl import build_etcd_finding
 from rke2_acceptance.components.etcd.status import MemberState, check_member
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_nodes_ready
-from rke2_acceptance.components.pods.system_components import Components
+from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
+from rke2_acceptance.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.requests import HttpResponse
+from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.rolls.checks import recovery, versions
 from rke2_acceptance.rolls.checks.baseline import (
-    CNI_AGENT,
     format_kubectl,
     query_claims,
     query_versions,
-    query_workloads,
     read_list,
 )
 from rke2_acceptance.rolls.checks.etcd import check_leader_and_alarms, query_members
@@ -44,15 +41,7 @@ from rke2_acceptance.rolls.state import NodeStatus
 if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.readiness import Heartbeat
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.kube.workloads import Workload
-    from rke2_acceptance.queries.results import Unknown
     from rke2_acceptance.rolls.checks.context import RollCheck, RollContext
-
-_ADD_ONS: Final = {
-    "the CNI": rf"DaemonSet {CNI_AGENT}",
-    "CoreDNS": r"Deployment kube-system/(rke2-coredns-rke2-)?coredns",
-    "the ingress controller": r"\w+ kube-system/rke2-(ingress-nginx-controller|traefik)",
-}
 
 VERSION_CHECKS: Final[tuple[RollCheck, ...]] = (
     versions.check_rke2_version,
@@ -63,7 +52,7 @@ VERSION_CHECKS: Final[tuple[RollCheck, ...]] = (
 """The checks that a node runs the target at every layer."""
 
 
-def _may_be_broken(roll: RollContext) -> bool:
+def may_be_broken(roll: RollContext) -> bool:
     """Return whether the step's node may be broken, because it is resumed or to be replaced.
 
     `watch` and some pipelines always pass `--resume`, which excuses nothing for a pending node.
@@ -72,6 +61,13 @@ def _may_be_broken(roll: RollContext) -> bool:
         return False
     has_begun = roll.node.name in list_nodes_in_transition(roll.state)
     return roll.state.kind is RollKind.REPLACE or (has_begun and bool(roll.options.get("resume")))
+
+
+def list_nodes_that_may_be_down(roll: RollContext) -> list[str]:
+    """Return the nodes that the roll is changing or repairing, whose pods it therefore excuses."""
+    own = [roll.node.name] if roll.current_node else []
+    others = [name for name in list_nodes_in_transition(roll.state) if name not in own]
+    return [*others, *own] if may_be_broken(roll) else others
 
 
 def explain_outage(cluster: Cluster, node: Node) -> str | None:
@@ -107,7 +103,7 @@ def check_quorum_without_node(roll: RollContext) -> Query[Findings]:
     others = [member for member in members if member.node != name]
     if findings := check_leader_and_alarms(others or members, allow_absent_leader=True):
         return findings
-    if not _may_be_broken(roll) and (findings := check_leader_and_alarms(members)):
+    if not may_be_broken(roll) and (findings := check_leader_and_alarms(members)):
         return findings
     needed = sum(not member.is_learner for member in members) // 2 + 1
     if roll.node.runs_etcd and len(roll.cluster.etcd_nodes) <= 2:
@@ -135,90 +131,26 @@ def check_other_api_server(roll: RollContext) -> Query[Findings]:
     return () if () in results else roll.combine_results(results)
 
 
-def _find_add_on(key: str) -> str | None:
-    """Return which add-on a workload is, or None if it is an ordinary workload."""
-    return next((name for name, pattern in _ADD_ONS.items() if re.fullmatch(pattern, key)), None)
-
-
-def _query_excused_pods(roll: RollContext) -> Query[Counter[str]]:
-    """Return how many pods each workload may lack because the step's node is broken or drained."""
-    if not _may_be_broken(roll):
-        return Counter()
-    pods = roll.query(Pods).bound_to
-    bound, unscheduled = yield pods.subquery(roll.node), pods.subquery(None)
-    return Counter(
-        f"Deployment {pod.namespace}/{owner.name.rpartition('-')[0]}"
-        if owner.kind == "ReplicaSet"
-        else f"{owner.kind} {pod.namespace}/{owner.name}"
-        for pod in (*bound, *unscheduled)
-        if (owner := pod.controller) and not pod.healthy and not pod.finished
+def check_other_vip_holder(roll: RollContext) -> Query[Findings]:
+    """Return a finding unless keepalived runs on another server, which can then hold the VIP."""
+    others = [node for node in roll.cluster.api_servers if node != roll.node]
+    units = yield [or_unknown(roll.query(Units).keepalived.subquery(node)) for node in others]
+    problems: list[str] = []
+    unknown: list[str] = []
+    for node, unit in zip(others, units, strict=True):
+        if isinstance(unit, Unknown):
+            unknown.append(unit.reason)
+        elif findings := check_unit_running(unit, node.name):
+            problems.append(Finding(findings[0]).headline)
+        else:
+            return ()
+    finding = Finding(
+        f"no other server can take over the VIP from {roll.node.name}",
+        where=roll.node.name,
+        details=problems,
+        hint=Diagnose("\n".join(format_unit_hint(node.name, "keepalived") for node in others)),
     )
-
-
-def _count_required_pods(roll: RollContext, key: str, workload: Workload) -> int:
-    """Return today's desired pods, or no more than it had if it was degraded in the baseline."""
-    desired, available = roll.baseline["workloads"].get(key, (0, 0))
-    return workload.desired if available >= desired else min(available, workload.desired)
-
-
-def _build_finding(
-    key: str, observed: str, expected: str = "", *, workload: Workload | None = None
-) -> Finding:
-    """Return a finding about the workload with this key, which can be accepted by its name."""
-    kind, _, name = key.partition(" ")
-    hint = Diagnose(format_kubectl("describe", kind, name))
-    remaining = workload.remaining_work if workload else None
-    return Finding(observed, where=name, expected=expected, hint=hint, remaining=remaining)
-
-
-def check_add_ons(roll: RollContext) -> Query[Findings]:
-    """Return findings unless DNS, the CNI and ingress are available and fully rolled out."""
-    workloads, excused, dns_pods = yield (
-        query_workloads(roll.cluster),
-        _query_excused_pods(roll),
-        roll.query(Components).coredns.subquery(),
-    )
-    findings, recorded = [], roll.baseline["workloads"]
-    for key in sorted({*recorded, *workloads}):
-        if (add_on := _find_add_on(key)) is None:
-            continue
-        subject, workload = f"{add_on} ({key})", workloads.get(key)
-        if workload is None or not workload.desired:
-            if recorded.get(key, (0, 0))[0]:
-                state = "is scaled to 0" if workload else "no longer exists"
-                findings.append(_build_finding(key, f"{subject} {state}"))
-            continue
-        required, available = _count_required_pods(roll, key, workload), workload.available
-        if add_on == "CoreDNS":
-            # A Deployment's status is stale while the controller manager has no leader.
-            available = min(available, sum(pod.healthy for pod in dns_pods.pods))
-            required = max(required, 1)
-        if available + excused[key] < required:
-            observed = f"{subject} has {available} of {workload.desired} pods available"
-            findings.append(_build_finding(key, observed, workload=workload))
-        elif workload.is_rolling_out and required == workload.desired and not excused[key]:
-            observed = f"{subject} has not finished its rollout"
-            findings.append(_build_finding(key, observed, workload=workload))
-    return tuple(findings)
-
-
-def check_workloads(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each workload that has fewer pods available than it should.
-
-    Workloads that were created or deleted since the baseline are ignored.
-    """
-    workloads, excused = yield query_workloads(roll.cluster), _query_excused_pods(roll)
-    return tuple(
-        _build_finding(
-            key,
-            f"{key} has {workload.available} of {workload.desired} pods available",
-            "but had {1} of {0} before the roll".format(*roll.baseline["workloads"][key]),
-            workload=workload,
-        )
-        for key, workload in workloads.items()
-        if key in roll.baseline["workloads"] and _find_add_on(key) is None
-        if workload.available + excused[key] < _count_required_pods(roll, key, workload)
-    )
+    return combine_findings(() if unknown else [finding], unknown)
 
 
 def check_claims(roll: RollContext) -> Query[Findings]:
@@ -244,7 +176,7 @@ def check_longhorn_volumes(roll: RollContext) -> Query[Findings]:
         roll.facts["left_out"] = {"replicated volumes": "this cluster has no Longhorn"}
         return ()
     # A node that is down degrades every volume with a replica on it, until the node is repaired.
-    is_down = _may_be_broken(roll) and (yield _is_down(roll))
+    is_down = may_be_broken(roll) and (yield _is_down(roll))
     return tuple(
         Finding(
             f"the Longhorn volume {name} is {volume.status.robustness}",
@@ -332,7 +264,7 @@ def check_safety_again(roll: RollContext) -> Query[Findings]:
 
 def _is_excused(roll: RollContext, node: Node) -> bool:
     """Return whether the node may be broken: it is being changed, or an agent that was down."""
-    if node == roll.current_node and _may_be_broken(roll):
+    if node == roll.current_node and may_be_broken(roll):
         return True
     # `next.batch` decides whether the cluster can spare the other agents of a batch too.
     is_in_batch = node.role is Role.WORKER and RollSetting.PARALLEL in roll.state.settings

@@ -120,8 +120,14 @@ def list_hosts_behind(roll: RollContext, name: str) -> list[str]:
 
 
 def check_disk_space(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each node that has not started yet and has too little free space."""
-    names, needed = roll.state.list_nodes(NodeStatus.PENDING), roll.limits.roll_disk_free_bytes
+    """Return a finding for each node that has not started yet and has too little free space.
+
+    In a rolling step, this concerns only the node that is about to go.
+    """
+    names = roll.state.list_nodes(NodeStatus.PENDING)
+    if roll.current_node:
+        names = [name for name in names if name == roll.node.name]
+    needed = roll.limits.roll_disk_free_bytes
     results = yield {name: or_unknown(_read_free_bytes(roll.cluster, name)) for name in names}
     findings = (
         Finding(
@@ -133,13 +139,15 @@ def check_disk_space(roll: RollContext) -> Query[Findings]:
         for name, free in results.items()
         if not isinstance(free, Unknown) and free < needed
     )
-    # One dead agent must not keep a whole cluster on its old version, so it can be accepted too.
+    # One dead agent must not keep a whole cluster on its old version, so it can be accepted too,
+    # but only by its name: accepting a small disk does not accept one that cannot be measured.
     unknown = (
         Finding(free.reason, where=name)
         for name, free in results.items()
         if isinstance(free, Unknown)
     )
-    return combine_findings(roll.drop_accepted(findings), roll.drop_accepted(unknown))
+    unmeasured = roll.drop_accepted(unknown, by_name_only=True)
+    return combine_findings(roll.drop_accepted(findings), unmeasured)
 
 
 def _read_free_bytes(cluster: Cluster, name: str) -> Query[int]:
@@ -157,7 +165,7 @@ def _read_free_bytes(cluster: Cluster, name: str) -> Query[int]:
 
 
 def check_budgets(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each PodDisruptionBudget that would block a drain.
+    """Return a finding for each PodDisruptionBudget or unmanaged pod that would block a drain.
 
     In a rolling step, this concerns the node that is about to go, and otherwise all of the roll's.
     """
@@ -170,7 +178,12 @@ def check_budgets(roll: RollContext) -> Query[Findings]:
         if is_subject and pod.spec.node_name in roll.state.nodes:
             for reason in _explain_blocked_eviction(pod, budgets):
                 blocked.setdefault(reason, set()).add(pod.spec.node_name)
-    return tuple(
+    unmanaged = [
+        _describe_unmanaged_pod(pod)
+        for pod in pods
+        if pod.is_evicted_by_drain and not pod.controller and pod.spec.node_name in roll.state.nodes
+    ]
+    forbidding = [
         Finding(
             f"the PodDisruptionBudget {_format_name(budget)} {problem}",
             where=_format_name(budget),
@@ -184,6 +197,19 @@ def check_budgets(roll: RollContext) -> Query[Findings]:
             ),
         )
         for (budget, problem), nodes in blocked.items()
+    ]
+    return (*forbidding, *unmanaged)
+
+
+def _describe_unmanaged_pod(pod: PodObject) -> Finding:
+    """Return the finding that `kubectl drain` refuses a pod which nothing would recreate."""
+    return Finding(
+        f"the pod {_format_name(pod)} has no controller",
+        where=_format_name(pod),
+        details=[f"it blocks the drain of {pod.spec.node_name}, unless that uses --force"],
+        hint=Fix(
+            f"nothing recreates it, so ask its owner first: {pod.metadata.kubectl('delete', 'pod')}"
+        ),
     )
 
 

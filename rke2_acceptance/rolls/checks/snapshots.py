@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
 
-_WORKSTATION: Final = "the workstation"
+WORKSTATION: Final = "the workstation"
 _DEFAULT_DIRECTORY: Final = "~/rke2-snapshots"
 _MAX_LOCATION_LENGTH: Final = 500
 
@@ -80,8 +80,8 @@ def _find_copy(
     places = [f"{path} on {hosts[0] if len(hosts) == 1 else 'the other nodes'}"] if hosts else []
     local = _get_local_path(roll, name) if excluded.isdisjoint(own_nodes) else None
     if local:
-        results.append(_read_local_file(local))
-        places.append(f"{local} on {_WORKSTATION}")
+        results.append(read_local_file(local))
+        places.append(f"{local} on {WORKSTATION}")
     found = [result for result in results if isinstance(result, SnapshotFile)]
     for copy in found:
         if not check_copy_matches(original, copy):
@@ -122,7 +122,7 @@ def _get_local_path(roll: RollContext, name: str) -> Path:
     return path if os.path.isfile(path) or path.name == name else path / name  # noqa: PTH113
 
 
-def _read_local_file(path: Path) -> SnapshotFile | Unknown | None:
+def read_local_file(path: Path) -> SnapshotFile | Unknown | None:
     """Return the size and the digest of a file on the workstation, or None if there is none."""
     try:
         if not path.is_file():
@@ -130,8 +130,8 @@ def _read_local_file(path: Path) -> SnapshotFile | Unknown | None:
         with path.open("rb") as file:
             digest, size = hashlib.file_digest(file, "sha256").hexdigest(), file.tell()
     except OSError as error:
-        return Unknown(Finding(f"{path} cannot be read: {error.strerror}", where=_WORKSTATION))
-    return SnapshotFile(_WORKSTATION, str(path), "regular file", size, 0, digest, "", "")
+        return Unknown(Finding(f"{path} cannot be read: {error.strerror}", where=WORKSTATION))
+    return SnapshotFile(WORKSTATION, str(path), "regular file", size, 0, digest, "", "")
 
 
 def _format_copy_command(
@@ -143,7 +143,7 @@ def _format_copy_command(
     directory = quote_path(path.rpartition("/")[0] or "/")
     write = f"umask 077 && mkdir -p {directory} && cat > {quote_path(path)}"
     write = shlex.join([*_build_ssh_command(cluster, host), write]) if host else f"({write})"
-    return f"on {_WORKSTATION}: {read} | {write}"
+    return f"on {WORKSTATION}: {read} | {write}"
 
 
 def _build_ssh_command(cluster: Cluster, host: str) -> list[str]:

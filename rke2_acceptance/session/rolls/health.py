@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.locks import DrillLocks
-from rke2_acceptance.health.rolls import CHART_INSTALLER_PREFIX
+from rke2_acceptance.health.registry import HOST_CHECKS
 from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import WARNINGS
 from rke2_acceptance.queries.findings import (
     Diagnose,
@@ -18,25 +17,36 @@ from rke2_acceptance.queries.findings import (
     Findings,
     Level,
     PermanentFinding,
+    ProvisionalFinding,
     Urgency,
     check_all,
     combine_findings,
     require_no_findings,
 )
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.polling import WaitPolicy, check_eventually
 from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.rolls.checks.context import find_acceptance
 from rke2_acceptance.rolls.checks.maintenance import is_repaired
-from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.checks.new_failures import (
+    COUNTER_CODES,
+    CounterWatch,
+    find_gate_acceptance,
+    is_ended_by_upgrade,
+    is_left_to_workload_gates,
+    is_yet_to_be_repaired,
+    list_hosts_to_check,
+)
+from rke2_acceptance.rolls.checks.next_node import may_be_broken
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from rke2_acceptance.report.health.cards import Problem
     from rke2_acceptance.rolls.checks.context import RollContext
 
-_MIXED_VERSIONS: Final = frozenset({"H15.mixed", "H15.binary"})
+_ALL_CHECKS: Final = tuple(check.id for check in CHECKS)
+# What these report as a risk can still be the end of a change, so it is worth waiting for.
+_SETTLING_CHECKS: Final = frozenset({"H2", "H15", "H16", "H29"})
 _NEVER_ACCEPTED: Final = frozenset(
     {"H7.nospace", "H7.alarm", "H8.alarm", "H10.alarm", "H10.quorum"}
 )
@@ -46,7 +56,9 @@ _MAX_DETAILS: Final = 4
 def require_health_before(roll: RollContext) -> None:
     """Raise unless no undo is open, and every failure is accepted or is what the roll repairs."""
     state = roll.state
-    failures = _run_health_checks(roll, excuse_roll=not roll.is_opening)
+    failures = _select_failures(
+        roll, _ALL_CHECKS, roll.check_health(*_ALL_CHECKS, excuse_roll=not roll.is_opening)
+    )
     unaccepted = _drop_accepted(roll, failures, state.accepted)
     # What the roll itself has broken must not be excused by an acceptance from before it began.
     earlier = state.facts.get("health", {}) if state.has_started else {}
@@ -62,7 +74,7 @@ def require_health_before(roll: RollContext) -> None:
         finding
         for finding in unaccepted
         if finding.code in _NEVER_ACCEPTED
-        or not (is_repaired(finding, state) or _is_ended_by_upgrade(finding, roll))
+        or not (is_repaired(finding, state) or is_ended_by_upgrade(finding, roll))
     ]
     require_no_findings(
         check_all(
@@ -72,43 +84,114 @@ def require_health_before(roll: RollContext) -> None:
     )
 
 
-def require_no_new_failures(roll: RollContext) -> None:
-    """Wait until health has only the failures with which `before` passed, or else raise.
+def require_healthy_between_nodes(roll: RollContext) -> None:
+    """Wait until the cluster, its servers, the last node and the next one have no new failure.
 
-    A whole check that was accepted in `before` is not accepted for what it has found since.
+    A node that is about to be repaired may have broken anything in the cluster, even the API, so
+    then only the other hosts are asked.
     """
-    before = roll.state.facts.get("health", {})
-    accepted = {
-        name: reason
-        for name, reason in roll.state.accepted.items()
-        if "=" in name or name not in before.get("acceptances", ())
-    }
+    check_ids = HOST_CHECKS if may_be_broken(roll) else _ALL_CHECKS
+    _wait_for_health(roll, _NewFailures(check_ids, list_hosts_to_check(roll)))
 
-    def check() -> Findings:
-        failures = _run_health_checks(roll, excuse_roll=False)
-        new = [finding for finding in failures if finding.id not in before.get("failures", ())]
-        new = _drop_accepted(roll, new, accepted)
-        findings = _report(new)
-        # Waiting does not renew a certificate or make a backup.
-        is_permanent = all(finding.urgency is Urgency.AT_RISK for finding in new)
-        return tuple(map(PermanentFinding, findings)) if is_permanent else findings
 
-    policy = WaitPolicy("roll", roll.limits.roll_recovery, roll.limits.roll_poll)
-    findings = check_eventually(check, roll.wait, policy, "health has no new failure")
-    require_no_findings(findings)
+def require_healthy_node(roll: RollContext) -> None:
+    """Wait until the changed node's own host has no new failure. `next` checks the cluster."""
+    _wait_for_health(roll, _NewFailures(HOST_CHECKS, {roll.node.name}, excuse_roll=False))
+
+
+def require_no_new_failures(roll: RollContext) -> None:
+    """Wait until the cluster and all nodes have no new failure, or else raise."""
+    _wait_for_health(roll, _NewFailures(_ALL_CHECKS, None))
     _note_outdated_pins(roll)
 
 
-def _run_health_checks(roll: RollContext, *, excuse_roll: bool) -> list[Finding]:
-    """Run all checks that apply, record the outcome, and return the failures and UNKNOWN findings.
+def _wait_for_health(roll: RollContext, check: _NewFailures) -> None:
+    """Repeat the check within the step's timeout, and raise unless it passes."""
+    is_node_step = roll.check.startswith("node.")
+    within = roll.limits.roll_node if is_node_step else roll.limits.roll_recovery
+    roll.require_eventually(check, description="health has no new failure", within=within)
 
-    A waiver lets a health run pass, but it does not accept the failure for a roll.
+
+@dataclass
+class _NewFailures:
+    """A check for the failures that `before` did not pass with, and that the roll does not explain.
+
+    Attributes:
+        hosts: The nodes on which the checks of single nodes run, or None for all.
     """
-    reasons = {check.id: explain_left_out(roll.cluster, check.id) for check in CHECKS}
+
+    check_ids: Sequence[str]
+    hosts: Collection[str] | None
+    excuse_roll: bool = True
+    _failing_ids: Sequence[str] = ()
+    _counters: CounterWatch = field(default_factory=CounterWatch)
+
+    def __call__(self, roll: RollContext) -> Findings:
+        """Return a finding for each cause. While some checks fail, only those are repeated."""
+        new = self._find(roll, self._failing_ids) if self._failing_ids else []
+        new = new or self._find(roll, self.check_ids)
+        failing = {finding.check for finding in new}
+        self._failing_ids = [check_id for check_id in self.check_ids if check_id in failing]
+        findings = _report(new)
+        if all(finding.code in COUNTER_CODES for finding in new):
+            return tuple(map(ProvisionalFinding, findings))
+        return tuple(map(PermanentFinding, findings)) if all(map(_is_lasting, new)) else findings
+
+    def _find(self, roll: RollContext, check_ids: Sequence[str]) -> list[Finding]:
+        """Run these health checks, and return their findings that stop the roll."""
+        findings = roll.check_health(
+            *check_ids, hosts=self.hosts, excuse_roll=self.excuse_roll, after_change=True
+        )
+        before = roll.state.facts.get("health", {})
+        known_ids = set(before.get("failures", ()))
+        # A whole check that was accepted in `before` is not accepted for what it has found since.
+        accepted = {
+            name: reason
+            for name, reason in roll.state.accepted.items()
+            if "=" in name or name not in before.get("acceptances", ())
+        }
+        failures = [
+            finding
+            for finding in _select_failures(roll, check_ids, findings)
+            if finding.id not in known_ids
+            if finding.code in _NEVER_ACCEPTED or not is_yet_to_be_repaired(finding, roll)
+        ]
+        new = []
+        for finding in _drop_accepted(roll, failures, accepted):
+            if reason := self._explain(finding, roll):
+                roll.warn(f"{finding.code}: {finding.headline} ({reason})")
+            else:
+                new.append(finding)
+        return new
+
+    def _explain(self, finding: Finding, roll: RollContext) -> str:
+        """Return why a new failure is only a warning, or "" if it stops the roll."""
+        if reason := find_gate_acceptance(finding, roll.state.accepted):
+            return f"accepted: {reason}"
+        if is_left_to_workload_gates(finding, roll):
+            return "only pods that the roll has lost stop it"
+        if finding.code in COUNTER_CODES and self._counters.has_stopped_rising(finding, roll):
+            return "the count has stopped rising"
+        return ""
+
+
+def _is_lasting(finding: Finding) -> bool:
+    """Return whether waiting is pointless: it renews no certificate and makes no backup."""
+    is_risk = finding.level is Level.FAIL and finding.urgency is Urgency.AT_RISK
+    return is_risk and finding.check not in _SETTLING_CHECKS
+
+
+def _select_failures(
+    roll: RollContext, check_ids: Sequence[str], findings: Sequence[Finding]
+) -> list[Finding]:
+    """Record the outcome of these checks, and return their failures and UNKNOWN findings.
+
+    A waiver covers a finding here too, unless it is one that can never be accepted.
+    """
+    reasons = {check_id: explain_left_out(roll.cluster, check_id) for check_id in check_ids}
     left_out = {
         key: why for key, why in reasons.items() if why and not roll.cluster.discovery_errors
     }
-    findings = roll.check_health(*reasons, excuse_roll=excuse_roll)
     roll.facts["health_checks"] = [key for key in reasons if key not in left_out]
     roll.facts["health_left_out"] = left_out
     roll.facts["health_findings"] = [f"{f.level} {f.code} {f.headline}" for f in findings]
@@ -117,19 +200,6 @@ def _run_health_checks(roll: RollContext, *, excuse_roll: bool) -> list[Finding]
         for finding in findings
         if finding.level is not Level.WARN or finding.code in _NEVER_ACCEPTED
     ]
-
-
-def _is_ended_by_upgrade(finding: Finding, roll: RollContext) -> bool:
-    """Return whether the roll is an upgrade, and the finding comes from mixed versions."""
-    if roll.state.kind is not RollKind.UPGRADE:
-        return False
-    if finding.check in {"H17", "H19"} and finding.where.startswith(CHART_INSTALLER_PREFIX):
-        # RKE2's charts cannot be installed for as long as a server has the old version.
-        with suppress(InconclusiveError):
-            nodes = roll.query(Nodes).via_api().nodes
-            servers = {node.name for node in roll.cluster.control_planes}
-            return len({node.kubelet for node in nodes if node.name in servers}) > 1
-    return finding.code in _MIXED_VERSIONS
 
 
 def _drop_accepted(
@@ -152,25 +222,37 @@ def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | Non
         return None
     check = find_check(finding.check)
     names = [finding.code, *((check.id, check.name) if check else ())]
+    if finding.level is Level.UNKNOWN:
+        # Accepting what a check finds does not accept that it cannot run.
+        accepted = {
+            entry: reason
+            for entry, reason in accepted.items()
+            if "=" in entry or entry == finding.code
+        }
     return find_acceptance(accepted, names, [finding.where])
 
 
 def _report(findings: Sequence[Finding]) -> Findings:
     """Return one finding for each cause, or raise `InconclusiveError` if none is a failure."""
-    problems = tuple(map(_describe_problem, group_by_cause(findings)))
+    # Without a healthy etcd, most checks cannot run, and accepting that would not help.
+    is_etcd_broken = any(finding.code in _NEVER_ACCEPTED for finding in findings)
+    problems = tuple(
+        _describe_problem(problem, is_etcd_broken=is_etcd_broken)
+        for problem in group_by_cause(findings)
+    )
     # Beside a failure, what is UNKNOWN is listed too, so that one run shows all that is in the way.
     if any(finding.level is Level.FAIL for finding in findings):
         return problems
     return combine_findings((), problems)
 
 
-def _describe_problem(problem: Problem) -> Finding:
+def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
     """Return a gate's finding with the problem's advice and the options that would accept it."""
     main, members = problem.main, [*problem.findings, *problem.symptoms]
     details = [*main.details, *(f"{other.code}: {other.headline}" for other in members[1:])]
     if details[_MAX_DETAILS + 1 :]:
         details[_MAX_DETAILS:] = [f"and {len(details) - _MAX_DETAILS} more"]
-    if any(finding.code in _NEVER_ACCEPTED for finding in members):
+    if is_etcd_broken:
         advice = "lost quorum and etcd alarms cannot be accepted or waived, so repair etcd first"
     else:
         options = " ".join(dict.fromkeys(map(_format_option, members)))
@@ -181,6 +263,11 @@ def _describe_problem(problem: Problem) -> Finding:
         details=details,
         hint="\n".join((*main.diagnose, *main.fix, advice)),
         cause=main.cause,
+        remaining={
+            f"{member.where}: {unit}": count
+            for member in members
+            for unit, count in member.remaining
+        },
     )
 
 

@@ -29,7 +29,7 @@ from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
 from rke2_acceptance.transport.adaptation import add_path_lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Collection, Iterable, Iterator
 
     import pytest
 
@@ -79,11 +79,14 @@ class _PlanningContext(RollContext):
         self,
         *check_ids: str,
         node: Node | None = None,
+        hosts: Collection[str] | None = None,
         excuse_roll: bool = False,  # noqa: ARG002
+        after_change: bool = False,  # noqa: ARG002
     ) -> list[Finding]:
         """Record the first requests of the health checks."""
+        hosts = [node.name] if node else hosts
         self.client.send(
-            list_first_requests(list_speculative_checks(self.cluster, check_ids, node))
+            list_first_requests(list_speculative_checks(self.cluster, check_ids, hosts))
         )
         return []
 

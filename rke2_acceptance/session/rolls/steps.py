@@ -197,8 +197,13 @@ def run_node(runner: RollRunner, name: str) -> StepResult:
             runner.record(EventType.NODE_FAILED, name, reason=reason)
 
     step = _Step(runner, procedure.node, runner.roll, name)
+    refusal = None
+    # `watch` records a node that goes out of turn as a violation.
+    if runner.request.action != "watch":
+        format_command = runner.request.format_command
+        refusal = rules.explain_node_refusal(runner.roll, name, runner.run.cluster, format_command)
     return step.run(
-        None, lambda context: step.record(EventType.NODE_PASSED, context), record_failure
+        refusal, lambda context: step.record(EventType.NODE_PASSED, context), record_failure
     )
 
 

@@ -139,6 +139,7 @@ def test_an_open_undo_cannot_be_accepted(lab):
 def test_the_old_version_in_the_inventory_is_only_a_note(lab):
     lab.cluster = replace(lab.cluster, versions=lab.cluster.versions | {"rke2": "v1.36.3+rke2r1"})
     lab.apply(fault("node-upgraded", version=TARGET))
+    lab.record(EventType.OPENED)
     notes = []
     require_no_new_failures(replace(lab.build_context(), note=notes.append))
     assert f"`versions: rke2` to {TARGET}" in notes[0]

@@ -69,7 +69,7 @@ def test_labels_that_change_by_design_are_ignored(lab):
 def test_the_baseline_is_small_and_is_kept_when_the_roll_is_resumed(lab):
     lab.open_roll()
     recorded = json.dumps(lab.baseline)
-    assert len(recorded) < 6000
+    assert len(recorded) < 8000
     assert "node-args" not in recorded
     lab.apply(upgraded(), fault("node-cordoned", node=AGENT))
     result = lab.run_step("before", gates=["before.baseline"])

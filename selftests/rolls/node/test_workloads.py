@@ -1,6 +1,7 @@
-"""Workloads are compared with the baseline by the number of pods that they should have today."""
+"""A roll stops for the pods that a workload has lost, and not for what its users do meanwhile."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
@@ -8,58 +9,212 @@ import pytest
 
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.rolls.checks.context import RollContext
-from rke2_acceptance.rolls.checks.next_node import check_add_ons, check_workloads
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.rolls.state import Roll
+from rke2_acceptance.rolls.checks.workload_states import query_workload_states, store_in_baseline
+from rke2_acceptance.rolls.checks.workloads import check_add_ons, check_workloads
+from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
+from rke2_acceptance.rolls.state import NodeProgress, Roll
 from selftests.health.harness import load_example
+from selftests.rolls.cases.apps import build_app
 
-CLUSTER = load_example("single-server")
+CLUSTER = load_example("load-balancer")
+A, B = (node.name for node in CLUSTER.workers[:2])
+CRASHING = f"{A}=CrashLoopBackOff"
+PENDING = "=Unschedulable"
+TRAEFIK = "kube-system/rke2-traefik"
+NGINX = "kube-system/rke2-ingress-nginx-controller"
 
 
-def evaluate(check, name, recorded, desired=None, **status):
-    """Run a check on a cluster whose only object is this Deployment, or that has none."""
-    metadata = {"namespace": "kube-system", "name": name, "generation": 2}
-    deployment = {"metadata": metadata, "spec": {"replicas": desired}, "status": status}
+def app(name="shop/web", want=None, pods=(A, B), image="web:1", status=(), **fields):
+    """Return the objects of a Deployment, or with `owner` the pods of an operator."""
+    objects = []
+    for entry in build_app(name, want=len(pods) if want is None else want, pods=pods, **fields):
+        text = json.dumps(entry["merge"])
+        for relative_time in ("now-20d", "now-2d", "now-3m"):
+            text = text.replace(relative_time, "2026-01-01T00:00:00Z")
+        item = json.loads(text) | {"kind": entry["kind"]}
+        item["metadata"] |= {"name": entry["name"], "namespace": entry.get("namespace", "")}
+        if item["kind"] == "Deployment":
+            item["spec"]["template"] = {"spec": {"containers": [{"image": image}] if image else []}}
+            item["status"] |= dict(status)
+        objects.append(item)
+    return objects
 
-    def respond(request):
-        items = (
-            [deployment] if request.path.endswith("/deployments") and desired is not None else []
+
+class Steps:
+    """A roll over two agents, on a cluster that has only the objects that each step is given."""
+
+    def __init__(self, objects, cluster=CLUSTER):
+        self.cluster = cluster
+        self.roll = Roll("test", RollKind.REBOOT, None, {A: NodeProgress(), B: NodeProgress()})
+        self.baseline = {}
+
+        def record(context):
+            store_in_baseline(context, (yield from query_workload_states(context)))
+
+        self._build_context(objects).evaluate(record)
+        self.baseline = json.loads(json.dumps(self.baseline))
+
+    def _build_context(self, objects):
+        # The list of pods is never empty on a real cluster.
+        objects = [*objects, *app("default/other")]
+
+        def respond(request):
+            resource = request.path.partition("?")[0].rpartition("/")[2]
+            items = [item for item in objects if f"{item['kind'].lower()}s" == resource]
+            body = json.dumps({"kind": "List", "items": items}).encode()
+            return HttpResponse(request, 200, body, datetime.now(UTC), 0.0)
+
+        client = SimpleNamespace(send=lambda requests: {item: respond(item) for item in requests})
+        node = self.cluster.node(B)
+        return RollContext(
+            self.cluster,
+            client,
+            "next.test",
+            state=self.roll,
+            baseline=self.baseline,
+            current_node=node,
         )
-        body = json.dumps({"kind": "List", "items": items}).encode()
-        return HttpResponse(request, 200, body, datetime.now(UTC), 0.0)
 
-    client = SimpleNamespace(send=lambda requests: {item: respond(item) for item in requests})
-    baseline = {"workloads": {f"Deployment kube-system/{name}": recorded} if recorded else {}}
-    roll = Roll("test", RollKind.RESTART, None, {})
-    return RollContext(CLUSTER, client, "next.test", state=roll, baseline=baseline).evaluate(check)
+    def record(self, event_type, node, **data):
+        self.roll.apply(RollEvent(event_type, "test", datetime.now(UTC), "", "", node, data))
+
+    def check(self, objects):
+        """Return the text of the failures."""
+        self.context = self._build_context(objects)
+        return " ".join(self.context.evaluate(check_add_ons, check_workloads))
+
+    def pass_first_agent(self, objects):
+        assert not self.check(objects)
+        self.record(EventType.RESERVED, A, facts=json.loads(json.dumps(self.context.saved)))
+        self.record(EventType.NODE_PASSED, A)
+
+
+def database(*pods):
+    return app("db/orders", pods=pods, owner="Cluster")
+
+
+DAMAGE = {
+    "a pod crashes": (app(), app(pods=(CRASHING, B)), "has 1 of 2"),
+    "the status is stale": (
+        app(),
+        app(pods=(CRASHING, B), status={"availableReplicas": 2}),
+        "has 1 of 2",
+    ),
+    "more degraded than before": (app(pods=(CRASHING, B)), app(pods=(CRASHING, PENDING)), "0 of 2"),
+    "scaled up, and a pod crashes": (
+        app(),
+        app(pods=(CRASHING, B, PENDING), generation=2),
+        "1 of 3",
+    ),
+    "scaled up and down, and a pod crashes": (
+        app(),
+        app(pods=(CRASHING, B), generation=3),
+        "1 of 2",
+    ),
+    "an operator's pod crashes": (database(A, B), database(CRASHING, B), "Cluster db/orders has 1"),
+    "an operator's pod went with its node": (database(A, B), database(B), "but had 2 of 2"),
+    "a new version of a chart crashes": (
+        app("kube-system/metrics"),
+        app("kube-system/metrics", pods=(CRASHING, B), image="web:2", generation=2),
+        "has 1 of 2",
+    ),
+    "a new chart crashes": ([], app("kube-system/new", pods=(CRASHING,)), "has 0 of 1"),
+    "a chart's workload is deleted": (app("calico-system/typha"), [], "no longer exists"),
+    "a chart's workload is scaled to 0": (
+        app("kube-system/metrics"),
+        app("kube-system/metrics", pods=()),
+        "is scaled to 0",
+    ),
+    "the new ingress controller is down": (
+        app(NGINX),
+        app("edge/traefik", pods=(PENDING,), image="traefik:3"),
+        "edge/traefik is not fully available",
+    ),
+    "DNS has only a status": (
+        app("kube-system/coredns"),
+        app("kube-system/coredns", want=2, pods=(), status={"availableReplicas": 2}),
+        "CoreDNS (Deployment kube-system/coredns) has 0 of 2",
+    ),
+    **{
+        f"an add-on in mid-rollout by its {key}": (
+            app(TRAEFIK),
+            app(TRAEFIK, generation=2, status={key: 1}),
+            "has not finished its rollout",
+        )
+        for key in ("unavailableReplicas", "updatedReplicas", "observedGeneration")
+    },
+}
+ACTIVITY = {
+    "scaled down": (app(), app(pods=(A,), generation=2)),
+    "scaled to zero": (app(), app(pods=(), generation=2)),
+    "scaled up without room": (app(), app(pods=(A, B, PENDING), generation=2)),
+    "DNS scaled up without room": (
+        app("kube-system/coredns"),
+        app("kube-system/coredns", pods=(A, B, PENDING), generation=2),
+    ),
+    "as degraded as before": (app(pods=(CRASHING, B)), app(pods=(CRASHING, B))),
+    "deleted": (app(), []),
+    "new and broken": ([], app(pods=(CRASHING,))),
+    "a broken version is deployed": (app(), app(pods=(CRASHING, B), image="web:2", generation=2)),
+    "only the generation shows the change": (
+        app(image=""),
+        app(pods=(CRASHING, B), image="", generation=2),
+    ),
+    "a rollout goes on": (app(updated=0), app(pods=(PENDING, B), updated=1)),
+    "an operator scales down": (database(A, B), database(A)),
+    "an operator scales up": (database(A, B), database(A, B, PENDING)),
+    "an operator's resource is deleted": (database(A, B), []),
+    "Traefik replaces nginx": (app(NGINX), app(TRAEFIK, image="traefik:3")),
+    "one of two ingress controllers goes": (app(NGINX) + app(TRAEFIK), app(TRAEFIK)),
+    "a chart renames its workload": (app("kube-system/old"), app("kube-system/new", image="web:2")),
+}
+
+
+@pytest.mark.parametrize(("before", "now", "message"), DAMAGE.values(), ids=DAMAGE)
+def test_damage_stops_the_roll(before, now, message):
+    steps = Steps(before)
+    steps.pass_first_agent(before)
+    assert message in steps.check(now)
+
+
+@pytest.mark.parametrize(("before", "now"), ACTIVITY.values(), ids=ACTIVITY)
+def test_the_activity_of_users_does_not(before, now):
+    steps = Steps(before)
+    steps.pass_first_agent(before)
+    assert steps.check(now) == ""
 
 
 @pytest.mark.parametrize(
-    ("recorded", "desired", "available", "passes"),
-    [
-        pytest.param([3, 3], 1, 1, True, id="scaled down"),
-        pytest.param([3, 3], 0, 0, True, id="scaled to zero"),
-        pytest.param([1, 1], 3, 2, False, id="scaled up and incomplete"),
-        pytest.param([3, 2], 3, 2, True, id="as degraded as before"),
-        pytest.param([3, 2], 3, 1, False, id="more degraded than before"),
-        pytest.param([3, 3], None, 0, True, id="deleted"),
-        pytest.param(None, 3, 0, True, id="new"),
-    ],
+    ("before", "meanwhile"),
+    [([], app()), (app(pods=(CRASHING, B)), app()), (app(image="web:0"), app())],
+    ids=["created", "repaired", "deployed"],
 )
-def test_a_workload_must_not_get_worse(recorded, desired, available, passes):
-    findings = evaluate(check_workloads, "web", recorded, desired, availableReplicas=available)
-    assert [finding.where for finding in findings] == ([] if passes else ["kube-system/web"])
+def test_what_was_available_before_the_last_node_must_stay_available(before, meanwhile):
+    steps = Steps(before)
+    steps.pass_first_agent(meanwhile)
+    assert "had 2 of 2 earlier in the roll" in steps.check(app(pods=(CRASHING, B)))
 
 
-@pytest.mark.parametrize(
-    "status", [{"unavailableReplicas": 1}, {"updatedReplicas": 1}, {"observedGeneration": 1}]
-)
-def test_an_add_on_must_finish_its_rollout_although_its_old_pods_are_available(status):
-    assert evaluate(check_add_ons, "rke2-traefik", [2, 2], 2, availableReplicas=2) == ()
-    (finding,) = evaluate(check_add_ons, "rke2-traefik", [2, 2], 2, availableReplicas=2, **status)
-    assert "has not finished its rollout" in finding
+def test_a_workload_that_was_scaled_down_need_not_get_its_old_size_back():
+    steps = Steps(app())
+    steps.pass_first_agent(app(pods=(A,), generation=2))
+    assert steps.check(app(pods=(A, PENDING), generation=3)) == ""
 
 
-def test_the_status_of_coredns_does_not_count_without_its_pods():
-    (finding,) = evaluate(check_add_ons, "coredns", [2, 2], 2, availableReplicas=2)
-    assert "has 0 of 2 pods available" in finding
+def test_a_deleted_workload_of_a_platform_namespace_needs_an_acceptance():
+    steps = Steps(app(), replace(CLUSTER, platform_namespaces=("sh*",)))
+    assert "shop/web no longer exists" in steps.check([])
+
+
+def test_only_the_pods_of_a_reserved_node_are_excused():
+    steps = Steps(app() + database(A, B))
+    steps.record(EventType.RESERVED, A)
+    assert steps.check(app(pods=(PENDING, B)) + database(CRASHING, B)) == ""
+    assert "shop/web" in steps.check(app(pods=(A, f"{B}=CrashLoopBackOff")))
+
+
+def test_the_baseline_of_an_earlier_release_is_still_compared():
+    steps = Steps([])
+    steps.baseline = {"workloads": {"Deployment shop/web": [2, 2]}}
+    assert steps.check(app(generation=7)) == ""
+    assert "has 1 of 2" in steps.check(app(pods=(CRASHING, B), generation=7))

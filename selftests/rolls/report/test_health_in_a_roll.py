@@ -1,7 +1,9 @@
 """Health excuses what an open roll explains, for a limited time, and nothing else."""
 
+import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +14,7 @@ from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.queries.context import VALUES
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.requests import HttpResponse
 from selftests.components.etcd.test_etcd_status import build_status_world, endpoint, statuses
 from selftests.components.world import Reply, wetopi
 from selftests.health.harness import HealthLab, fault, merge, reply
@@ -32,9 +35,23 @@ def lab(tmp_path):
     return HealthLab(tmp_path)
 
 
+def list_charts(requests):
+    """Answer with a user's chart, and with a bundled one whose name does not show that."""
+    source = {"helm.cattle.io/chart-url": "https://rke2-charts.rancher.io/assets/new/new-1.tgz"}
+    charts = [
+        {"metadata": {"namespace": "kube-system", "name": "mine"}},
+        {"metadata": {"namespace": "kube-system", "name": "new", "annotations": source}},
+    ]
+    body = json.dumps({"kind": "List", "items": charts}).encode()
+    return {item: HttpResponse(item, 200, body, datetime.now(UTC), 0) for item in requests}
+
+
 def apply_roll(finding, roll, facts=None):
+    client = SimpleNamespace(send=list_charts)
     now, history = datetime.now(UTC), CheckHistory()
-    context = HealthContext(wetopi(), None, finding.check, now, facts or {}, {}, history, roll=roll)
+    context = HealthContext(
+        wetopi(), client, finding.check, now, facts or {}, {}, history, roll=roll
+    )
     return rolls.apply_roll(finding, context)
 
 
@@ -53,6 +70,8 @@ def set_kubelet(node, version):
         (STOPPED, [RESERVED]),
         (report_peer(SECOND, FIRST), [RESERVED]),
         (CHART, [RESERVED]),
+        (CHART.copy_with(where="kube-system/helm-install-harvester-csi-driver"), [RESERVED]),
+        (CHART.copy_with(where="kube-system/helm-install-new"), [RESERVED]),
         (CHART, SERVERS_DONE),
     ],
 )

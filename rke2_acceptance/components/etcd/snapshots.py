@@ -6,6 +6,7 @@ does not know. It can fail silently, by exiting 0 without a `saved.` line.
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
@@ -168,6 +169,11 @@ def parse_snapshot_list(text: str) -> tuple[ListedSnapshot, ...]:
     document = json_models.parse_json(text)
     if isinstance(document, list):
         return tuple(map(_parse_legacy_entry, document))
+    # Go prints an empty list as null, and so does a server that has never saved a snapshot.
+    if document is None:
+        return ()
+    if isinstance(document, dict) and document.get("items", ()) is None:
+        text = json.dumps(document | {"items": []})
     items = decode_page(text, SnapshotFile, strict=True).items
     for item in items:
         require_fields(item, "spec.snapshot_name", "spec.node_name")

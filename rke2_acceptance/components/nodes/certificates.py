@@ -93,6 +93,12 @@ class Certificates(Observer):
         return compute_digest(require_executed(result).text)
 
     @query
+    def served_names(self, node: Node, port: int) -> Query[list[str]]:
+        """Return the DNS names and the addresses for which the certificate at a port is valid."""
+        result = yield self.command_on(node.name, _build_fetch_command(port))
+        return parse_stdout(require_success(result), _parse_names)
+
+    @query
     def authorities(self, node: Node) -> Query[list[str]]:
         """Return the digests of the CAs that the node trusts, or raise if it has none."""
         digests: list[str] = yield [
@@ -109,6 +115,19 @@ def _build_fetch_command(port: int) -> str:
     # `openssl x509` passes on only the certificate, and not the keys of the TLS session.
     connect = f"timeout 5 openssl s_client -connect 127.0.0.1:{port} </dev/null 2>/dev/null"
     return f"{connect} | openssl x509"
+
+
+def _parse_names(pem: str) -> list[str]:
+    """Return the alternative names of a certificate, which are all that clients look at."""
+    try:
+        extensions = x509.load_pem_x509_certificate(pem.encode()).extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return []
+    except (ValueError, x509.DuplicateExtension):
+        raise ParseError("not a certificate in the PEM format") from None
+    addresses = names.get_values_for_type(x509.IPAddress)
+    return [*names.get_values_for_type(x509.DNSName), *map(str, addresses)]
 
 
 def compute_digest(pem: str) -> str:

@@ -73,6 +73,8 @@ _SPLIT_INTO_ENTRIES: Final = (
     rf"/^\{{/s/{_JSON_ENTRY}/\f&\v/g",
     rf"/^(\f[^\v]*\v)+(,?\s*\}}\s*)?$|^\{{\s*\}}\s*$/!{_REFUSE}",
     r"s/[^\v]*$//",
+)
+_REMOVE_COMMENTS: Final = (
     # A comment may contain an old secret. Its sign stays, because it may be part of a value.
     r"s/(\W)#[^\n\r\v]*/\1#/g",
     r"s/\f[{,](#|\s)*([^:]*):/\f\2: /g",
@@ -82,6 +84,16 @@ _PRINT_SELECTED_ENTRIES: Final = (
     # No setting is a mapping, so this is another key that was indented or enclosed by mistake.
     rf'/[\n\r{{,[][- ]*({_KEY} *:\s|"{_NAME}":)/{_REFUSE}',
     r"s/\r?\v|\r/\n/g",
+)
+_PRINT_SCALAR: Final = (
+    r"s/^(\s|#[^\n\r]*|[&!|>]\S*\s)*//",
+    r's/^"(([^"\\]|\\.)*)".*/\f\1/',
+    r'/^\f/s/\\(["\\])/\1/g',
+    r"s/^\x27(([^\x27]|\x27\x27)*)\x27.*/\v\1/",
+    r"/^\v/s/\x27\x27/\x27/g",
+    r"/^[\f\v]/!s/\s+#.*//",
+    r"s/^[\f\v]//",
+    r"s/\s*$/\n/",
 )
 
 
@@ -95,6 +107,15 @@ def build_filter_for_other_keys(keys: str) -> str:
     return _build_filter(rf"s/\f{_match_key(keys)}[^\v]*\v//g", r"s/\f//g")
 
 
+def build_filter_for_value(keys: str) -> str:
+    """Return a quoted script for `sed -zE` that prints a file's last value of one of the keys.
+
+    The value is printed as it is, so a secret must be reduced to its digest on the node.
+    """
+    select = (rf"s/.*\f([{{,]\s*)?{_match_key(keys)}([^\v]*)\v.*/\4/", r"/\v/d")
+    return f"'{';'.join((*_SPLIT_INTO_ENTRIES, *select, *_PRINT_SCALAR))}'"
+
+
 def _match_key(keys: str) -> str:
     """Return a pattern for the start of an entry, up to its colon, that has one of the keys."""
     return rf'(\? +)?["\x27]?({keys})\+?["\x27]?\s*:'
@@ -102,5 +123,5 @@ def _match_key(keys: str) -> str:
 
 def _build_filter(*select_entries: str) -> str:
     """Return the whole script. Its commands select an entry by removing the marker before it."""
-    commands = (*_SPLIT_INTO_ENTRIES, *select_entries, *_PRINT_SELECTED_ENTRIES)
+    commands = (*_SPLIT_INTO_ENTRIES, *_REMOVE_COMMENTS, *select_entries, *_PRINT_SELECTED_ENTRIES)
     return f"'{';'.join(commands)}'"

@@ -15,6 +15,7 @@ from rke2_acceptance.components.nodes.config_filter import (
     build_filter_for_keys,
     build_filter_for_other_keys,
 )
+from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Finding, Fix
@@ -34,6 +35,7 @@ ConfigValues: TypeAlias = "Mapping[str, tuple[str, ...]]"
 """The values of each key as strings, with comma-separated lists split."""
 
 _MAX_CONFIG_LENGTH = 256 * 1024
+_MAX_PATH_LENGTH = 200
 
 RETAINED_CONFIG_KEYS = frozenset(
     {"cni", "cluster-cidr", "service-cidr", "tls-san", "server", "etcd-s3"}
@@ -158,19 +160,20 @@ class KeySelection:
         pipeline = f'grep -hsz ^ {CONFIG_PATH} {CONFIG_PATH}.d/*.y*ml | sed -zE "$0"'
         return f"sudo -n sh -c '{pipeline}' {self.sed_script}"
 
-    def read(self, result: Result) -> list[ConfigValues]:
+    def read(self, result: Result, path: str = "") -> list[ConfigValues]:
         """Return the values in each of the files that one of these commands has printed.
 
         Raises:
             InconclusiveError: The command failed, or a file is in a form that cannot be filtered.
         """
         output = require_executed(result)
+        name = sanitize(path, _MAX_PATH_LENGTH) or f"{CONFIG_PATH} or a drop-in"
         if output.rc == UNSUPPORTED_YAML_STATUS:
             raise InconclusiveError(
                 Finding(
                     "RKE2's configuration cannot be read without the risk of showing a secret",
                     where=output.request.host,
-                    details=[f"{CONFIG_PATH} or a drop-in is invalid or unusual YAML"],
+                    details=[f"{name} is invalid or unusual YAML"],
                     hint=Fix("write one document, in which each key has a scalar or a flat list"),
                 )
             )

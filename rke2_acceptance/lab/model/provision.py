@@ -73,6 +73,12 @@ nobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin
 systemd-network:x:998:998:systemd Network Management:/:/usr/sbin/nologin
 sshd:x:107:65534::/run/sshd:/usr/sbin/nologin
 """
+_KERNEL_PARAMETERS = {
+    "vm.overcommit_memory": 1,
+    "vm.panic_on_oom": 0,
+    "kernel.panic": 10,
+    "kernel.panic_on_oops": 1,
+}
 _BASE_MOUNTS = (
     "sysfs /sys sysfs rw,nosuid,nodev,noexec,relatime 0 0",
     "proc /proc proc rw,nosuid,nodev,noexec,relatime 0 0",
@@ -321,6 +327,7 @@ def provision_base_system(host: Host) -> None:
     files.add_file("/proc/sys/kernel/random/boot_id", lambda: host.boot_id.encode() + b"\n", 0o444)
     files.add_file("/etc/os-release", _OS_RELEASE.encode())
     files.add_file("/etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {host.name}\n".encode())
+    files.add_file("/sys/fs/cgroup/cgroup.controllers", b"cpuset cpu io memory pids\n", 0o444)
     files.add_directory("/run/systemd/system", 0o755)
     files.add_directory("/tmp", 0o1777)  # noqa: S108 a path on a host of the lab
     files.add_directory(home, 0o750, user)
@@ -439,12 +446,33 @@ def list_installed_roles(host: Host, role: str) -> tuple[str, ...]:
     return (role,) if host.machine.paths.prefix == "/usr" else ("server", "agent")
 
 
+def _write_kernel_parameters(world: World, host: Host) -> None:
+    """Set the parameters that the kubelet wants. Only the CIS profile needs them before it runs."""
+    for name, value in _KERNEL_PARAMETERS.items():
+        host.files.add_file(f"/proc/sys/{name.replace('.', '/')}", f"{value}\n".encode())
+    if world.layout.cis_profile:
+        lines = "".join(f"{name}={value}\n" for name, value in _KERNEL_PARAMETERS.items())
+        host.files.add_file("/etc/sysctl.d/60-rke2-cis.conf", lines.encode())
+
+
+def _add_etcd_account(host: Host) -> None:
+    """Add the user and the group that the CIS profile requires on a server."""
+    entries = {"passwd": b"etcd:x:997:997::/home/etcd:/sbin/nologin\n", "group": b"etcd:x:997:\n"}
+    for database, entry in entries.items():
+        content = host.files.read(f"/etc/{database}")
+        if entry not in content:
+            host.files.add_file(f"/etc/{database}", content + entry)
+
+
 def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     """Add RKE2's binaries, configuration file and unit files to the simulated host."""
     files, machine, prefix = host.files, host.machine, host.machine.paths.prefix
     files.add_directory("/etc/rancher/rke2", 0o750)
     config = _render_rke2_config(world.layout, machine, _get_server_token(world))
     files.add_file(RKE2_CONFIG_PATH, config.encode(), 0o600)
+    _write_kernel_parameters(world, host)
+    if world.layout.cis_profile and role == "server":
+        _add_etcd_account(host)
     layers.extract_runtime(world, host)
     layers.write_manifests(world, host)
     layers.link_process(host)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 
 RANCHER_REGISTRY = "index.docker.io/rancher/"
-_FIRST_MINOR_WITH_ETCD_3_6 = 34
+_FIRST_RELEASE_WITH_ETCD_3_6 = (1, 33, 11)
 
 
 @dataclass(slots=True)
@@ -49,7 +49,7 @@ def parse_version(version: str) -> tuple[int, ...]:
 
 def get_bundled_etcd_version(version: str) -> str:
     """Return the version of etcd that comes with a version of RKE2."""
-    return "3.6.14" if parse_version(version)[1] >= _FIRST_MINOR_WITH_ETCD_3_6 else "3.5.26"
+    return "3.6.14" if parse_version(version)[:3] >= _FIRST_RELEASE_WITH_ETCD_3_6 else "3.5.26"
 
 
 def get_static_pod_image(name: str, version: str, etcd_version: str) -> str:

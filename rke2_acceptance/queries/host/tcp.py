@@ -27,7 +27,7 @@ class TcpResult(StrEnum):
 
 
 _PROBE_LINE = re.compile(
-    r"(?P<address>[0-9.]{7,15}(?:/\d{1,5})?) (?P<rc>\d{1,3})(?: (?P<text>.*))?"
+    r"(?P<address>[0-9a-z.:-]{1,253}(?:/\d{1,5})?) (?P<rc>\d{1,3})(?: (?P<text>.*))?"
 )
 _TIMEOUT_STATUS: Final = "124"
 _RESULT_BY_ERROR_TEXT: Final = (

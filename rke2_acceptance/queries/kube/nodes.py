@@ -37,14 +37,32 @@ if TYPE_CHECKING:
 ARGUMENTS_ANNOTATION: Final = "rke2.io/node-args"
 _ENVIRONMENT_ANNOTATION: Final = "rke2.io/node-env"
 _FLAG: Final = re.compile(r"--.*|-[a-z](?:=.*)?", re.DOTALL)
-_SETTINGS_BY_SHORT_FLAG: Final = {"d": "data-dir", "s": "server", "o": "write-kubeconfig"}
-_SETTINGS_BY_VARIABLE: Final = {
+SETTINGS_BY_SHORT_FLAG: Final = {
+    "c": "config",
+    "d": "data-dir",
+    "s": "server",
+    "o": "write-kubeconfig",
+}
+SETTINGS_BY_VARIABLE: Final = {
     "RKE2_URL": "server",
     "RKE2_DATA_DIR": "data-dir",
     "RKE2_CIS_PROFILE": "profile",
     "RKE2_CNI": "cni",
     "RKE2_KUBECONFIG_OUTPUT": "write-kubeconfig",
+    "RKE2_CONFIG_FILE": "config",
+    "RKE2_NODE_NAME": "node-name",
+    "RKE2_TOKEN_FILE": "token-file",
+    "RKE2_AGENT_TOKEN_FILE": "agent-token-file",
+    "RKE2_CLUSTER_RESET": "cluster-reset",
+    "RKE2_INGRESS_CONTROLLER": "ingress-controller",
+    "RKE_INGRESS_CONTROLLER": "ingress-controller",
+    "RKE2_AUDIT_POLICY_FILE": "audit-policy-file",
+    "RKE2_POD_SECURITY_ADMISSION_CONFIG_FILE": "pod-security-admission-config-file",
+    "RKE2_CLOUD_PROVIDER_CONFIG": "cloud-provider-config",
+    "RKE2_RESOLV_CONF": "resolv-conf",
+    "RKE2_SYSTEM_DEFAULT_REGISTRY": "system-default-registry",
 }
+"""The variables that give a setting and are not credentials."""
 
 
 class Nodes(Observer):
@@ -270,13 +288,13 @@ class RegisteredNode(Object, frozen=True):
         """
         settings: dict[str, list[str]] = {}
         for flag, values in self.read_arguments().items():
-            settings.setdefault(_SETTINGS_BY_SHORT_FLAG.get(flag, flag), []).extend(values)
+            settings.setdefault(SETTINGS_BY_SHORT_FLAG.get(flag, flag), []).extend(values)
         recorded = self.metadata.annotations.get(_ENVIRONMENT_ANNOTATION, "{}")
         try:
             variables = as_json(dict[str, str])(recorded)
         except ParseError:
             raise ParseError(f"its annotation {_ENVIRONMENT_ANNOTATION} is malformed") from None
-        for variable, name in _SETTINGS_BY_VARIABLE.items():
+        for variable, name in SETTINGS_BY_VARIABLE.items():
             if variables.get(variable):
                 settings.setdefault(name, [variables[variable]])
         return settings

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
-import shlex
 from contextlib import suppress
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from rke2_acceptance.components.nodes.rke2 import Rke2
@@ -16,34 +14,24 @@ from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     SECRET_KEYS,
 )
+from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
-from rke2_acceptance.queries.host.files import parse_sha256sum
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.kube.nodes import ARGUMENTS_ANNOTATION, Nodes, parse_node_arguments
-from rke2_acceptance.queries.results import (
-    ParseError,
-    excerpt,
-    parse_stdout,
-    require_executed,
-    require_success,
-)
+from rke2_acceptance.queries.results import ParseError, excerpt, require_executed
 from rke2_acceptance.rolls.checks.maintenance import build_command, find_peer, format_advice
-from rke2_acceptance.transport.adaptation import DATA_DIR, build_config_dump_command, lookup_path
+from rke2_acceptance.transport.adaptation import DATA_DIR
 from rke2_acceptance.transport.routes import get_known_names
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.components.nodes.rke2_config import ConfigValues
-    from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
-
-_EXTRACT_TOKEN: Final = r"""s/^ *["']?(token["']? *:|RKE2_TOKEN=) *["']?([^"' ]+).*/\2/p"""
-_NO_TOKEN: Final = hashlib.sha256(b"").hexdigest()
 
 
 def _query_settings(roll: RollContext) -> Query[ConfigValues]:
@@ -148,28 +136,19 @@ def _normalize(value: str) -> str:
 
 def check_join_token(roll: RollContext) -> Query[Findings]:
     """Return a finding unless the rebuilt node has a token of this cluster."""
-    node, peer = roll.node, find_peer(roll)
-    names = ["token"] if node.role is Role.CONTROL_PLANE else ["token", "agent-token"]
-    configured = (
-        f"{{ {build_config_dump_command(node)} | sed -nE {shlex.quote(_EXTRACT_TOKEN)}; "
-        f"sudo -n cat /dev/null {lookup_path(node, 'token-file|RKE2_TOKEN_FILE')}; }}"
-    )
-    digest, *valid = yield [
-        _query_token_digest(roll, node, configured),
-        *(_query_token_digest(roll, peer, f"sudo -n cat {DATA_DIR}/server/{n}") for n in names),
+    node = roll.node
+    tokens = roll.query(Tokens)
+    peers = [
+        server for server in roll.cluster.control_planes if server.name not in roll.state.nodes
     ]
-    if valid[0] == _NO_TOKEN:
-        raise InconclusiveError(Finding("the cluster's token cannot be read", where=peer.name))
-    if digest in valid and digest != _NO_TOKEN:
+    keys = ["token"] if node.role is Role.CONTROL_PLANE else ["token", "agent-token"]
+    token, *accepted = yield [
+        tokens.configured.subquery(node, "token"),
+        *(tokens.current.subquery(peers, key) for key in keys),
+    ]
+    if token and token.password in {digest.password for _, digest in accepted}:
         return ()
-    observed = "has no token" if digest == _NO_TOKEN else "has a token that is not this cluster's"
-    source = format_advice(roll.cluster, peer, f"sudo cat {DATA_DIR}/server/{names[0]}")
+    observed = "has a token that is not this cluster's" if token else "has no token"
+    source = format_advice(roll.cluster, accepted[0][0], f"sudo cat {DATA_DIR}/server/token")
     hint = Fix(f"set `token` in {CONFIG_PATH} on {node.name} to the output of this:\n{source}")
     return (Finding(f"its configuration {observed}", where=node.name, hint=hint),)
-
-
-def _query_token_digest(roll: RollContext, node: Node, print_token: str) -> Query[str]:
-    """Query the digest of a token's password, which its long and its short form have in common."""
-    digest = "grep . | tail -n 1 | sed -E 's/^K10[0-9a-f]+::[^:]*://' | sha256sum"
-    result = yield build_command(roll.cluster, node, f"{print_token} | {digest}", secret=True)
-    return parse_stdout(require_success(result), parse_sha256sum, quote=False)

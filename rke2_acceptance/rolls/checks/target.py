@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -10,7 +11,7 @@ from rke2_acceptance.components.etcd.status import EtcdStatus
 from rke2_acceptance.components.nodes.api import build_local_readyz_command
 from rke2_acceptance.inventory.text import format_age, format_first_names, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, combine_findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level, combine_findings
 from rke2_acceptance.queries.host.clocks import build_clock_request, read_clock_skew
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.query import or_unknown
@@ -21,19 +22,17 @@ from rke2_acceptance.queries.results import (
     parse_stdout,
     require_success,
 )
+from rke2_acceptance.rolls.releases import EtcdUpgrade, EtcdVersion, load_releases
 from rke2_acceptance.rolls.version import Rke2Version
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
 
-_FIRST_RELEASE_WITH_ETCD_3_6: Final = (1, 34)
-_ETCD_REQUIRED_BEFORE_3_6: Final = (3, 5, 26)
-_ETCD_VERSION: Final = re.compile(r"v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})")
 _MAX_LISTED_NODES: Final = 5
 _MAX_NAME_LENGTH: Final = 253
 
@@ -43,7 +42,7 @@ _START_SAMPLE: Final = re.compile(rf"(?m)^{_START_TIME} (\d{{1,11}}(?:\.\d+)?(?:
 _LABEL: Final = re.compile(r'(\w+)="([\w.-]{0,253})"', re.ASCII)
 
 
-def _get_target(roll: RollContext) -> Rke2Version:
+def get_target(roll: RollContext) -> Rke2Version:
     """Return the version to which the upgrade leads."""
     assert roll.state.target is not None
     return Rke2Version.parse(roll.state.target)
@@ -61,11 +60,19 @@ def record_versions(roll: RollContext) -> Query[Findings]:
 def check_target(roll: RollContext) -> Query[Findings]:
     """Return findings if the target is not newer, would downgrade a node or skips a minor."""
     versions = yield from _read_versions(roll)
-    return tuple(_check_target(_get_target(roll), versions, is_opening=roll.is_opening))
+    target = get_target(roll)
+    path = []
+    if target.minor > min(versions.values()).minor + 1:
+        path = yield from read_path(roll)
+    return tuple(_check_target(target, versions, is_opening=roll.is_opening, path=path))
 
 
 def _check_target(
-    target: Rke2Version, versions: Mapping[str, Rke2Version], *, is_opening: bool
+    target: Rke2Version,
+    versions: Mapping[str, Rke2Version],
+    *,
+    is_opening: bool,
+    path: Sequence[str] = (),
 ) -> Iterator[Finding]:
     """Yield the reasons why nodes with these versions must not be upgraded to the target."""
     oldest, newest = min(versions.values()), max(versions.values())
@@ -86,11 +93,15 @@ def _check_target(
         step = f"v{oldest.major}.{oldest.minor + 1}"
         behind = {name: old for name, old in versions.items() if old.minor == oldest.minor}
         # A roll to the next minor would be refused as a downgrade of the newer nodes.
-        scope = "these nodes by hand" if newest.minor > oldest.minor + 1 else "the cluster"
+        needs_manual_step = newest.minor > oldest.minor + 1
+        scope = "these nodes by hand" if needs_manual_step else "the cluster"
+        advice = f"first upgrade {scope} to the latest {step} release"
+        if len(path) > 1 and not needs_manual_step:
+            advice = format_path_advice(path)
         yield Finding(
             f"{target} skips the minor version {step}",
             details=_describe(behind),
-            hint=Fix(f"first upgrade {scope} to the latest {step} release"),
+            hint=Fix(advice),
             cause="skipped minor version",
         )
 
@@ -113,35 +124,107 @@ def check_skew(roll: RollContext) -> Query[Findings]:
     )
 
 
+def check_release_known(roll: RollContext) -> Iterator[Finding]:
+    """Yield a finding for a target that is newer than the suite's data. A patch only warns."""
+    releases = load_releases()
+    target = get_target(roll)
+    newest = releases.newest
+    latest = releases.find_latest(target.minor)
+    if (target.major, target.minor) > (newest.major, newest.minor):
+        yield Finding(
+            f"the suite knows RKE2 only up to {newest}, so it cannot tell what {target} requires",
+            hint=Fix("update rke2-acceptance, or read the release notes of RKE2 and of Kubernetes"),
+        )
+    elif latest and target > latest:
+        observed = f"{target} is newer than {latest}, the last release of it that the suite knows"
+        yield Finding(f"{observed}; read its release notes", level=Level.WARN)
+
+
 def check_etcd_version(roll: RollContext) -> Query[Findings]:
-    """Return a finding for each etcd member that is too old to be upgraded to etcd 3.6."""
-    cluster, target = roll.cluster, _get_target(roll)
-    views = yield roll.query(EtcdStatus).via_all_servers.subquery()
-    statuses = [view.cluster_status for view in views]
-    reported = {
-        status.find_server_name(member.endpoint, cluster): member.version
-        for status in statuses
-        if not isinstance(status, Unknown)
-        for member in status.statuses
-    }
-    roll.facts["etcd_versions"] = reported
-    if (target.major, target.minor) < _FIRST_RELEASE_WITH_ETCD_3_6:
+    """Return a finding for the etcd members that are too old for the target's etcd."""
+    reported, reasons = yield from read_etcd_versions(roll)
+    roll.facts["etcd_versions"] = {name: str(version) for name, version in reported.items()}
+    releases = load_releases()
+    target = get_target(roll)
+    wanted = releases.get_etcd(target)
+    if wanted < releases.etcd_upgrades[0].to:
         return ()
-    reasons = [status.reason for status in statuses if isinstance(status, Unknown)]
-    findings, unknown = [], []
-    for name in (node.name for node in cluster.etcd_nodes):
-        if (match := _ETCD_VERSION.match(reported.get(name, ""))) is None:
-            unknown += reasons or [Finding("etcd does not report its version", where=name)]
-        elif tuple(map(int, match.groups())) < _ETCD_REQUIRED_BEFORE_3_6:
-            finding = Finding(
-                f"{name} runs etcd {match[0]}",
-                where=name,
-                expected=f"expected 3.5.26 or later, because {target} has etcd 3.6",
-                hint=Fix("first upgrade to the latest patch release of the running minor version"),
-                cause="etcd is too old for 3.6",
-            )
-            findings.append(finding)
-    return combine_findings(findings, unknown)
+    too_old: dict[tuple[EtcdVersion, EtcdUpgrade], list[str]] = {}
+    unknown: list[str] = []
+    for node in roll.cluster.etcd_nodes:
+        if (version := reported.get(node.name)) is None:
+            unknown += reasons or [Finding("etcd does not report its version", where=node.name)]
+        elif upgrade := releases.find_unmet_upgrade(version, target):
+            too_old.setdefault((version, upgrade), []).append(node.name)
+    if not too_old:
+        return combine_findings((), unknown)
+    path = yield or_unknown(read_path(roll))
+    advice = "first upgrade to a release that has such an etcd"
+    if not isinstance(path, Unknown) and len(path) > 1:
+        advice = format_path_advice(path)
+    return tuple(
+        Finding(
+            f"etcd is {version}",
+            where=", ".join(names),
+            expected=(
+                f"expected {upgrade.requires} or later before etcd {upgrade.to.series}; "
+                f"{target} has etcd {wanted.series}"
+            ),
+            hint=Fix(advice),
+            cause=f"etcd is too old for {upgrade.to.series}",
+        )
+        for (version, upgrade), names in too_old.items()
+    )
+
+
+def read_etcd_versions(roll: RollContext) -> Query[tuple[dict[str, EtcdVersion], list[str]]]:
+    """Return the version of each member that reports one, and why others could not be asked."""
+    if not roll.cluster.etcd_nodes:
+        return {}, []
+    views = yield roll.query(EtcdStatus).via_all_servers.subquery()
+    versions = {}
+    reasons = []
+    for status in (view.cluster_status for view in views):
+        if isinstance(status, Unknown):
+            reasons.append(status.reason)
+            continue
+        for member in status.statuses:
+            name = status.find_server_name(member.endpoint, roll.cluster)
+            with suppress(ValueError):
+                versions[name] = EtcdVersion.parse(member.version)
+    return versions, reasons
+
+
+def read_path(roll: RollContext) -> Query[list[str]]:
+    """Return the releases that lead from the oldest node's version to the target."""
+    versions, (etcd_versions, _) = yield _read_versions(roll), read_etcd_versions(roll)
+    releases = load_releases()
+    current = min(versions.values())
+    presumed = releases.get_etcd(current) if roll.cluster.etcd_nodes else None
+    etcd = min(etcd_versions.values(), default=presumed)
+    return releases.plan_path(current, get_target(roll), etcd)
+
+
+def format_path_advice(path: Sequence[str]) -> str:
+    """Return the advice to take these releases in turn."""
+    return f"upgrade the cluster to {', then to '.join(path)}, with one roll for each"
+
+
+def describe_versions(roll: RollContext) -> Query[list[str]]:
+    """Return sentences about the current versions, and about the target or else the choices."""
+    versions, (etcd_versions, _) = yield _read_versions(roll), read_etcd_versions(roll)
+    sentences = [f"RKE2 {line}." for line in _describe(versions)]
+    if etcd_versions:
+        sentences.append(f"etcd is {' and '.join(map(str, sorted(set(etcd_versions.values()))))}.")
+    current = min(versions.values())
+    if roll.state.target is None:
+        known = map(load_releases().find_latest, (current.minor, current.minor + 1))
+        if newer := [f"--to={release}" for release in known if release and release > current]:
+            sentences.append(f"To check a target as well, add {' or '.join(newer)}, for example.")
+    elif get_target(roll) > current:
+        path = yield from read_path(roll)
+        sentences.append(f"The path is {' -> '.join([str(current), *path])}.")
+    return sentences
 
 
 def _read_versions(roll: RollContext) -> Query[dict[str, Rke2Version]]:
@@ -215,7 +298,7 @@ def read_api_metrics(cluster: Cluster, node: Node) -> Query[tuple[ApiMetrics, fl
 
 def check_removed_apis(roll: RollContext) -> Query[Findings]:
     """Return a finding for each API that the target removes and that a client has requested."""
-    cluster, target = roll.cluster, _get_target(roll)
+    cluster, target = roll.cluster, get_target(roll)
     results = yield {
         node.name: or_unknown(read_api_metrics(cluster, node)) for node in cluster.api_servers
     }

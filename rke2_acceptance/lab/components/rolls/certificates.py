@@ -29,7 +29,8 @@ def _issue(world: World, host: Host, port: int, generation: int) -> bytes:
     label = f"{host.name}-{port}-{generation}"
     if port == _ETCD_PORT:
         return world.pki.issue_etcd_client_certificate(label).certificate
-    return world.pki.issue_serving_certificate(label, ("127.0.0.1",)).certificate
+    names = host.certificate_names if port == API_PORT else ("127.0.0.1",)
+    return world.pki.issue_serving_certificate(label, names).certificate
 
 
 @starting_hook

@@ -1,0 +1,134 @@
+"""Compares the settings that must be equal on all servers with those that the cluster runs with.
+
+RKE2's manual lists them as critical configuration values, and K3s has them in the structure
+`CriticalControlArgs`. `cni` decides which charts a server installs for the whole cluster.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+from ipaddress import ip_address, ip_network
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
+from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
+from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.results import excerpt
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.startup import StartupSettings
+    from rke2_acceptance.inventory.cluster import Node
+
+_DEFAULTS: Final = {
+    "cluster-cidr": DEFAULT_POD_RANGE,
+    "service-cidr": DEFAULT_SERVICE_RANGE,
+    "cluster-dns": "",
+    "cluster-domain": "cluster.local",
+    "cni": "canal",
+    "egress-selector-mode": "agent",
+    "secrets-encryption-provider": "aescbc",
+    "disable-cloud-controller": "false",
+    "disable-kube-proxy": "false",
+    "embedded-registry": "false",
+    "supervisor-metrics": "false",
+}
+SHARED_KEYS: Final = tuple(_DEFAULTS)
+_FIXED_KEYS: Final = {"cluster-cidr", "service-cidr", "cluster-dns", "cluster-domain", "cni"}
+"""The settings that cannot be changed by restarting one server after another."""
+_LIST_KEYS: Final = {"cluster-cidr", "service-cidr", "cluster-dns", "cni"}
+_API_SERVER_KEYS: Final = {"cni", "disable-kube-proxy"}
+"""The settings that have no effect on a server that only runs etcd."""
+_DNS_ADDRESS_INDEX: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class ServerSettings:
+    """The settings of each server on disk and in its process, as far as they are known."""
+
+    on_disk: Mapping[Node, ConfigValues]
+    running: Mapping[Node, ConfigValues]
+
+
+def get_effective_value(settings: ConfigValues, key: str) -> str:
+    """Return a shared setting in one spelling, with its default if it is not set."""
+    default = _DEFAULTS[key]
+    if default == "false":
+        return str(is_enabled(settings, key)).lower()
+    if key not in _LIST_KEYS:
+        return get_value(settings, key) or default
+    if items := get_items(settings, key):
+        return ",".join(map(_normalize_address, items))
+    if key != "cluster-dns":
+        return default
+    with suppress(ValueError, IndexError):
+        ranges = map(ip_network, get_effective_value(settings, "service-cidr").split(","))
+        return ",".join(str(services[_DNS_ADDRESS_INDEX]) for services in ranges)
+    return default
+
+
+def _normalize_address(value: str) -> str:
+    """Return an address or a range in its canonical form, and any other value as it is."""
+    with suppress(ValueError):
+        return str(ip_network(value, strict=False) if "/" in value else ip_address(value))
+    return value
+
+
+def check_shared_settings(
+    node: Node, startup: StartupSettings, servers: ServerSettings
+) -> Iterator[Finding]:
+    """Yield a finding for each shared setting with which the server would not fit the cluster."""
+    mismatched = set()
+    for key in SHARED_KEYS:
+        is_derived = key == "cluster-dns" and "service-cidr" in mismatched
+        if is_derived or not _applies(key, node):
+            continue
+        if finding := _check_key(key, node, startup, servers):
+            mismatched.add(key)
+            yield finding
+
+
+def _applies(key: str, server: Node) -> bool:
+    """Return whether the setting has an effect on the server."""
+    return server.runs_api_server or key not in _API_SERVER_KEYS
+
+
+def _check_key(
+    key: str, node: Node, startup: StartupSettings, servers: ServerSettings
+) -> Finding | None:
+    """Return a finding if the server's files differ from what most servers run with."""
+
+    def collect(settings: Mapping[Node, ConfigValues]) -> dict[Node, str]:
+        return {
+            server: get_effective_value(values, key)
+            for server, values in settings.items()
+            if _applies(key, server)
+        }
+
+    on_disk = collect(servers.on_disk)
+    running = collect(servers.running)
+    value = get_effective_value(startup.values, key)
+    counts = Counter((on_disk | running).values())
+    expected = max(counts, key=counts.__getitem__, default=value)
+    if value == expected:
+        return None
+    is_fixed = key in _FIXED_KEYS
+    if key == "cni":
+        # Multus can be put in front of the running CNI.
+        is_fixed = value.removeprefix("multus,") != expected.removeprefix("multus,")
+    if not is_fixed and set(on_disk.values()) == {value}:
+        # The change was made on all servers, and is shown as a pending one.
+        return None
+    is_set = key in startup.values
+    observed = f"its `{key}` is {excerpt(value)}{'' if is_set else ' by default'}"
+    comparison = f"but the cluster runs with {excerpt(expected)}"
+    if not is_fixed and running.get(node) == value:
+        return Finding(observed, expected=comparison, level=Level.WARN)
+    advice = f"set `{key}` to {excerpt(expected)} in {startup.locate(key)}"
+    if not is_fixed:
+        advice += ", or make the same change on every server first"
+    return Finding(observed, expected=comparison, hint=Fix(advice))

@@ -1,0 +1,149 @@
+"""Checks that the target of an upgrade starts with each node's settings, kernel and images."""
+
+from __future__ import annotations
+
+import shlex
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.components.nodes.installation import get_image_version, normalize_version
+from rke2_acceptance.components.nodes.setting_keys import (
+    BOOLEANS,
+    get_component_flags,
+    get_items,
+    get_value,
+)
+from rke2_acceptance.components.nodes.startup import Startup, is_plain_path
+from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode
+from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.queries.results import require_executed
+from rke2_acceptance.rolls.checks.maintenance import build_command
+from rke2_acceptance.rolls.checks.startup.nodes import check_nodes_to_restart
+from rke2_acceptance.rolls.checks.target import get_target
+from rke2_acceptance.rolls.releases import load_releases
+from rke2_acceptance.rolls.version import Rke2Version
+from rke2_acceptance.transport.adaptation import DATA_DIR
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Iterator
+
+    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.startup import StartupSettings
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.rolls.checks.context import RollContext
+    from rke2_acceptance.rolls.releases import RemovedSetting
+
+_CGROUP_V2_FILE: Final = "/sys/fs/cgroup/cgroup.controllers"
+_VERSIONED_IMAGES: Final = (
+    "runtime-image",
+    "kube-apiserver-image",
+    "kube-controller-manager-image",
+    "kube-scheduler-image",
+    "kube-proxy-image",
+)
+
+
+def check_target_settings(roll: RollContext) -> Query[Findings]:
+    """Return a finding for everything on a node with which the target would not start."""
+    return check_nodes_to_restart(roll, partial(_check_node, roll))
+
+
+def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
+    """Yield the requests and the findings for one node."""
+    startup, missing, archives = yield (
+        roll.query(Startup).settings.subquery(node),
+        roll.query(Startup).missing_paths.subquery(node, [_CGROUP_V2_FILE]),
+        build_command(roll.cluster, node, f"sudo -n ls -1 {DATA_DIR}/agent/images"),
+    )
+    target = get_target(roll)
+    yield from _check_removed_settings(node, startup, target)
+    yield from _check_images(startup.values, require_executed(archives).text.splitlines(), target)
+    if missing and _refuses_cgroup_v1(str(target)):
+        yield from _check_cgroup_v1_allowed(roll, node, startup)
+
+
+def _check_removed_settings(
+    node: Node, startup: StartupSettings, target: Rke2Version
+) -> Iterator[Finding]:
+    """Yield a finding for each setting that the target, or a release on the way to it, refuses."""
+    for removed in load_releases().removed_settings:
+        has_effect = node.runs_api_server or removed.key != "kube-apiserver-arg"
+        if has_effect and removed.applies_to(target) and _uses(startup.values, removed):
+            value = f"has {removed.flag}" if removed.flag else f"is only {removed.only_value}"
+            since = f"v{removed.since.major}.{removed.since.minor}"
+            yield Finding(
+                f"its `{removed.key}` {value}, with which RKE2 does not start from {since} on",
+                details=[f"see {removed.source}"],
+                hint=Fix(f"in {startup.locate(removed.key)}, {removed.advice}"),
+            )
+
+
+def _uses(settings: ConfigValues, removed: RemovedSetting) -> bool:
+    """Return whether the settings have the flag or the value that was removed."""
+    if removed.flag:
+        return removed.flag in get_component_flags(settings, removed.key)
+    return get_items(settings, removed.key) == [removed.only_value]
+
+
+def _check_images(
+    settings: ConfigValues, file_names: list[str], target: Rke2Version
+) -> Iterator[Finding]:
+    """Yield a warning for images that have to be replaced together with the binary.
+
+    These cannot fail, because the usual procedure replaces them after the node is reserved.
+    """
+    for key in _VERSIONED_IMAGES:
+        version = get_image_version(get_value(settings, key))
+        if version and version != normalize_version(str(target)):
+            observed = f"its `{key}` is pinned to {version}; change it before you start {target}"
+            yield Finding(observed, level=Level.WARN)
+    # Reading the version from an archive would mean decompressing gigabytes on every node.
+    archives = [name for name in file_names if name.startswith("rke2-images") and ".tar" in name]
+    if archives and not any(target.kubernetes in name for name in archives):
+        yield Finding(
+            f"it loads its images from archives in agent/images; unless it can pull from a "
+            f"registry, put those of {target} there before you restart it",
+            level=Level.WARN,
+        )
+
+
+def _check_cgroup_v1_allowed(
+    roll: RollContext, node: Node, startup: StartupSettings
+) -> Generator[Any, Any, None]:
+    """Yield a finding unless the kubelet of a node with cgroup v1 is told to accept that."""
+    flags = get_component_flags(startup.values, "kubelet-arg")
+    named = [flags.get("config", ""), flags.get("config-dir", "")]
+    paths = [f"'{path}'" for path in named if is_plain_path(path)]
+    paths.append(f"{DATA_DIR}/agent/etc/kubelet.conf.d")
+    pattern = shlex.quote("^[^#]*failCgroupV1.? *: *false")
+    command = f"sudo -n grep -rqsE {pattern} {' '.join(paths)}"
+    in_file, registered = yield (
+        build_command(roll.cluster, node, command),
+        or_unknown(roll.query(Nodes).node_object.subquery(node)),
+    )
+    if isinstance(registered, RegisteredNode) and _refuses_cgroup_v1(registered.kubelet):
+        # This kubelet runs, so it has been told in some way.
+        return
+    if "fail-cgroupv1" in flags:
+        is_allowed = BOOLEANS.get(flags["fail-cgroupv1"]) is False
+    else:
+        is_allowed = require_executed(in_file).rc == 0
+    if not is_allowed:
+        yield Finding(
+            f"it uses cgroup v1, on which the kubelet of {roll.state.target} does not start",
+            hint=Fix(
+                "boot it with systemd.unified_cgroup_hierarchy=1, or add `fail-cgroupv1=false` "
+                f"to `kubelet-arg` in {startup.locate('kubelet-arg')}"
+            ),
+        )
+
+
+def _refuses_cgroup_v1(version: str) -> bool:
+    """Return whether the kubelet of this version refuses cgroup v1 by default."""
+    try:
+        return load_releases().cgroup_v1_refused.applies_to(Rke2Version.parse(version))
+    except ValueError:
+        return False

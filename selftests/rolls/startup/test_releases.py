@@ -1,0 +1,82 @@
+"""The data about releases is consistent, and the path to a target never skips a required step."""
+
+from itertools import pairwise
+
+import pytest
+
+from rke2_acceptance.rolls.releases import EtcdVersion, load_releases
+from rke2_acceptance.rolls.version import Rke2Version
+
+RELEASES = load_releases()
+
+
+def version(text):
+    return Rke2Version.parse(f"v1.{text}" if "+" in text else f"v1.{text}+rke2r1")
+
+
+def test_the_rows_are_in_order_and_have_sources():
+    assert all(row.first <= row.last for row in RELEASES.releases)
+    assert all(row.first.minor == row.last.minor for row in RELEASES.releases)
+    assert all(a.last < b.first for a, b in pairwise(RELEASES.releases))
+    rules = (*RELEASES.etcd_upgrades, *RELEASES.removed_settings, RELEASES.cgroup_v1_refused)
+    assert all(row.source for row in (*RELEASES.releases, *rules))
+
+
+@pytest.mark.parametrize(
+    ("release", "etcd"),
+    [
+        ("33.10+rke2r3", "3.5.26"),
+        ("33.11-rc1+rke2r1", "3.6.7"),
+        ("34.0", "3.6.4"),
+        ("36.1+rke2r2", "3.6.7"),
+        ("36.99", "3.6.14"),
+        ("37.0", "3.7.1"),
+        ("40.0", "3.7.1"),
+        ("28.1", "3.5.9"),
+    ],
+)
+def test_the_etcd_of_a_release(release, etcd):
+    assert str(RELEASES.get_etcd(version(release))) == etcd
+
+
+@pytest.mark.parametrize(
+    ("current", "target", "steps"),
+    [
+        ("36.3", "36.4", []),
+        ("33.5", "33.13", ["33.10+rke2r3"]),
+        ("33.5", "34.5", ["33.10+rke2r3"]),
+        ("33.7+rke2r2", "34.5", []),
+        ("32.5", "33.11", ["32.13+rke2r2"]),
+        ("32.5", "33.10", []),
+        ("36.1", "37.1", ["36.4"]),
+        ("36.2", "37.1", []),
+        ("31.4", "35.7", ["32.13+rke2r2", "33.13+rke2r2", "34.10"]),
+    ],
+)
+def test_the_path_to_a_target(current, target, steps):
+    path = RELEASES.plan_path(
+        version(current), version(target), RELEASES.get_etcd(version(current))
+    )
+    assert path == [str(version(step)) for step in (*steps, target)]
+
+
+def test_every_step_of_every_path_is_allowed():
+    known = [row.first for row in RELEASES.releases]
+    for start, target in ((a, b) for a in known for b in known if a < b):
+        path = RELEASES.plan_path(start, target, RELEASES.get_etcd(start))
+        for old, new in pairwise([start, *map(Rke2Version.parse, path)]):
+            assert old < new
+            assert new.minor - old.minor <= 1
+            assert not RELEASES.find_unmet_upgrade(RELEASES.get_etcd(old), new)
+
+
+def test_an_external_datastore_needs_no_step_for_etcd():
+    assert RELEASES.plan_path(version("33.5"), version("34.5"), None) == ["v1.34.5+rke2r1"]
+
+
+def test_the_path_to_a_distant_target_stays_short():
+    path = RELEASES.plan_path(version("36.3"), version("9999.0"), EtcdVersion(3, 6, 14))
+    assert path[1:] == [
+        "the latest release of v1.38 and of each later minor version",
+        "v1.9999.0+rke2r1",
+    ]

@@ -1,0 +1,288 @@
+"""A node that would not start again is stopped at the right gate, and a healthy one is not."""
+
+import json
+
+import pytest
+
+from rke2_acceptance.lab.model.provision import get_join_secret
+from rke2_acceptance.rolls.checks.startup.prerequisites import check_prerequisites
+from rke2_acceptance.rolls.checks.startup.settings import check_configuration
+from rke2_acceptance.rolls.checks.startup.target_settings import check_target_settings
+from rke2_acceptance.rolls.checks.startup.tokens import check_tokens
+from rke2_acceptance.rolls.events import RollKind
+from selftests.health.harness import ROOT, fault, merge
+from selftests.rolls.harness import serve_roll
+
+NAMES = ("configuration", "token", "prerequisites", "target-settings")
+SERVERS = ("server-1", "server-2", "server-3")
+CONFIG = "/etc/rancher/rke2/config.yaml"
+JOIN = "server: https://k8s.example.com:9345\n"
+EXAMPLES = sorted(path.stem for path in (ROOT / "inventories/examples").glob("*.yaml"))
+NEXT_MINOR = "v1.37.1+rke2r1"
+
+
+@pytest.fixture(scope="module")
+def shared_lab(tmp_path_factory):
+    with serve_roll(tmp_path_factory.mktemp("lab"), "load-balancer") as lab:
+        yield lab
+
+
+@pytest.fixture
+def lab(shared_lab):
+    shared_lab.reset()
+    shared_lab.create_roll()
+    return shared_lab
+
+
+def file(path, text="", node="server-2"):
+    """Return a change that writes a file. `SECRET` stands for the cluster's password."""
+
+    def write(world):
+        content = text.replace("SECRET", get_join_secret(world)).encode()
+        world.hosts[node].files.add_file(path, content)
+
+    return write
+
+
+def remove(path, node="server-2"):
+    return lambda world: world.hosts[node].files.remove(path)
+
+
+def drop_in(text, node="server-2"):
+    return file(f"{CONFIG}.d/50-local.yaml", text, node)
+
+
+def everywhere(text):
+    return [drop_in(text, node) for node in SERVERS]
+
+
+def flags(text, node="server-2"):
+    unit = f"[Service]\nExecStart=\nExecStart=/usr/local/bin/rke2 server {text}\n"
+    return file("/etc/systemd/system/rke2-server.service.d/local.conf", unit, node)
+
+
+def without(key, node="server-2"):
+    return fault("config-line", node=node, key=key)
+
+
+def started_with(*arguments, node="server-2"):
+    words = ["server", "--server", "https://k8s.example.com:9345", *arguments]
+    return merge(
+        "Node", {"metadata": {"annotations": {"rke2.io/node-args": json.dumps(words)}}}, name=node
+    )
+
+
+def kubelet(version, node="server-2"):
+    return merge("Node", {"status": {"nodeInfo": {"kubeletVersion": version}}}, name=node)
+
+
+def run_next(lab, node="server-2", **options):
+    return lab.run_step("next", node, gates=[f"next.{name}" for name in NAMES], **options)
+
+
+CGROUP_V1 = [remove("/sys/fs/cgroup/cgroup.controllers"), kubelet("v1.34.9+rke2r1")]
+REGISTRIES = "/etc/rancher/rke2/registries.yaml"
+BROKEN = {
+    "pod range": ([drop_in("cluster-cidr: 10.99.0.0/16")], "configuration", "50-local.yaml"),
+    "service range": ([drop_in("service-cidr: 10.9.0.0/16")], "configuration", "10.43.0.0/16"),
+    "range on all servers": (everywhere("cluster-cidr: 10.9.0.0/16"), "configuration", "10.42."),
+    "range as a flag": ([flags("--cluster-cidr=10.9.0.0/16")], "configuration", "ExecStart"),
+    "CNI as a variable": (
+        [file("/etc/default/rke2-server", 'RKE2_CNI="calico"\n')],
+        "configuration",
+        "the environment of rke2-server",
+    ),
+    "DNS address": ([drop_in("cluster-dns: 10.43.0.11")], "configuration", "10.43.0.10"),
+    "domain": ([drop_in("cluster-domain: corp.local")], "configuration", "cluster.local"),
+    "one egress mode": ([drop_in("egress-selector-mode: pod")], "configuration", "every server"),
+    "already differs": (
+        [drop_in("cni: calico"), started_with("--cni", "calico")],
+        "configuration",
+        "canal",
+    ),
+    "unknown profile": ([drop_in("profile: cis-1.23")], "configuration", "cis, etcd"),
+    "not a Boolean": ([drop_in("selinux: enforcing")], "configuration", "neither true nor false"),
+    "reset left over": ([drop_in("cluster-reset: true")], "configuration", "reset etcd"),
+    "data directory": ([drop_in("data-dir: /data/rke2")], "configuration", "without its cert"),
+    "node name": ([drop_in("node-name: other")], "configuration", "another node"),
+    "node address": ([drop_in("node-ip: 192.0.2.99")], "configuration", "etcd would not"),
+    "role": ([drop_in("disable-etcd: true")], "configuration", "another role"),
+    "API port": ([drop_in("server: https://k8s.example.com:6443")], "configuration", ":9345"),
+    "names replaced": ([drop_in("tls-san: [old.example.com]")], "configuration", "k8s.example.com"),
+    "wrong token": ([drop_in("token: not-the-right-one")], "token", "not the cluster's"),
+    "wrong token as a flag": ([flags("--token not-the-right-one")], "token", "not the cluster's"),
+    "no token": ([without("token")], "token", "no token"),
+    "no token file": ([drop_in("token-file: /etc/token")], "token", "/etc/token"),
+    "one agent token": ([drop_in("agent-token: not-the-right-one")], "token", "agent-token"),
+    "audit policy": ([drop_in("audit-policy-file: /etc/a.yaml")], "prerequisites", "logs nothing"),
+    "admission file": (
+        [drop_in("kube-apiserver-arg: [--admission-control-config-file=/etc/a.yaml]")],
+        "prerequisites",
+        "/etc/a.yaml",
+    ),
+    "registry's CA": (
+        [file(REGISTRIES, 'configs:\n  "r:5000":\n    tls:\n      ca_file: "/etc/r.crt"\n')],
+        "prerequisites",
+        "/etc/r.crt",
+    ),
+    "invalid registries": ([file(REGISTRIES, "a: b\n c: d\n")], "prerequisites", "line 2"),
+    "no binary": ([remove("/usr/local/bin/rke2")], "prerequisites", "/usr/local/bin/rke2"),
+    "no etcd user": ([drop_in("profile: etcd")], "prerequisites", "useradd"),
+    "kernel parameter": (
+        [drop_in("protect-kernel-defaults: true"), file("/proc/sys/kernel/panic", "0\n")],
+        "prerequisites",
+        "kernel.panic is `0`",
+    ),
+    "ingress-nginx": (
+        [drop_in("ingress-controller: [ingress-nginx]")],
+        "target-settings",
+        "traefik",
+    ),
+    "ingress-nginx as a variable": (
+        [file("/etc/sysconfig/rke2-server", "RKE2_INGRESS_CONTROLLER=ingress-nginx\n")],
+        "target-settings",
+        "traefik",
+    ),
+    "removed flag": (
+        [drop_in("kubelet-arg+: [pod-infra-container-image=pause]")],
+        "target-settings",
+        "from v1.35 on",
+    ),
+    "cgroup v1": (CGROUP_V1, "target-settings", "cgroup v1"),
+}
+HEALTHY = {
+    "defaults spelled out": [
+        drop_in("cluster-cidr: [10.42.0.0/16]\ncluster-dns: 10.43.0.10\ncni: [canal]\n"),
+        flags("--disable-cloud-controller=false --node-name server-2"),
+    ],
+    "appended names": [drop_in("tls-san+:\n  - other.example.com\n")],
+    "wildcard name": [drop_in('tls-san: "*.example.com"')],
+    "overridden": [
+        fault("config-line", node="server-2", key="cni", text="cni: calico"),
+        drop_in("cni: canal"),
+    ],
+    "file that RKE2 ignores": [file(f"{CONFIG}.d/50-local.yaml.bak", "cni: calico\n\t:")],
+    "BOM and CRLF": [drop_in('\ufeff# local\r\ntoken: "SECRET"\r\ncni: canal\r\n')],
+    "JSON": [drop_in('{\n  "cni": "canal",\n  "token": "SECRET"\n}')],
+    "token as a variable": [
+        without("token"),
+        file("/etc/default/rke2-server", "RKE2_TOKEN=SECRET\n"),
+    ],
+    "token as a flag": [drop_in("token: overridden"), flags("\\\n  --token=SECRET")],
+    "token file": [without("token"), drop_in("token-file: /etc/t"), file("/etc/t", "SECRET\r\n")],
+    "generated token": [without("token"), without("server")],
+    "agent token everywhere": everywhere("agent-token: for-the-agents"),
+    "change on all servers": everywhere("embedded-registry: true\ncni: multus,canal"),
+    "migration": [drop_in("ingress-controller: [traefik, ingress-nginx]")],
+    "mounted file": [
+        drop_in("kube-apiserver-arg: oidc-ca-file=/in/ca\nkube-apiserver-extra-mount: /out:/in:ro"),
+        file("/out/ca"),
+    ],
+    "commented CA": [file(REGISTRIES, "configs: {}\n# ca_file: /etc/old.crt\n")],
+    "cgroup v1 by flag": [*CGROUP_V1, drop_in("kubelet-arg: [fail-cgroupv1=false]")],
+    "cgroup v1 by file": [
+        *CGROUP_V1,
+        file("/var/lib/rancher/rke2/agent/etc/kubelet.conf.d/1.conf", "failCgroupV1: false\n"),
+    ],
+}
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("case", BROKEN)
+def test_a_server_that_would_not_start_is_stopped(lab, case):
+    changes, gate, phrase = BROKEN[case]
+    lab.create_roll(target=NEXT_MINOR)
+    lab.apply(*changes)
+    result = run_next(lab)
+    assert {key: word for key, word in result.verdicts.items() if word != "PASS"} == {
+        f"next.{gate}": "FAIL"
+    }, result.failures
+    assert phrase in result.failures[f"next.{gate}"]
+    assert "not-the-right-one" not in result.failures[f"next.{gate}"]
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("case", HEALTHY)
+def test_a_healthy_server_may_go(lab, case):
+    lab.create_roll(target=NEXT_MINOR)
+    lab.apply(*HEALTHY[case])
+    assert not run_next(lab).failures
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("text", "gate"),
+    [
+        (
+            f"{JOIN}token: SECRET\ncluster-cidr: 10.9.0.0/16\ningress-controller: ingress-nginx",
+            None,
+        ),
+        (f"{JOIN}token: for-the-agents", None),
+        (f"{JOIN}token: abcdef.0123456789abcdef", None),
+        (f"{JOIN}token: wrong", "token"),
+        (f"{JOIN}token: K10{'0' * 64}::server:SECRET", "token"),
+        (JOIN, "token"),
+        ("token: SECRET", "configuration"),
+    ],
+)
+def test_what_an_agent_needs(lab, text, gate):
+    lab.create_roll(target=NEXT_MINOR)
+    stored = "/var/lib/rancher/rke2/server/agent-token"
+    lab.apply(*(file(stored, "K10aa::node:for-the-agents\n", server) for server in SERVERS))
+    lab.apply(file(CONFIG, text, "agent-1"))
+    assert list(run_next(lab, "agent-1").failures) == ([f"next.{gate}"] if gate else [])
+
+
+def test_a_syntax_error_is_shown_only_by_file_and_line(lab):
+    lab.apply(drop_in('debug: true\netcd-s3-secret-key: "hunter2hunter2\ncni: canal\n'))
+    lab.create_roll(RollKind.REBOOT)
+    result = lab.run_step("before", gates=[f"before.{name}" for name in NAMES])
+    assert result.verdicts["before.configuration"] == "FAIL"
+    assert "PASS" not in result.verdicts.values()
+    assert "50-local.yaml is not valid YAML at line 2" in result.failures["before.configuration"]
+    assert "hunter2" not in str(result.failures)
+
+
+def test_pending_changes_are_shown_without_the_values_of_arguments(lab):
+    lab.apply(*everywhere("kube-apiserver-arg: [x=hunter2]\ndisable: [rke2-traefik]\nunknown: 1\n"))
+    context = lab.build_context("before.configuration")
+    assert not context.evaluate(check_configuration)
+    (warning,) = context.facts["remarks"]
+    assert warning == (
+        "server-1, server-2, server-3: a restart will change `disable` from nothing to "
+        "`rke2-traefik`; `kube-apiserver-arg`"
+    )
+
+
+def test_a_server_url_that_does_not_answer_only_warns(lab):
+    lab.apply(drop_in("server: https://192.0.2.99:9345"))
+    context = lab.build_context("next.configuration", "server-2")
+    assert not context.evaluate(check_configuration)
+    assert "port 9345 of 192.0.2.99, could not be reached" in context.facts["remarks"][0]
+
+
+def test_protected_kernel_parameters_must_survive_a_reboot(lab):
+    lab.apply(drop_in("protect-kernel-defaults: true"))
+    assert not run_next(lab).failures
+    lab.create_roll(RollKind.REBOOT)
+    assert "after a reboot" in run_next(lab).failures["next.prerequisites"]
+
+
+def test_a_certificate_without_the_endpoints_name_fails_the_node(lab):
+    def run():
+        return lab.run_step("node", "server-3", gates=["node.endpoint"])
+
+    assert run().verdicts == {"node.endpoint": "PASS"}
+    lab.apply(fault("api-certificate-names", node="server-3", names=["127.0.0.1", "192.0.2.13"]))
+    assert "not valid for k8s.example.com" in run().failures["node.endpoint"]
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("example", [None, *EXAMPLES])
+def test_the_example_clusters_pass_without_a_warning(tmp_path, example):
+    with serve_roll(tmp_path, example) as lab:
+        lab.create_roll(target=NEXT_MINOR)
+        context = lab.build_context("before.configuration")
+        checks = (check_configuration, check_tokens, check_prerequisites, check_target_settings)
+        assert not context.evaluate(*checks)
+        assert not context.facts

@@ -1,0 +1,95 @@
+"""The gates that ask whether RKE2 will start again, and whether clients can then use the server."""
+
+from rke2_acceptance.rolls.checks import endpoint, target
+from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.startup.prerequisites import check_prerequisites
+from rke2_acceptance.rolls.checks.startup.settings import check_configuration
+from rke2_acceptance.rolls.checks.startup.target_settings import check_target_settings
+from rke2_acceptance.rolls.checks.startup.tokens import check_tokens
+from rke2_acceptance.rolls.checks.waiting import wait_until
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.session.rolls.procedure import before, next_node, node
+
+UPGRADE = [RollKind.UPGRADE]
+# A host that is replaced gets new files, which the gates `next.join-*` check.
+IN_PLACE = [kind for kind in RollKind if kind is not RollKind.REPLACE]
+
+CONFIGURATION_STOP = "RKE2 runs with older settings, and would not come back with those on disk."
+TOKEN_STOP = "The cluster would reject the node at its next start."
+PREREQUISITES_STOP = "RKE2 reads these at every start. Put them back before it restarts."
+TARGET_STOP = "The new version would be installed, and would then not start."
+
+
+@before.gate(
+    "known-release",
+    stop="A new minor version may need steps, or refuse settings, that no gate knows about.",
+    kinds=UPGRADE,
+    acceptable=True,
+)
+def test_known_release(roll: RollContext) -> None:
+    """The suite knows the target's minor version."""
+    roll.require(target.check_release_known)
+
+
+@before.gate("configuration", stop=CONFIGURATION_STOP, kinds=IN_PLACE, acceptable=True)
+def test_configuration(roll: RollContext) -> None:
+    """Each node's configuration is valid and fits the cluster."""
+    roll.require(check_configuration)
+
+
+@before.gate("token", stop=TOKEN_STOP, kinds=IN_PLACE, acceptable=True)
+def test_token(roll: RollContext) -> None:
+    """Each node has the cluster's token."""
+    roll.require(check_tokens)
+
+
+@before.gate("prerequisites", stop=PREREQUISITES_STOP, kinds=IN_PLACE, acceptable=True)
+def test_prerequisites(roll: RollContext) -> None:
+    """Each node has what its configuration refers to."""
+    roll.require(check_prerequisites)
+
+
+@before.gate("target-settings", stop=TARGET_STOP, kinds=UPGRADE, acceptable=True)
+def test_target_settings(roll: RollContext) -> None:
+    """The target accepts each node's settings and cgroups."""
+    roll.require(check_target_settings)
+
+
+@next_node.gate("configuration", stop=CONFIGURATION_STOP, kinds=IN_PLACE, acceptable=True)
+def test_configuration_of_node(roll: RollContext) -> None:
+    """The node's configuration is valid and fits the cluster."""
+    roll.require(check_configuration)
+
+
+@next_node.gate("token", stop=TOKEN_STOP, kinds=IN_PLACE, acceptable=True)
+def test_token_of_node(roll: RollContext) -> None:
+    """The node has the cluster's token."""
+    roll.require(check_tokens)
+
+
+@next_node.gate("prerequisites", stop=PREREQUISITES_STOP, kinds=IN_PLACE, acceptable=True)
+def test_prerequisites_of_node(roll: RollContext) -> None:
+    """The node has what its configuration refers to."""
+    roll.require(check_prerequisites)
+
+
+@next_node.gate("target-settings", stop=TARGET_STOP, kinds=UPGRADE, acceptable=True)
+def test_target_settings_of_node(roll: RollContext) -> None:
+    """The target accepts the node's settings and cgroups."""
+    roll.require(check_target_settings)
+
+
+@node.gate(
+    "endpoint",
+    stop="Clients fail whenever the endpoint leads to this server. Change no other node.",
+    applies=lambda server: server.runs_api_server,
+    only_if=(
+        lambda _, cluster: endpoint.get_shared_host(cluster) is not None,
+        "the servers share no endpoint",
+    ),
+    depends_on=["node.api"],
+    acceptable=True,
+)
+def test_endpoint(roll: RollContext) -> None:
+    """Clients can use the server through the shared endpoint."""
+    wait_until(roll, f"clients can use {roll.node.name}", endpoint.check_endpoint)

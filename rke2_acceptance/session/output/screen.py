@@ -97,7 +97,8 @@ class RowBuffer:
     def flush_rows(self, max_lines: int | None = None, total: str = "") -> None:
         """Print the buffered rows, and collapse those that exceed `max_lines` into one line.
 
-        That line ends with the run's `total`, so that its count is not mistaken for the total.
+        If that line only counts them, it ends with the run's `total`, so that the count is not
+        mistaken for the total. A line that starts with a verdict is only about its own gates.
         """
         buffered, self._buffered_rows, self._live.preview_lines = self._buffered_rows, [], []
         lines = [line for _, row in buffered for line in row]
@@ -131,7 +132,6 @@ def _collapse_rows(records: Sequence[GateRecord], total: str) -> list[str]:
     }
     warning_count = sum(len(as_list(record.facts.get("remarks"))) for record in records)
     suffix = f", with {format_count(warning_count, 'warning')}" if warning_count else ""
-    suffix += f"; in total {total}" if total else ""
     names = "; ".join(
         f"{verdict}  {format_gate_names(group, include_nodes=False)}"
         for verdict, group in by_verdict.items()
@@ -139,6 +139,7 @@ def _collapse_rows(records: Sequence[GateRecord], total: str) -> list[str]:
     )
     if len(names + suffix) + 2 > layout.get_terminal_width():
         names = f"{format_count(len(records), 'row')} not shown"
+        suffix += f"; in total {total}" if total else ""
     return [f"  {names}{suffix}"] if records else []
 
 

@@ -57,7 +57,8 @@ if TYPE_CHECKING:
 # An object's name may contain a colon, so a colon that is followed by a space is preferred.
 _ACCEPTANCE: Final = re.compile(r"([^\s:=]+) ?(?:= ?(\S+?(?= ?: )|[^\s:]+))? ?: ?(.+)")
 
-_MAX_NAMES, _MAX_NAME_LENGTH = 10, 80
+_MAX_NAMES: Final = 10
+_MAX_NAME_LENGTH: Final = 80
 
 
 def parse_acceptances(values: Iterable[str]) -> dict[str, str]:
@@ -276,11 +277,15 @@ def _start_run(
         request.action,
         *(request.nodes if request.action != "before" else ()),
     ]
-    subject = " ".join(arguments) + (f" | roll {roll.id}" if roll else "")
+    # A new roll's id is of use only once `before` has passed and opened it.
+    is_new = roll is not None and not roll.events
+    subject = " ".join(arguments) + (f" | roll {roll.id}" if roll and not is_new else "")
     signals = config.stash[SIGNAL_HANDLER]
     with signals.defer_signals("opening the log, stopping after it"):
         graph = ROLL.to_json(roll.kind) if roll else []
-        run = startup.start_run(config, [], signals, roll_step=request.action, graph=graph)
+        run = startup.start_run(
+            config, [], signals, roll_step=request.action, graph=graph, new_roll=is_new
+        )
         config.stash[RUN], run.live, run.client = run, live, client
         screen = RollScreen(config, run, sanitize_output_line(subject))
         terminal.start_screen(session, run, screen)

@@ -1,0 +1,36 @@
+"""The output of a roll's commands says nothing that is untrue or contradicts itself."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.state.log_state import LogReader
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.report import console
+from rke2_acceptance.session.output.screen import RowBuffer
+from selftests.rolls.engine.test_roll_commands import BEFORE, Operator
+from selftests.session.suite import log_lines
+
+
+def test_a_line_that_starts_with_pass_counts_no_failure():
+    printed = []
+    rows = RowBuffer(
+        SimpleNamespace(is_tty=False, print_results=printed.extend), 20, has_restore=False
+    )
+    for name in "abcd":
+        verdict = Verdict.FAIL if name == "d" else Verdict.PASS
+        rows.add_gate_row(SimpleNamespace(gate=name, key=name, verdict=verdict, facts={}), [name])
+    rows.flush_rows(2, "1 FAIL, 3 PASS")
+    assert printed == ["  PASS  a, b and c", "d"]
+
+
+@pytest.mark.thorough
+def test_a_before_that_fails_names_no_roll(tmp_path):
+    operator = Operator(tmp_path)
+    text = operator.run(BEFORE, first="fail(roll)", status=1)
+    drafted_id = log_lines(operator.reports, "wetopi")[0]["instance"]
+    assert drafted_id not in text
+    (run,) = history.group_by_run(LogReader(operator.reports / "wetopi", "test").read().lines)
+    assert "  roll: not opened (upgrade)" in console.format_run_lines(run, None)
+    assert operator.run(BEFORE).count(operator.roll.id)

@@ -33,7 +33,8 @@ def run_suite(arguments: Sequence[str], *, setup: str = "") -> Seconds:
     started = time.perf_counter()
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     if result.returncode:
-        raise SystemExit(f"{' '.join(arguments)} failed:\n{result.stdout}{result.stderr}")
+        summary = f"{' '.join(arguments)} exited with status {result.returncode}"
+        raise SystemExit(f"{summary}:\n{result.stdout}{result.stderr}")
     return Seconds(time.perf_counter() - started, _read_cpu_seconds_of_children() - cpu_before)
 
 

@@ -40,10 +40,13 @@ def _build_parser() -> argparse.ArgumentParser:
         subparser.set_defaults(run=_HANDLERS[name])
         return subparser
 
-    add("build", "build the programs, image and RKE2 layer that are not cached yet")
-    add("up", "start the lab unless it is already running and healthy").add_argument(
+    add("build", "build the programs, images and layers that are not cached yet")
+    up = add("up", "start the lab unless it is already running and healthy")
+    mode = up.add_mutually_exclusive_group()
+    mode.add_argument(
         "--phase", type=topology.Phase, choices=list(topology.Phase), default=topology.Phase.C
     )
+    mode.add_argument("--pods", action="store_true", help="start six nodes that really run pods")
     add("down", "stop the lab and remove its state")
     add("status", "show the machines and any problems")
     add("faults", "list the faults and show which are active")
@@ -70,18 +73,18 @@ def _build_parser() -> argparse.ArgumentParser:
 
 
 def _handle_build(options: argparse.Namespace) -> int:
-    """Build the lab's base image and RKE2 layer unless they are cached, and return 0."""
+    """Build the lab's layers for both of its modes unless they are cached, and return 0."""
     del options
     with lab.lock_lab():
-        layers = build_layers()
-    print_line(f"built: {layers.image} and {layers.rke2}")
+        for real_pods in (False, True):
+            print_line(f"built: {build_layers(real_pods=real_pods).lowerdir}")
     return 0
 
 
 def _handle_up(options: argparse.Namespace) -> int:
-    """Start the lab at the runbook phase given by `--phase`, and return 0."""
+    """Start the lab at the runbook phase given by `--phase` or with real pods, and return 0."""
     with lab.lock_lab():
-        lab.start_lab(options.phase)
+        lab.start_lab(topology.Phase.D if options.pods else options.phase, real_pods=options.pods)
     return 0
 
 

@@ -52,6 +52,7 @@ from machines.expectations import (
     WORKERS_JOINED_SELECTION,
     build_f0_expectation,
 )
+from machines.pods.stages import POD_STAGES, run_pod_stages
 from machines.stages import STANDALONE_STAGES, Stage, resolve_selection
 from machines.suite import UnexpectedResultError
 from machines.tofu_cases import CASES
@@ -97,7 +98,15 @@ class AcceptanceRun:
     counter: StepCounter = field(default_factory=StepCounter)
 
     def run(self, selected: frozenset[str]) -> None:
-        """Run the selected stages and faults."""
+        """Run the selected stages and faults, and those that need real pods last."""
+        if with_kwok := selected.difference(POD_STAGES):
+            self._run_with_kwok(with_kwok)
+        if selected != with_kwok:
+            run_pod_stages(selected, self.folder, self.counter.step)
+            self._verify_no_secret_leaked()
+
+    def _run_with_kwok(self, selected: frozenset[str]) -> None:
+        """Run the selected stages and faults on the runbook's lab."""
         if Stage.PLANS in selected:
             self._verify_tofu_plans()
         if selected == {Stage.PLANS}:
@@ -116,6 +125,10 @@ class AcceptanceRun:
             health_faults.verify_health_faults(self.folder, self.counter.step)
         if Stage.UPGRADE in selected:
             upgrade.verify_upgrade(self.folder / Stage.UPGRADE, self.counter.step)
+        self._verify_no_secret_leaked()
+
+    def _verify_no_secret_leaked(self) -> None:
+        """Search the reports and all output for the secrets of the running lab."""
         with self.counter.step("no secret value appears in the reports or the output"):
             if leaks := planted_secrets.check_no_secrets_leaked(
                 self.folder, planted_secrets.collect_planted_secrets()

@@ -15,6 +15,8 @@ from machines import dirs, gobuild, image, layer
 from machines.commands import run_command
 from machines.console import print_line, progress_step
 from machines.errors import LabError
+from machines.pods import layer as pods_layer
+from machines.pods import programs
 
 # The Debian package that provides each program.
 _PACKAGES_BY_TOOL: Final = {
@@ -39,11 +41,22 @@ class Layers:
 
     image: Path
     rke2: Path
+    container_runtime: Path | None = None
+
+    @property
+    def has_real_pods(self) -> bool:
+        """Return whether these are the layers of the lab with real pods."""
+        return self.container_runtime is not None
+
+    @property
+    def directories(self) -> tuple[Path, ...]:
+        """Return the layers with the topmost one first."""
+        return tuple(filter(None, (self.rke2, self.container_runtime, self.image)))
 
     @property
     def lowerdir(self) -> str:
         """Return the `lowerdir` option for overlayfs, with the topmost layer first."""
-        return f"{self.rke2}:{self.image}"
+        return ":".join(map(str, self.directories))
 
 
 def require_root() -> None:
@@ -54,8 +67,8 @@ def require_root() -> None:
         raise LabError("the machines lab creates namespaces and mounts: run it as root (sudo)")
 
 
-def build_layers() -> Layers:
-    """Build whatever is missing from the cache and return the layers.
+def build_layers(*, real_pods: bool = False) -> Layers:
+    """Build whatever is missing from the cache and return the layers of one mode of the lab.
 
     Raises:
         LabError: A tool is missing or a build failed. The message says how to fix it.
@@ -63,7 +76,12 @@ def build_layers() -> Layers:
     require_root()
     dirs.make_private_dir(dirs.get_cache_dir())
     _require_tools()
-    layers = Layers(image=image.build_image(), rke2=layer.build_rke2_layer())
+    base = image.build_image()
+    if real_pods:
+        runtime = programs.build_runtime_layer(base)
+        layers = Layers(base, pods_layer.build_pods_layer(base, runtime), runtime)
+    else:
+        layers = Layers(base, layer.build_rke2_layer())
     _prune_cache(layers)
     return layers
 
@@ -94,8 +112,9 @@ def _prune_cache(layers: Layers) -> None:
 
     Several checkouts share the cache, and each has its own entries.
     """
-    in_use = {layers.image, layers.rke2} | {module.get_output_dir() for module in gobuild.MODULES}
-    for directory in in_use:
+    modules = (*gobuild.MODULES, gobuild.CONTROLLERS_MODULE)
+    in_use = {*layers.directories, *(module.get_output_dir() for module in modules)}
+    for directory in filter(Path.exists, in_use):
         os.utime(directory)
     if dirs.get_state_dir().exists():
         return  # A running lab may still use an older layer.

@@ -18,6 +18,12 @@ from machines.errors import LabError
 _ROOT_CGROUP: Final = "rke2-acceptance"
 _CGROUP_MOUNT: Final = Path("/sys/fs/cgroup")
 _KILL_TIMEOUT_SECONDS: Final = 15.0
+_RESOURCE_CONTROLLERS: Final = (
+    *("blkio", "cpu", "cpuacct", "cpuset"),
+    *("devices", "freezer", "memory", "pids"),
+)
+# Eight times the default, so that the control planes keep their leases on a busy host.
+_CPU_SHARES: Final = 8192
 # The errors for a cgroup that was removed before, or after, its file was opened.
 _CGROUP_REMOVED_ERRNOS: Final = {errno.ENOENT, errno.ENODEV}
 
@@ -49,6 +55,37 @@ def create_cgroups(unit: str) -> tuple[Path, ...]:
     for group in groups:
         group.mkdir(parents=True, exist_ok=True)
     return groups
+
+
+def create_resource_cgroups(unit: str) -> tuple[Path, ...]:
+    """Create the cgroups in which a node's kubelet limits its pods, and return their paths.
+
+    On a host with cgroup v1, each controller has a hierarchy of its own. The new groups are below
+    those of this process, so that its limits also apply to the lab.
+    """
+    groups = []
+    for line in Path("/proc/self/cgroup").read_text().splitlines():
+        _, controllers, current = line.split(":", 2)
+        if controllers.partition(",")[0] not in _RESOURCE_CONTROLLERS:
+            continue
+        lab_group = _CGROUP_MOUNT / controllers / current.lstrip("/") / _ROOT_CGROUP
+        for group in (lab_group, lab_group / unit):
+            group.mkdir(exist_ok=True)
+            # A cpuset accepts no process until it has CPUs and memory nodes.
+            for setting in (group / "cpuset.cpus", group / "cpuset.mems"):
+                if setting.exists():
+                    setting.write_text((group.parent / setting.name).read_text())
+        if (lab_group / "cpu.shares").exists():
+            (lab_group / "cpu.shares").write_text(f"{_CPU_SHARES}\n")
+        groups.append(lab_group / unit)
+    return tuple(groups)
+
+
+def remove_resource_cgroups() -> None:
+    """Remove the groups that `create_resource_cgroups` made in any process, once they are empty."""
+    for controller in _RESOURCE_CONTROLLERS:
+        for group in list((_CGROUP_MOUNT / controller).rglob(_ROOT_CGROUP)):
+            _remove_cgroup(group)
 
 
 def join_cgroups(unit: str) -> None:

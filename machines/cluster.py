@@ -29,12 +29,17 @@ API_READ_PROBES: Final = {
     "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}": '"holderIdentity"',
 }
 """The API paths that a healthy control plane serves, with a text that each response contains."""
-_UNIT_START_TIMEOUT_SECONDS: Final = 180.0
-_VIP_TIMEOUT_SECONDS: Final = 30.0
+_UNIT_START_TIMEOUT_SECONDS: Final = 300.0
+_VIP_TIMEOUT_SECONDS: Final = 90.0
 
 
 def install_control_planes(
-    machines: Sequence[Machine], pki: ClusterPki, *, token: str, encryption_key: bytes
+    machines: Sequence[Machine],
+    pki: ClusterPki,
+    *,
+    token: str,
+    encryption_key: bytes,
+    real_pods: bool = False,
 ) -> None:
     """Install the first control plane, then the others in parallel.
 
@@ -46,13 +51,15 @@ def install_control_planes(
     encryption = render.render_encryption_config(encryption_key)
     first, joining = machines[0], machines[1:]
     with progress_step(f"applying keepalived and rke2-server to {first.name}"):
-        _configure_and_start(Container(first), pki, token, encryption)
+        _configure_and_start(Container(first), pki, token, encryption, real_pods=real_pods)
         wait_for_active_unit(Container(first), SERVER_UNIT)
     wait_for_vip_holder(first)
     if joining:
         with progress_step(f"joining {' and '.join(machine.name for machine in joining)}"):
             for machine in joining:
-                _configure_and_start(Container(machine), pki, token, encryption)
+                _configure_and_start(
+                    Container(machine), pki, token, encryption, real_pods=real_pods
+                )
             for machine in joining:
                 wait_for_active_unit(Container(machine), SERVER_UNIT)
 
@@ -61,7 +68,7 @@ def wait_for_vip_holder(machine: Machine) -> None:
     """Wait until this control plane is the only one that holds the VIP.
 
     Raises:
-        LabError: The wait timed out after 30 seconds. The message includes keepalived's journal.
+        LabError: The wait timed out after 90 seconds. The message includes keepalived's journal.
     """
     with progress_step(f"waiting for {machine.name} to hold the VIP"):
         Container(machine).wait_until(
@@ -91,7 +98,7 @@ def wait_for_active_unit(container: Container, unit: str) -> None:
     """Wait until the unit is active.
 
     Raises:
-        LabError: The wait timed out after 180 seconds. The message includes the unit's journal.
+        LabError: The wait timed out after five minutes. The message includes the unit's journal.
     """
     container.wait_until(
         f"active {unit}",
@@ -204,10 +211,12 @@ def _query_local_api(container: Container, path: str) -> subprocess.CompletedPro
 
 
 def _configure_and_start(
-    container: Container, pki: ClusterPki, token: str, encryption_config: str
+    container: Container, pki: ClusterPki, token: str, encryption_config: str, *, real_pods: bool
 ) -> None:
     """Configure keepalived and the RKE2 server on a machine, and start both services."""
     _write_keepalived_files(container)
+    config = render.render_server_config(container.machine, token, real_pods=real_pods)
+    container.write_file("/etc/rancher/rke2/config.yaml", config, mode=0o600)
     _write_rke2_files(container, pki, token, encryption_config)
     container.check_output("systemctl", "enable", "--now", "keepalived.service")
     container.check_output("systemctl", "enable", "--now", "--no-block", SERVER_UNIT)
@@ -224,7 +233,7 @@ def _write_keepalived_files(container: Container) -> None:
 def _write_rke2_files(
     container: Container, pki: ClusterPki, token: str, encryption_config: str
 ) -> None:
-    """Write an RKE2 server's certificates, kubeconfigs and configuration to a machine."""
+    """Write an RKE2 server's certificates, kubeconfigs and token to a machine."""
     machine = container.machine
     files = pki.build_pem_files(machine)
     server_ca = files["server/tls/server-ca.crt"]
@@ -245,9 +254,6 @@ def _write_rke2_files(
     container.write_file(ENCRYPTION_CONFIG_PATH, encryption_config, mode=0o600)
     container.write_file(
         f"{DATA_DIR}/server/token", render.render_node_token(server_ca, token), mode=0o600
-    )
-    container.write_file(
-        "/etc/rancher/rke2/config.yaml", render.render_server_config(machine, token), mode=0o600
     )
     for directory, mode in (
         ("/etc/rancher/rke2", 0o750),

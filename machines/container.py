@@ -25,6 +25,12 @@ if TYPE_CHECKING:
 _BOOT_TIMEOUT_SECONDS: Final = 60.0
 _POLL_INTERVAL_SECONDS: Final = 0.1
 _NSPAWN_REBOOT_EXIT_CODE: Final = 133
+# containerd cannot stack its overlays on the machine's, and the kubelet cannot measure one.
+_PATHS_OUTSIDE_OVERLAY: Final = (
+    "/var/lib/kubelet",
+    "/var/lib/rancher/rke2/agent/containerd",
+    "/var/log/pods",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +121,10 @@ class Container:
         """Return the shell script that boots this machine with systemd-nspawn."""
         machine, directory = self.machine, shlex.quote(str(self.folder))
         groups = cgroups.get_cgroup_paths(machine.name)
+        options: list[str] = []
+        if layers.has_real_pods and machine in topology.NODES:
+            groups += cgroups.create_resource_cgroups(machine.name)
+            options = self._prepare_for_real_pods()
         join_cgroups = "\n".join(f"echo $$ > {group}/cgroup.procs" for group in groups)
         nspawn = [
             "systemd-nspawn",
@@ -122,6 +132,7 @@ class Container:
             f"--directory={self.folder}/root",
             f"--machine={machine.name}",
             f"--network-bridge={network.get_bridge(machine)}",
+            *options,
         ]
         attach = ""
         if machine in topology.WAN_ADDRESSES:
@@ -143,6 +154,17 @@ while :; do
     [ "$rc" -eq {_NSPAWN_REBOOT_EXIT_CODE} ] || exit "$rc"
 done
 """
+
+    def _prepare_for_real_pods(self) -> list[str]:
+        """Create what a kubelet needs outside the machine, and return the options for nspawn."""
+        # The node has no resolver, so a pull from any registry but the lab's fails at once.
+        self.write_file("/etc/resolv.conf", "nameserver 127.0.0.1\n")
+        options = ["--capability=all", "--system-call-filter=@keyring bpf", "--resolv-conf=off"]
+        for path in _PATHS_OUTSIDE_OVERLAY:
+            source = self.folder / "volumes" / Path(path).name
+            source.mkdir(parents=True, exist_ok=True)
+            options.append(f"--bind={source}:{path}")
+        return options
 
     def wait_for_boot(self) -> None:
         """Wait until sshd and the network are up.

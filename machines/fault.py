@@ -50,7 +50,10 @@ class Fault:
             LabError: The fault is already active or does not take effect, or the lab has not
                 reached its phase.
         """
-        if not lab.LabState.load().phase.includes(self.phase):
+        state = lab.LabState.load()
+        if state.real_pods:
+            raise LabError(f"{self.name} needs the runbook's lab: `python -m machines up`")
+        if not state.phase.includes(self.phase):
             raise LabError(
                 f"{self.name} needs a later phase: `python -m machines up --phase {self.phase}`"
             )

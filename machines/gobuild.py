@@ -156,16 +156,28 @@ _KWOK_EDITS: Final = (
     ),
 )
 
+COREDNS_MODULE: Final = GoModule("coredns", {"coredns": "github.com/coredns/coredns"})
+ETCD_MODULE: Final = GoModule(
+    "etcd",
+    {
+        "etcd": "go.etcd.io/etcd/server/v3",
+        "etcdctl": "go.etcd.io/etcd/etcdctl/v3",
+        "etcdutl": "go.etcd.io/etcd/etcdutl/v3",
+    },
+)
+CONTROLLERS_MODULE: Final = GoModule(
+    "controllers",
+    {
+        "crictl": "sigs.k8s.io/cri-tools/cmd/crictl",
+        "helm-controller": "github.com/k3s-io/helm-controller",
+        "system-upgrade-controller": "github.com/rancher/system-upgrade-controller",
+    },
+)
+"""The programs that only the lab with real pods needs."""
+
 MODULES: Final = (
-    GoModule("coredns", {"coredns": "github.com/coredns/coredns"}),
-    GoModule(
-        "etcd",
-        {
-            "etcd": "go.etcd.io/etcd/server/v3",
-            "etcdctl": "go.etcd.io/etcd/etcdctl/v3",
-            "etcdutl": "go.etcd.io/etcd/etcdutl/v3",
-        },
-    ),
+    COREDNS_MODULE,
+    ETCD_MODULE,
     GoModule(
         "kwok",
         {"kwok": "sigs.k8s.io/kwok/cmd/kwok"},

@@ -18,6 +18,7 @@ from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     import subprocess
+    from collections.abc import Mapping
 
 _SKIPPED_CHECKS: Final = frozenset({"cilium", "hubble"})
 # The machines share the host's clock, disk and memory, and the lab cannot change their state.
@@ -36,6 +37,11 @@ def start_lab_for_health_runs() -> None:
 def prepare_for_health_run() -> None:
     """Create what RKE2's controllers and a backup job would: charts, snapshots and one copy."""
     workers.apply_manifest("charts")
+    take_snapshots()
+
+
+def take_snapshots() -> None:
+    """Take and record a snapshot on each server, and copy the last one to the bastion."""
     for machine in topology.CONTROL_PLANES:
         server = Container(machine)
         server.check_output("rke2", "etcd-snapshot", "save")
@@ -48,25 +54,27 @@ def prepare_for_health_run() -> None:
     copy.write_bytes((server.root / newest.lstrip("/")).read_bytes())
 
 
-def write_health_inventory() -> Path:
+def write_health_inventory(limits: Mapping[str, float] | None = None) -> Path:
     """Write a copy of the lab's inventory that tolerates a busy host, and return its path."""
     inventory = yaml.safe_load(lab.get_inventory_path().read_text())
     expiry = (datetime.now(UTC) + timedelta(days=2)).date().isoformat()
     waiver = {"object": "*", "until": expiry, "who": "Machines Lab"}
     inventory["health"] = {"accept": [{"check": code, **waiver} for code in _WAIVED_FINDINGS]}
-    inventory["limits"] |= _LIMIT_OVERRIDES
+    inventory["limits"] |= {**_LIMIT_OVERRIDES, **(limits or {})}
     path = lab.get_inventory_path().with_name("inventory-health.yaml")
     dirs.write_private_file(path, yaml.safe_dump(inventory))
     return path
 
 
-def run_health_command(reports: Path, *options: str) -> subprocess.CompletedProcess[str]:
+def run_health_command(
+    reports: Path, *options: str, limits: Mapping[str, float] | None = None
+) -> subprocess.CompletedProcess[str]:
     """Run every check that needs no Cilium. The output is saved beside the reports directory."""
     result = commands.run_command(
         [
             *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
             *(str(Path(sys.executable).with_name("rke2-acceptance")), "health"),
-            *(f"--inventory={write_health_inventory()}", f"--reports={reports}"),
+            *(f"--inventory={write_health_inventory(limits)}", f"--reports={reports}"),
             *(f"--skip-check={','.join(sorted(_SKIPPED_CHECKS))}", *options),
         ],
         cwd=dirs.PROJECT_ROOT,

@@ -42,6 +42,9 @@ are `outage_watch`, `journal_quiet`, `vip_holds`, `ready_holds` and `roll_settle
 long the lab is observed.
 """
 
+POD_LAB_LIMITS: Final = {"roll_node": 400, "roll_recovery": 120, "roll_poll": 3, "roll_settle": 6}
+"""The time limits of a roll on real pods, where a server takes about a minute to restart."""
+
 OPERATIONS: Final = {
     "infrastructure": f"~/{ceph_routing.CHECKOUT_NAME}",
     "kubeconfig": "~/secrets/rke2-admin-kubeconfig",
@@ -121,6 +124,26 @@ ceph:
   storage_class: ceph-rbd
 tofu: {_format_flow_mapping({name: f"'{value}'" for name, value in tofu.INVENTORY_VALUES.items()})}
 limits: {_format_flow_mapping(LIMITS)}
+"""
+
+
+def render_pod_lab_inventory(*, key: str, known_hosts: str) -> str:
+    """Return the inventory of the lab with real pods, which is not the runbook's site."""
+    nodes = "".join(f"  - {{{_format_node(machine)}}}\n" for machine in topology.NODES)
+    return f"""# Written by `python -m machines up --pods`; gone with `python -m machines down`.
+name: {topology.CLUSTER_NAME}
+rehearsal: true
+parts: [keepalived]
+stop_method: killall
+bastion: {{{_format_bastion(key, known_hosts)}}}
+nodes:
+{nodes}network:
+  vip: {topology.VIP}
+  cni: canal
+  pods: {topology.POD_NETWORK}
+  services: {topology.SERVICE_NETWORK}
+operations: {{snapshots: ~/rke2-snapshots}}
+limits: {_format_flow_mapping(POD_LAB_LIMITS)}
 """
 
 

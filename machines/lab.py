@@ -34,6 +34,7 @@ from machines.console import print_line, progress_step
 from machines.container import Container
 from machines.errors import LabError
 from machines.pki import CertificateAuthority, CertificatePair, ClusterPki
+from machines.pods import cluster as pod_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -43,6 +44,8 @@ if TYPE_CHECKING:
 
 INVENTORY_FILE_NAME: Final = "inventory.yaml"
 _STATE_FILE_NAME: Final = "lab.json"
+_KEY_PATH: Final = "keys/id_ed25519"
+_KNOWN_HOSTS_PATH: Final = "known_hosts"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,11 +56,13 @@ class LabState:
         phase: The phase that the cluster has reached.
         layers: The layers that the machines use. A lab with outdated layers is recreated.
         client_ca: The CA of the certificate in rke2.yaml, or None before RKE2 is installed.
+        real_pods: Whether the nodes have real kubelets instead of kwok.
     """
 
     phase: topology.Phase
     layers: str
     client_ca: CertificatePair | None = None
+    real_pods: bool = False
 
     @classmethod
     def load(cls) -> LabState:
@@ -76,6 +81,7 @@ class LabState:
                 phase=topology.Phase(values["phase"]),
                 layers=values["layers"],
                 client_ca=CertificatePair(**authority) if authority else None,
+                real_pods=values.get("real_pods", False),
             )
         except (ValueError, KeyError, TypeError) as error:
             raise LabError(f"{path} is unreadable ({error!r}): `python -m machines down`") from None
@@ -124,17 +130,19 @@ def lock_lab() -> Iterator[None]:
         os.umask(umask)
 
 
-def start_lab(phase: topology.Phase) -> None:
+def start_lab(phase: topology.Phase, *, real_pods: bool = False) -> None:
     """Bring the lab to `phase`, unless it is already there and healthy.
 
     Machines without RKE2 can advance to any phase, and three healthy control planes to any later
-    phase. In every other case the lab is recreated.
+    phase. In every other case the lab is recreated. With `real_pods`, the last phase is D.
 
     Raises:
         LabError: A machine failed, and the message includes its journal. The machines keep running
             for inspection until `stop_lab` or the next `start_lab`.
     """
-    layers = build_layers()
+    if real_pods and phase is not topology.Phase.D:
+        raise LabError("the lab with real pods has only phase d, with servers and workers")
+    layers = build_layers(real_pods=real_pods)
     reached = _get_phase_if_healthy(layers)
     if reached is phase:
         print_line(f"the lab is up and healthy at phase {phase}; inventory: {get_inventory_path()}")
@@ -153,7 +161,9 @@ def start_lab(phase: topology.Phase) -> None:
 
 def _advance_to_phase(phase: topology.Phase, layers: Layers) -> None:
     """Carry out the operator's steps of phase D or F, once the previous phase is complete."""
-    if phase is topology.Phase.D:
+    if layers.has_real_pods:
+        pod_cluster.complete_cluster(_read_join_token())
+    elif phase is topology.Phase.D:
         workers.join_workers(_read_join_token())
         ceph_routing.create_bastion_checkout()
         gateway_plan.prepare_gateway_plan()
@@ -181,8 +191,13 @@ def _boot_machines(layers: Layers) -> topology.Phase:
             container.start(layers)
         for container in containers:
             container.wait_for_boot()
-    _write_inventory(commits)
-    LabState(topology.Phase.ZERO, layers.lowerdir).save()
+    if layers.has_real_pods:
+        pod_cluster.start_registry()
+        text = inventory.render_pod_lab_inventory(key=_KEY_PATH, known_hosts=_KNOWN_HOSTS_PATH)
+        dirs.write_private_file(get_inventory_path(), text)
+    else:
+        _write_inventory(commits)
+    LabState(topology.Phase.ZERO, layers.lowerdir, real_pods=layers.has_real_pods).save()
     return topology.Phase.ZERO
 
 
@@ -190,12 +205,16 @@ def _apply_control_planes(phase: topology.Phase) -> topology.Phase:
     """Install the control planes that `phase` needs and return the phase that was reached."""
     pki = ClusterPki()
     applied = topology.list_applied_servers(phase)
+    state = LabState.load()
     cluster.install_control_planes(
-        applied, pki, token=_read_join_token(), encryption_key=secrets.token_bytes(32)
+        applied,
+        pki,
+        token=_read_join_token(),
+        encryption_key=secrets.token_bytes(32),
+        real_pods=state.real_pods,
     )
-    layers = LabState.load().layers
     reached = topology.Phase.C if phase.includes(topology.Phase.C) else phase
-    LabState(reached, layers, pki.client_ca.pair).save()
+    dataclasses.replace(state, phase=reached, client_ca=pki.client_ca.pair).save()
     return reached
 
 
@@ -205,18 +224,22 @@ def _read_join_token() -> str:
 
 
 def get_current_phase() -> topology.Phase | None:
-    """Return the phase of the running lab, or None if no lab is up."""
+    """Return the runbook's phase in the running lab, or None if it is down or has real pods."""
     try:
-        return LabState.load().phase
+        state = LabState.load()
     except LabError:
         return None
+    return None if state.real_pods else state.phase
 
 
 def check_lab_healthy(phase: topology.Phase) -> list[str]:
     """Return the problems of a lab that should have completed `phase`."""
     problems = cluster.check_cluster_healthy(topology.list_applied_servers(phase))
     if not problems and phase.includes(topology.Phase.D):
-        problems = workers.check_workers_healthy()
+        real_pods = LabState.load().real_pods
+        problems = (
+            pod_cluster.check_pods_healthy() if real_pods else workers.check_workers_healthy()
+        )
     if phase.includes(topology.Phase.F):
         problems += [*monitors.check_monitor_healthy(), *gateway.check_ceph_interface_address()]
     return problems
@@ -233,6 +256,7 @@ def stop_lab() -> None:
         return
     with progress_step("taking the lab down"):
         cgroups.kill_processes()
+        cgroups.remove_resource_cgroups()
         mounts.unmount_below(dirs.get_state_dir())
         shutil.rmtree(dirs.get_state_dir(), ignore_errors=True)
         if dirs.get_state_dir().exists():
@@ -256,8 +280,8 @@ def _write_inventory(commits: Mapping[str, str]) -> None:
     dirs.write_private_file(
         get_inventory_path(),
         inventory.render_inventory(
-            key="keys/id_ed25519",
-            known_hosts="known_hosts",
+            key=_KEY_PATH,
+            known_hosts=_KNOWN_HOSTS_PATH,
             workstation_paths=workstation.INVENTORY_PATHS,
             commits=commits,
             group_vars=workstation.GROUP_VAR_NAMES,

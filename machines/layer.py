@@ -11,29 +11,29 @@ from typing import Final
 
 from machines import dirs, gobuild, topology
 
-_ARCHITECTURE: Final = {"aarch64": "arm64"}.get(platform.machine(), "amd64")
+ARCHITECTURE: Final = {"aarch64": "arm64"}.get(platform.machine(), "amd64")
 GUEST_SOURCE_DIR: Final = Path(__file__).parent / "guest"
 LIBRARY_DIR: Final = Path("usr/local/lib/machines-lab")
 RELEASES_DIR: Final = LIBRARY_DIR / "releases"
 """The stand-in for RKE2's downloads and images, with a directory of programs for each version."""
 INSTALLER_PATH: Final = LIBRARY_DIR / "install.sh"
 SHARE_DIR: Final = Path("usr/local/share")
-_RKE2_BIN_DIR: Final = Path("var/lib/rancher/rke2/bin")
+RKE2_BIN_DIR: Final = Path("var/lib/rancher/rke2/bin")
 
 # The programs that are installed outside `LIBRARY_DIR`. The provider goes where OpenTofu searches.
 _PROGRAM_PATHS: Final = {
     **{name: RELEASES_DIR / topology.RKE2_VERSION / name for name in gobuild.STATIC_POD_PROGRAMS},
     "rke2": Path("usr/local/bin/rke2"),
-    "kubectl": _RKE2_BIN_DIR / "kubectl",
+    "kubectl": RKE2_BIN_DIR / "kubectl",
     gobuild.PROXMOX_PROVIDER: SHARE_DIR
-    / f"terraform/plugins/machines-lab.invalid/standin/proxmox/0.0.1/linux_{_ARCHITECTURE}"
+    / f"terraform/plugins/machines-lab.invalid/standin/proxmox/0.0.1/linux_{ARCHITECTURE}"
     / f"{gobuild.PROXMOX_PROVIDER}_v0.0.1",
 }
 
 # The path in the machine and the mode of each file in machines/guest/files.
 GUEST_FILES: Final = {
     "install.sh": (INSTALLER_PATH, 0o644),
-    "crictl": (_RKE2_BIN_DIR / "crictl", 0o755),
+    "crictl": (RKE2_BIN_DIR / "crictl", 0o755),
     "rke2-killall.sh": (Path("usr/local/bin/rke2-killall.sh"), 0o755),
     "in-container": (Path(topology.IN_CONTAINER_SCRIPT).relative_to("/"), 0o755),
     "network": (LIBRARY_DIR / "network", 0o755),
@@ -79,24 +79,30 @@ def build_rke2_layer() -> Path:
             programs = gobuild.build_go_module(module)
             for program in module.programs:
                 destination = _PROGRAM_PATHS.get(program, LIBRARY_DIR / "bin" / program)
-                _link_program(programs / program, partial / destination)
-        for name, (destination, mode) in GUEST_FILES.items():
-            path = partial / destination
-            path.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(GUEST_SOURCE_DIR / "files" / name, path)
-            path.chmod(mode)
-        shutil.copytree(
-            GUEST_SOURCE_DIR,
-            partial / LIBRARY_DIR / "guest",
-            ignore=shutil.ignore_patterns("files", "__pycache__"),
-        )
-        wants_link = partial / "etc/systemd/system/multi-user.target.wants/machine-network.service"
-        wants_link.parent.mkdir(parents=True)
-        wants_link.symlink_to("/etc/systemd/system/machine-network.service")
+                link_program(programs / program, partial / destination)
+        install_guest(partial)
     return target
 
 
-def _link_program(program: Path, path: Path) -> None:
-    """Create a hard link to the program at `path`, and any missing parent directories."""
+def install_guest(root: Path) -> None:
+    """Copy the fake `rke2`, its scripts and its units into the layer at `root`."""
+    for name, (destination, mode) in GUEST_FILES.items():
+        path = root / destination
+        path.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(GUEST_SOURCE_DIR / "files" / name, path)
+        path.chmod(mode)
+    shutil.copytree(
+        GUEST_SOURCE_DIR,
+        root / LIBRARY_DIR / "guest",
+        ignore=shutil.ignore_patterns("files", "__pycache__"),
+    )
+    wants_link = root / "etc/systemd/system/multi-user.target.wants/machine-network.service"
+    wants_link.parent.mkdir(parents=True)
+    wants_link.symlink_to("/etc/systemd/system/machine-network.service")
+
+
+def link_program(program: Path, path: Path) -> None:
+    """Create a hard link to the program at `path`, in place of any file that is there."""
     path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
     os.link(program, path)

@@ -16,6 +16,13 @@ if TYPE_CHECKING:
 CHECK_SCRIPT_PATH: Final = "/etc/keepalived/check_rke2_api.sh"
 _TLS_DIR: Final = "/var/lib/rancher/rke2/server/tls"
 _NEW_SSH_PER_MINUTE: Final = 20
+_CHARTS_NOT_IN_POD_LAB: Final = (
+    "rke2-ingress-nginx",
+    "rke2-metrics-server",
+    "rke2-snapshot-controller",
+    "rke2-snapshot-controller-crd",
+    "rke2-snapshot-validation-webhook",
+)
 
 
 def render_keepalived_conf(machine: Machine) -> str:
@@ -68,7 +75,7 @@ timeout 1 bash -c '< /dev/tcp/127.0.0.1/{topology.SUPERVISOR_PORT}'
 """
 
 
-def render_server_config(machine: Machine, token: str) -> str:
+def render_server_config(machine: Machine, token: str, *, real_pods: bool = False) -> str:
     """Return a server's config.yaml. Only joining nodes have `server:` (runbook, phase B)."""
     lines = [f"token: {token}"]
     if machine != topology.CONTROL_PLANES[0]:
@@ -77,8 +84,10 @@ def render_server_config(machine: Machine, token: str) -> str:
     lines += [
         f"cluster-cidr: {topology.POD_NETWORK}",
         f"service-cidr: {topology.SERVICE_NETWORK}",
-        "cni: none",
+        "cni: canal" if real_pods else "cni: none",
     ]
+    if real_pods:
+        lines += ["disable:", *(f"  - {chart}" for chart in _CHARTS_NOT_IN_POD_LAB)]
     return "\n".join(lines) + "\n"
 
 

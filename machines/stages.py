@@ -25,7 +25,9 @@ class Stage(StrEnum):
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
         UPGRADE: The manual's upgrade playbook, run by Ansible.
-        ALL_FAULTS: The default stages, PLANS and FIRST_SEAL, with every fault of the runbook.
+        PODS: On real pods, the overlay and a healthy cluster.
+        POD_HEALTH: On real pods, the health command with five broken workloads.
+        ALL_FAULTS: The runbook's stages, PLANS and FIRST_SEAL, with every fault of the runbook.
     """
 
     PLANS = "plans"
@@ -38,6 +40,8 @@ class Stage(StrEnum):
     HEALTH = "health"
     SSH = "ssh"
     UPGRADE = "upgrade"
+    PODS = "pods"
+    POD_HEALTH = "pod-health"
     ALL_FAULTS = "all-faults"
 
 
@@ -46,7 +50,8 @@ STANDALONE_STAGES: Final = frozenset(
 )
 """The stages that do not need the runbook's gates to have run before."""
 
-DEFAULT_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
+_RUNBOOK_STAGES: Final = frozenset({Stage.TESTINFRA, Stage.DRILLS, Stage.WORKERS, Stage.CEPH})
+DEFAULT_STAGES: Final = _RUNBOOK_STAGES | {Stage.PODS}
 DEFAULT_FAULTS: Final = frozenset(
     {"token-readable", "keepalived-killed", "taint-removed", "nat-everywhere"}
 )
@@ -63,6 +68,6 @@ def resolve_selection(values: Sequence[str]) -> frozenset[str]:
     for name in sorted(selected - set(Stage)):
         faults.get_fault(name)
     if Stage.ALL_FAULTS in selected:
-        stages = DEFAULT_STAGES | {Stage.PLANS, Stage.FIRST_SEAL}
+        stages = _RUNBOOK_STAGES | {Stage.PLANS, Stage.FIRST_SEAL}
         return selected | stages | {fault.name for fault in faults.FAULTS}
     return selected

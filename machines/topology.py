@@ -17,6 +17,9 @@ CLUSTER_NAME: Final = "wetopi-machines"
 RKE2_VERSION: Final = "v1.36.3+rke2r1"
 UPGRADE_VERSION: Final = "v1.36.4+rke2r1"
 """The target of the `upgrade` stage, which is built from the same sources."""
+POD_LAB_VERSION: Final = "v1.34.0+rke2r1"
+"""The version of the lab with real pods, whose Kubernetes programs are prebuilt."""
+POD_LAB_UPGRADE_VERSION: Final = "v1.34.3+rke2r1"
 ETCD_VERSION: Final = "3.6.14"
 COREDNS_VERSION: Final = "1.13.1"
 CILIUM_VERSION: Final = "1.20.1"
@@ -109,6 +112,7 @@ WORKERS: Final = (
     Machine("rke-platform02", MachineRole.WORKER, IPv4Address("10.72.0.42")),
     Machine("rke-platform03", MachineRole.WORKER, IPv4Address("10.72.0.43")),
 )
+NODES: Final = (*CONTROL_PLANES, *WORKERS)
 GATEWAY: Final = Machine("wetopi-natgw01", MachineRole.GATEWAY, IPv4Address("10.72.0.2"))
 MONITOR: Final = Machine("ceph-mon01", MachineRole.MONITOR, IPv4Address("192.168.96.10"))
 MACHINES: Final = (BASTION, *CONTROL_PLANES, *WORKERS, GATEWAY)

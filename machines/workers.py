@@ -39,7 +39,7 @@ def join_workers(token: str) -> None:
         LabError: A component did not start. The message includes its journal.
     """
     with progress_step("installing the objects of Cilium and of RKE2's charts"):
-        for name in ("cilium", "rke2"):
+        for name in ("cilium", "rke2", "snapshot-files"):
             apply_manifest(name)
         provision_bastion()
     with progress_step("restarting kube-proxy on the control planes"):
@@ -47,19 +47,29 @@ def join_workers(token: str) -> None:
         # endpoints. RKE2 restarts its static pods with the server, but the lab's fake does not.
         for machine in topology.CONTROL_PLANES:
             Container(machine).check_output("systemctl", "restart", _KUBE_PROXY_UNIT)
+    taint_servers()
+    start_agents(token)
+    with progress_step("waiting for Ready nodes, their pods and DNS"):
+        wait_until_passing(check_nodes_ready)
+        _create_cilium_nodes()
+        apply_manifest("workload")
+        wait_until_passing(check_workers_healthy)
+
+
+def taint_servers() -> None:
+    """Keep ordinary pods off the control planes."""
     with progress_step("tainting the control planes"):
         names = [machine.name for machine in topology.CONTROL_PLANES]
         cluster.kubectl("taint", "nodes", *names, topology.CONTROL_PLANE_TAINT, "--overwrite")
+
+
+def start_agents(token: str) -> None:
+    """Start the agent on every worker with the join token, and wait until all are active."""
     with progress_step(f"joining {', '.join(machine.name for machine in topology.WORKERS)}"):
         for machine in topology.WORKERS:
             _start_agent(Container(machine), token)
         for machine in topology.WORKERS:
             cluster.wait_for_active_unit(Container(machine), AGENT_UNIT)
-    with progress_step("waiting for Ready nodes, their pods and DNS"):
-        _wait_until_passing(_check_nodes_ready)
-        _create_cilium_nodes()
-        apply_manifest("workload")
-        _wait_until_passing(check_workers_healthy)
 
 
 def apply_manifest(name: str) -> None:
@@ -80,7 +90,7 @@ def spread_workload() -> None:
     """
     options = ("--namespace=machines-lab", "--output=json")
     cluster.kubectl(options[0], "delete", "pods", "--all", timeout=_SETTLE_TIMEOUT_SECONDS)
-    _wait_until_passing(check_workers_healthy)
+    wait_until_passing(check_workers_healthy)
     pods = json.loads(cluster.kubectl("get", "pods", *options))["items"]
     without_pods = {machine.name for machine in topology.WORKERS} - {
         pod["spec"]["nodeName"] for pod in pods
@@ -97,7 +107,7 @@ def check_workers_healthy() -> list[str]:
         if state != "active":
             problems.append(f"{machine.name}: {AGENT_UNIT} is {state}")
     try:
-        problems += [*_check_nodes_ready(), *_check_pods_ready()]
+        problems += [*check_nodes_ready(), *_check_pods_ready()]
     except LabError as error:
         return [*problems, str(error)]
     return problems + check_dns_resolves()
@@ -148,12 +158,14 @@ def provision_bastion() -> None:
     )
 
 
-def _wait_until_passing(check: Callable[[], list[str]]) -> None:
+def wait_until_passing(
+    check: Callable[[], list[str]], timeout: float = _SETTLE_TIMEOUT_SECONDS
+) -> None:
     """Repeat the check until it returns no problems, and raise `LabError` on timeout."""
-    deadline = time.monotonic() + _SETTLE_TIMEOUT_SECONDS
+    deadline = time.monotonic() + timeout
     while problems := check():
         if time.monotonic() > deadline:
-            raise LabError(f"after {_SETTLE_TIMEOUT_SECONDS:.0f} s: {'; '.join(problems)}")
+            raise LabError(f"after {timeout:.0f} s: {'; '.join(problems)}")
         time.sleep(1)
 
 
@@ -172,7 +184,7 @@ def _list_nodes() -> list[dict[str, Any]]:
     return items
 
 
-def _check_nodes_ready() -> list[str]:
+def check_nodes_ready() -> list[str]:
     """Return a message for each node that is missing, not Ready, or has bad taints or labels."""
     nodes = {node["metadata"]["name"]: node for node in _list_nodes()}
     problems = []
@@ -210,12 +222,13 @@ def _format_taint(taint: dict[str, str]) -> str:
 
 
 def _check_pods_ready() -> list[str]:
-    """Return a message for each pod in the cluster that is not Ready."""
+    """Return a message for each pod in the cluster that is neither Ready nor completed."""
     pods = json.loads(cluster.kubectl("get", "pods", "--all-namespaces", "-o", "json"))["items"]
     problems = []
     for pod in pods:
         statuses = pod["status"].get("containerStatuses", [])
-        if not statuses or not all(status["ready"] for status in statuses):
+        is_ready = bool(statuses) and all(status["ready"] for status in statuses)
+        if not is_ready and pod["status"].get("phase") != "Succeeded":
             problems.append(f"pod {pod['metadata']['name']} is not Ready")
     return problems
 

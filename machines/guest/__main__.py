@@ -22,6 +22,7 @@ from . import (
 )
 from .config import load_config
 from .paths import CONFIG
+from .real import overlay, registry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -107,6 +108,8 @@ _COMMANDS: Final[dict[str, Callable[[Sequence[str]], int]]] = {
     "run-container": container.exec_container,
     "in-container": in_container.exec_in_container,
     "kill-kubelet": _kill_kubelet,
+    "overlay": overlay.run_overlay,
+    "registry": registry.run_registry,
 }
 
 

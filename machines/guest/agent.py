@@ -9,9 +9,8 @@ from urllib.parse import urlsplit
 
 from . import certificates, components, containers, journal, kubelet, supervisor, unit
 from .api import ApiClient
-from .bound import ScheduledPods
-from .node import Node
 from .paths import AGENT
+from .runtime import select_runtime
 
 if TYPE_CHECKING:
     from .config import Config
@@ -31,22 +30,13 @@ def run_agent(config: Config) -> int:
     containers.remove_stale_manifests()
     config = _join_cluster(config, config.server)
     kubelet.write_kubelet_config(host, config.cluster_dns)
-    containers.write_static_manifest(components.build_kube_proxy_pod(config), config.node_name)
+    runtime = select_runtime(config, is_server=False)
+    runtime.write_manifest(components.build_kube_proxy_pod(config))
     api = ApiClient(host, folder=AGENT, client="client-kubelet")
-    node, scheduled_pods = Node(api, config), ScheduledPods(api, config)
-    with unit.keep_containers_running():
-        unit.retry_until_success(
-            "register the node", lambda: node.register(dict(config.node_labels), {})
-        )
-        process = kubelet.start_kubelet(config)
-        try:
-            journal.notify_ready()
-            journal.info("rke2 agent is up and running")
-            return unit.run_sync_loop(
-                process, scheduled_pods.reconcile, lambda: _sync_mirror_pods(node)
-            )
-        finally:
-            kubelet.stop_kubelet()
+    with runtime.run_static_pods(), runtime.start_node(api, dict(config.node_labels), {}):
+        journal.notify_ready()
+        journal.info("rke2 agent is up and running")
+        return runtime.supervise(api, lambda: None)
 
 
 def _join_cluster(config: Config, server: str) -> Config:
@@ -65,11 +55,3 @@ def _join_cluster(config: Config, server: str) -> Config:
             reason = f"failed to get CA certs: {error}"
         journal.error(f"Failed to validate connection to cluster at {server}: {reason}")
         time.sleep(unit.SYNC_INTERVAL_SECONDS)
-
-
-def _sync_mirror_pods(node: Node) -> None:
-    """Update the node's mirror pods in the API, and log a warning if that fails."""
-    try:
-        node.sync_mirror_pods()
-    except unit.API_ERRORS as error:
-        journal.warning(f"Failed to update the node's state: {error}")

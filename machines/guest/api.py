@@ -56,7 +56,7 @@ class ApiClient:
     ) -> Json:
         """Send one request and return the decoded response.
 
-        For PATCH, `patch` is the patch type: "merge" or "strategic-merge".
+        For PATCH, `patch` is the patch type: "merge", "strategic-merge" or "apply".
 
         Raises:
             ApiError: The status was not 2xx.
@@ -82,8 +82,9 @@ class ApiClient:
         connection = http.client.HTTPSConnection(
             self._host, self._port, timeout=_REQUEST_TIMEOUT_SECONDS, context=self._ssl_context
         )
+        syntax = "yaml" if patch == "apply" else "json"
         content_type = (
-            f"application/{patch}-patch+json" if method == "PATCH" else "application/json"
+            f"application/{patch}-patch+{syntax}" if method == "PATCH" else "application/json"
         )
         try:
             connection.request(

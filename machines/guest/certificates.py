@@ -52,6 +52,22 @@ def fetch_node_certificates(config: Config, server: str) -> Config:
     )
 
 
+def fetch_client_ca(config: Config) -> None:
+    """Fetch the CA with which an agent's kubelet verifies its clients.
+
+    Raises:
+        OSError, http.client.HTTPException, SupervisorError: See `fetch_node_certificates`.
+    """
+    certificate = supervisor.call_supervisor(
+        str(config.server),
+        "GET",
+        supervisor.CLIENT_CA_URL_PATH,
+        config.token,
+        ca_file=AGENT / "server-ca.crt",
+    )
+    _write_pem_file(AGENT / "client-ca.crt", certificate)
+
+
 def issue_certificate(kind: str, body: Any) -> dict[str, str]:
     """Sign a node's request for a certificate of this kind. The server chooses the subject.
 

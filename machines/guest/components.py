@@ -10,14 +10,30 @@ from .paths import AGENT, CREDENTIALS, ETCD, KUBE_PROXY_KUBECONFIG, PROGRAMS, RE
 if TYPE_CHECKING:
     from .config import Config
 
-_IMAGE_REPOSITORY: Final = "rancher"
-# A release rebuilds etcd's image even if etcd's version stays, so an upgrade replaces its pod too.
-_BUILD: Final = "build20260723" if VERSION == "v1.36.3+rke2r1" else "build20260820"
-_ETCD_IMAGE: Final = f"{_IMAGE_REPOSITORY}/hardened-etcd:v3.6.14-k3s1-{_BUILD}"
-_KUBERNETES_IMAGE: Final = (
-    f"{_IMAGE_REPOSITORY}/hardened-kubernetes:{VERSION.replace('+', '-')}-{_BUILD}"
-)
+_INITIAL_VERSIONS: Final = frozenset({"v1.34.0+rke2r1", "v1.36.3+rke2r1"})
 _SERVICE_ACCOUNT_ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
+
+
+def get_etcd_image(version: str) -> str:
+    """Return etcd's image in this version of RKE2.
+
+    A release rebuilds the image even if etcd's version stays, so an upgrade replaces its pod too.
+    """
+    return f"rancher/hardened-etcd:v3.6.14-k3s1-{_get_build(version)}"
+
+
+def get_kubernetes_image(version: str) -> str:
+    """Return the image of the other static pods in this version of RKE2."""
+    return f"rancher/hardened-kubernetes:{version.replace('+', '-')}-{_get_build(version)}"
+
+
+def _get_build(version: str) -> str:
+    """Return the suffix of the image tags in this version of RKE2."""
+    return "build20260723" if version in _INITIAL_VERSIONS else "build20260820"
+
+
+_ETCD_IMAGE: Final = get_etcd_image(VERSION)
+_KUBERNETES_IMAGE: Final = get_kubernetes_image(VERSION)
 
 
 def build_server_pods(config: Config) -> tuple[StaticPod, ...]:
@@ -47,7 +63,7 @@ def build_kube_proxy_pod(config: Config) -> StaticPod:
             "--healthz-bind-address=127.0.0.1",
             f"--hostname-override={config.node_name}",
             f"--kubeconfig={KUBE_PROXY_KUBECONFIG}",
-            # RKE2 uses iptables, which the image lacks. The nftables rules are equivalent.
+            # RKE2 uses iptables, which only the layers for real pods have.
             "--proxy-mode=nftables",
         ),
     )

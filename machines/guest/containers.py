@@ -55,9 +55,12 @@ class StaticPod:
 
 def write_static_manifest(pod: StaticPod, node: str) -> None:
     """Put the pod's manifest where the kubelet looks for it."""
-    _write_atomically(
-        MANIFESTS / f"{pod.component}.yaml", json.dumps(pod.build_manifest(node), indent=2) + "\n"
-    )
+    write_manifest_file(pod.component, pod.build_manifest(node))
+
+
+def write_manifest_file(component: str, manifest: dict[str, Any]) -> None:
+    """Write the manifest of a component's static pod."""
+    _write_atomically(MANIFESTS / f"{component}.yaml", json.dumps(manifest, indent=2) + "\n")
 
 
 def remove_stale_manifests() -> None:

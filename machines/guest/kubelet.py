@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from .config import Config
 
 _ETCD_ROOT: Final = RUN / "etcd"
-_ETCD_MOUNTED_FILES: Final = (
+ETCD_MOUNTED_FILES: Final = (
     "server-ca.crt",
     "server-client.crt",
     "server-client.key",
@@ -169,7 +169,7 @@ def _prepare_etcd_root() -> list[str]:
     certificates = _ETCD_ROOT / TLS.relative_to("/") / "etcd"
     for directory in (certificates, _ETCD_ROOT / "tmp"):
         directory.mkdir(parents=True)
-    for name in _ETCD_MOUNTED_FILES:
+    for name in ETCD_MOUNTED_FILES:
         _copy_private_file(TLS / "etcd" / name, certificates)
     binds = {
         str(PROGRAMS / "etcdctl"): _ETCD_ROOT / "usr/local/bin/etcdctl",

@@ -41,26 +41,7 @@ class Node:
             ApiError, OSError, http.client.HTTPException: The API request failed.
         """
         name = self._config.node_name
-        role = "server" if "node-role.kubernetes.io/control-plane" in labels else "agent"
-        metadata: Json = {
-            "name": name,
-            "labels": {
-                "beta.kubernetes.io/arch": "amd64",
-                "beta.kubernetes.io/instance-type": "rke2",
-                "beta.kubernetes.io/os": "linux",
-                "kubernetes.io/arch": "amd64",
-                "kubernetes.io/hostname": name,
-                "kubernetes.io/os": "linux",
-                "node.kubernetes.io/instance-type": "rke2",
-                **labels,
-            },
-            "annotations": {
-                "rke2.io/hostname": name,
-                "rke2.io/internal-ip": self._config.node_ip,
-                "rke2.io/node-args": json.dumps([role, *self._config.arguments]),
-                **annotations,
-            },
-        }
+        metadata = self._build_metadata(labels, annotations)
         registered: Json = {}
         try:
             registered = self._api.request("PATCH", self._path, {"metadata": metadata})
@@ -77,6 +58,15 @@ class Node:
         if any(condition["type"] == "Ready" for condition in conditions):
             status["conditions"] = [{"type": "Ready", "lastHeartbeatTime": _format_current_time()}]
         self._patch_status(status)
+
+    def patch_metadata(self, labels: Mapping[str, str], annotations: Mapping[str, str]) -> None:
+        """Add RKE2's labels and annotations, and these extra ones, to the existing Node.
+
+        Raises:
+            ApiError, OSError, http.client.HTTPException: The API request failed.
+        """
+        metadata = self._build_metadata(labels, annotations)
+        self._api.request("PATCH", self._path, {"metadata": metadata})
 
     def set_voter_condition(self, *, is_voter: bool) -> None:
         """Set the condition `EtcdIsVoter`, as the server's etcd controller does.
@@ -134,6 +124,30 @@ class Node:
                 _PODS_URL_PATH,
                 _build_mirror_pod(manifests[name], self._config.node_name, uid),
             )
+
+    def _build_metadata(self, labels: Mapping[str, str], annotations: Mapping[str, str]) -> Json:
+        """Return the Node's name, and RKE2's labels and annotations with these extra ones."""
+        name = self._config.node_name
+        role = "server" if "node-role.kubernetes.io/control-plane" in labels else "agent"
+        return {
+            "name": name,
+            "labels": {
+                "beta.kubernetes.io/arch": "amd64",
+                "beta.kubernetes.io/instance-type": "rke2",
+                "beta.kubernetes.io/os": "linux",
+                "kubernetes.io/arch": "amd64",
+                "kubernetes.io/hostname": name,
+                "kubernetes.io/os": "linux",
+                "node.kubernetes.io/instance-type": "rke2",
+                **labels,
+            },
+            "annotations": {
+                "rke2.io/hostname": name,
+                "rke2.io/internal-ip": self._config.node_ip,
+                "rke2.io/node-args": json.dumps([role, *self._config.arguments]),
+                **annotations,
+            },
+        }
 
     def _patch_status(self, status: Json) -> None:
         """Merge the fields into the status of this node's Node object in the API."""

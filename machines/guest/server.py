@@ -24,9 +24,9 @@ from . import (
     unit,
 )
 from .api import ApiClient, ApiError
-from .bound import ScheduledPods
 from .node import Node
-from .paths import RESET_FLAG
+from .paths import RESET_FLAG, TLS
+from .runtime import select_runtime
 from .supervisor import Supervisor
 
 if TYPE_CHECKING:
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from .api import Api
     from .config import Config
     from .etcd import Member
+    from .runtime import Runtime
     from .supervisor import Routes
 
 _RESET_FLAG_LIFETIME_SECONDS: Final = 11.0
@@ -77,34 +78,26 @@ def _run_control_plane(config: Config) -> int:
     kubelet.write_kubelet_config("127.0.0.1", config.cluster_dns)
     etcd_pod, api_pod, *other_pods = components.build_server_pods(config)
     containers.remove_stale_manifests()
-    containers.write_static_manifest(etcd_pod, config.node_name)
-    with unit.keep_containers_running():
-        unit.wait_until_replaced(etcd_pod.component)
+    runtime = select_runtime(config, is_server=True)
+    runtime.write_manifest(etcd_pod)
+    with runtime.run_static_pods():
+        runtime.wait_until_replaced(etcd_pod.component)
         etcd.promote_to_voter(member, server=config.server, token=config.token)
         journal.info(f"etcd member {member.name} is a voter")
         _ensure_bootstrap_key(config.token)
-        containers.write_static_manifest(api_pod, config.node_name)
-        unit.wait_until_replaced(api_pod.component)
+        runtime.write_manifest(api_pod)
+        runtime.wait_until_replaced(api_pod.component)
         while not api.is_ready():
             time.sleep(unit.SYNC_INTERVAL_SECONDS / 4)
         journal.info("Kube API server is now running")
         for pod in other_pods:
-            containers.write_static_manifest(pod, config.node_name)
-        return _register_and_run_node(config, member, api)
+            runtime.write_manifest(pod)
+        return _register_and_run_node(config, member, api, runtime)
 
 
-def _register_and_run_node(config: Config, member: Member, api: ApiClient) -> int:
+def _register_and_run_node(config: Config, member: Member, api: Api, runtime: Runtime) -> int:
     """Register the node and run its kubelet until stopped, and return the exit status."""
-    node, scheduled_pods = Node(api, config), ScheduledPods(api, config)
-    annotations = _build_node_annotations(config, member)
-    unit.retry_until_success(
-        "register the node", lambda: node.register(_SERVER_LABELS, annotations)
-    )
-    unit.retry_until_success(
-        "let the kubelets list what they serve", lambda: kubelet.grant_kwok_permissions(api)
-    )
-    process = kubelet.start_kubelet(config)
-    try:
+    with runtime.start_node(api, _SERVER_LABELS, _build_node_annotations(config, member)):
         journal.notify_ready()
         journal.info("rke2 is up and running")
         flag_timer = threading.Timer(
@@ -112,11 +105,7 @@ def _register_and_run_node(config: Config, member: Member, api: ApiClient) -> in
         )
         flag_timer.daemon = True
         flag_timer.start()
-        return unit.run_sync_loop(
-            process, scheduled_pods.reconcile, lambda: _refresh_node_status(node, member)
-        )
-    finally:
-        kubelet.stop_kubelet()
+        return runtime.supervise(api, partial(_refresh_voter_condition, Node(api, config), member))
 
 
 def _build_node_annotations(config: Config, member: Member) -> dict[str, str]:
@@ -134,6 +123,7 @@ def build_supervisor_routes(api: Api, config: Config) -> Routes:
     networks = {"cluster-cidr": config.cluster_cidr, "service-cidr": config.service_cidr}
     return {
         ("GET", supervisor.CONFIG_URL_PATH): lambda _: networks,
+        ("GET", supervisor.CLIENT_CA_URL_PATH): lambda _: (TLS / "client-ca.crt").read_text(),
         ("GET", supervisor.MEMBERS_URL_PATH): lambda _: etcd.list_members(),
         ("GET", snapshots.SNAPSHOT_URL_PATH): lambda _: snapshots.list_snapshots(node),
         ("POST", snapshots.SNAPSHOT_URL_PATH): lambda body: _call_with_error_id(
@@ -174,10 +164,9 @@ def _ensure_bootstrap_key(token: str) -> None:
             return
 
 
-def _refresh_node_status(node: Node, member: Member) -> None:
-    """Update the node's mirror pods and etcd voter condition, or log a warning on failure."""
+def _refresh_voter_condition(node: Node, member: Member) -> None:
+    """Update the node's etcd voter condition, or log a warning on failure."""
     try:
-        node.sync_mirror_pods()
         local = next(
             (entry for entry in etcd.list_members() if entry.get("name") == member.name), None
         )

@@ -23,6 +23,7 @@ LOCAL_URL: Final = f"https://127.0.0.1:{PORT}"
 MEMBERS_URL_PATH: Final = "/db/info"
 CA_CERTS_URL_PATH: Final = "/cacerts"
 CONFIG_URL_PATH: Final = "/v1-rke2/config"
+CLIENT_CA_URL_PATH: Final = "/v1-rke2/client-ca.crt"
 _SOCKET_TIMEOUT_SECONDS: Final = 10.0
 
 Routes: TypeAlias = "Mapping[tuple[str, str], Callable[[Any], object]]"

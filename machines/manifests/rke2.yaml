@@ -100,21 +100,7 @@ spec:
       containers:
         - {name: metrics-server, image: rancher/hardened-k8s-metrics-server}
 ---
-# RKE2's own kinds. No controller acts on them here; machines/health.py lists the snapshots.
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: etcdsnapshotfiles.k3s.cattle.io}
-spec:
-  group: k3s.cattle.io
-  scope: Cluster
-  names: {kind: ETCDSnapshotFile, plural: etcdsnapshotfiles}
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      schema:
-        openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}
----
+# No controller acts on this kind unless pods really run.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: helmcharts.helm.cattle.io}

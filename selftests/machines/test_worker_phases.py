@@ -159,6 +159,7 @@ def test_a_healthy_lab_advances_without_being_recreated(state, monkeypatch):
 
     class Built:
         lowerdir = "layers"
+        has_real_pods = False
 
     def reach(phase):
         lab.LabState(phase, "layers", CertificatePair("certificate", "key")).save()
@@ -175,7 +176,7 @@ def test_a_healthy_lab_advances_without_being_recreated(state, monkeypatch):
     token = dirs.make_private_dir(state) / workstation.NODE_TOKEN_PATH
     token.parent.mkdir(parents=True)
     token.write_text("secret\n")
-    monkeypatch.setattr(lab, "build_layers", Built)
+    monkeypatch.setattr(lab, "build_layers", lambda **_: Built)
     monkeypatch.setattr(lab, "_boot_machines", boot)
     monkeypatch.setattr(lab, "_apply_control_planes", apply)
     monkeypatch.setattr(lab, "stop_lab", lambda: calls.append("down"))

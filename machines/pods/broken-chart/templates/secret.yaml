@@ -1,0 +1,1 @@
+{{ required "the value `password` is not set" .Values.password }}

@@ -1,0 +1,49 @@
+"""What the stages on real pods share: a prepared lab, and a way to drop packets on a node."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from machines import health, lab, topology
+from machines.container import Container
+from machines.guest.real import overlay
+from machines.pods.cluster import list_objects
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
+
+    from machines.topology import Machine
+
+Step: TypeAlias = "Callable[[str], AbstractContextManager[None]]"
+"""Counts and prints the result of the enclosed step, which has the given name."""
+
+DROP_OVERLAY_RULE: Final = f"udp dport {overlay.PORT} drop"
+_FAULT_TABLE: Final = "inet machines_lab_fault"
+
+
+def start_pod_lab(*, needs_old_version: bool = False) -> None:
+    """Start the lab with real pods unless it is up and healthy, and give it recent snapshots.
+
+    Args:
+        needs_old_version: Whether to recreate the lab if one of its nodes has been upgraded.
+    """
+    lab.start_lab(topology.Phase.D, real_pods=True)
+    versions = {node["status"]["nodeInfo"]["kubeletVersion"] for node in list_objects("nodes")}
+    if needs_old_version and versions != {topology.POD_LAB_VERSION}:
+        lab.stop_lab()
+        lab.start_lab(topology.Phase.D, real_pods=True)
+    health.take_snapshots()
+
+
+@contextmanager
+def filter_packets(machine: Machine, hook: str, rule: str) -> Iterator[None]:
+    """Apply an nftables rule at a hook of the node, such as `input`, during the block."""
+    container = Container(machine)
+    chain = f"chain fault {{ type filter hook {hook} priority -10; {rule}; }}"
+    container.check_output("nft", "-f", "-", stdin=f"table {_FAULT_TABLE} {{\n{chain}\n}}\n")
+    try:
+        yield
+    finally:
+        container.check_output("nft", f"delete table {_FAULT_TABLE}")

@@ -214,7 +214,7 @@ def _configure_and_start(
     container: Container, pki: ClusterPki, token: str, encryption_config: str, *, real_pods: bool
 ) -> None:
     """Configure keepalived and the RKE2 server on a machine, and start both services."""
-    _write_keepalived_files(container)
+    _write_keepalived_files(container, real_pods=real_pods)
     config = render.render_server_config(container.machine, token, real_pods=real_pods)
     container.write_file("/etc/rancher/rke2/config.yaml", config, mode=0o600)
     _write_rke2_files(container, pki, token, encryption_config)
@@ -222,11 +222,10 @@ def _configure_and_start(
     container.check_output("systemctl", "enable", "--now", "--no-block", SERVER_UNIT)
 
 
-def _write_keepalived_files(container: Container) -> None:
+def _write_keepalived_files(container: Container, *, real_pods: bool) -> None:
     """Write keepalived's configuration and health check script to a machine."""
-    container.write_file(
-        "/etc/keepalived/keepalived.conf", render.render_keepalived_conf(container.machine)
-    )
+    configuration = render.render_keepalived_conf(container.machine, real_pods=real_pods)
+    container.write_file("/etc/keepalived/keepalived.conf", configuration)
     container.write_file(render.CHECK_SCRIPT_PATH, render.render_check_script(), mode=0o755)
 
 

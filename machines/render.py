@@ -25,11 +25,14 @@ _CHARTS_NOT_IN_POD_LAB: Final = (
 )
 
 
-def render_keepalived_conf(machine: Machine) -> str:
+def render_keepalived_conf(machine: Machine, *, real_pods: bool = False) -> str:
     """Return keepalived.conf for a control plane (runbook, phase B, "Keepalived design facts")."""
     others = [peer for peer in topology.CONTROL_PLANES if peer != machine]
     peers = "\n".join(f"        {peer.address}" for peer in others)
     first = machine == topology.CONTROL_PLANES[0]
+    # Starting pods keeps the host so busy that the runbook's check would time out.
+    timing = ("interval 4", "timeout 15", "fall 2") if real_pods else ("interval 2", "fall 3")
+    script_timing = "\n    ".join(timing)
     return f"""global_defs {{
     router_id {machine.name}
     script_user root
@@ -38,8 +41,7 @@ def render_keepalived_conf(machine: Machine) -> str:
 
 vrrp_script check_rke2_api {{
     script "{CHECK_SCRIPT_PATH}"
-    interval 2
-    fall 3
+    {script_timing}
     rise 2
 }}
 

@@ -55,7 +55,7 @@ def write_containerd_config() -> Path:
     for name in _MIRRORED_REGISTRIES:
         hosts = directory / "certs.d" / name / "hosts.toml"
         hosts.parent.mkdir(parents=True, exist_ok=True)
-        hosts.write_text(f'server = "{mirror}"\n')
+        hosts.write_text(f'server = "{mirror}"\n[host."{mirror}"]\n')
     snapshotters = ("aufs", "btrfs", "devmapper", "zfs")
     disabled = [
         "io.containerd.internal.v1.opt",

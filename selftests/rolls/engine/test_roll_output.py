@@ -32,5 +32,5 @@ def test_a_before_that_fails_names_no_roll(tmp_path):
     drafted_id = log_lines(operator.reports, "wetopi")[0]["instance"]
     assert drafted_id not in text
     (run,) = history.group_by_run(LogReader(operator.reports / "wetopi", "test").read().lines)
-    assert "  roll: not opened (upgrade)" in console.format_run_lines(run, None)
+    assert "roll: not opened (upgrade)" in "\n".join(console.format_run_lines(run, None))
     assert operator.run(BEFORE).count(operator.roll.id)

@@ -9,13 +9,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from functools import partial
-from itertools import takewhile
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rke2_acceptance.applylog.record import LineKind
-from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.queries.findings import (
@@ -31,14 +27,15 @@ from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks import plans, upgrade_jobs
 from rke2_acceptance.rolls.checks.job_follower import JobFollower
-from rke2_acceptance.rolls.checks.pacing import lock_for_roll, require_own_lock
+from rke2_acceptance.rolls.checks.pacing import lock_for_roll
 from rke2_acceptance.rolls.checks.watch import list_remaining
 from rke2_acceptance.rolls.checks.withdrawal import Withdrawal, plan_withdrawal
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import RELEASE_LABEL, NodeStatus
-from rke2_acceptance.session.arguments.options import Terminal
-from rke2_acceptance.session.changes.drills import count_down
 from rke2_acceptance.session.rolls import steps
+from rke2_acceptance.session.rolls.batches import find_fitting_agent
+from rke2_acceptance.session.rolls.procedure import STATE_TITLE
+from rke2_acceptance.session.rolls.release_authority import PausedError, ReleaseAuthority
 from rke2_acceptance.session.state import SIGNAL_HANDLER
 
 if TYPE_CHECKING:
@@ -76,10 +73,6 @@ def plan_pacing(cluster: Cluster, client: PlanningClient, roll: Roll) -> None:
     locks.force_unlock()
 
 
-class _PausedError(CheckFailedError):
-    """No node may start for now, although nothing has failed."""
-
-
 @dataclass
 class _Release:
     """A node that has the label.
@@ -109,14 +102,7 @@ class Pacer:
         self._roll_id = runner.roll.id
         self._releases: dict[str, _Release] = {}
         self._awaited: str | None = None
-        self._authorization = Authorization(
-            name=run.drills.authorized_by or "",
-            scope=frozenset(),
-            at=datetime.now(UTC),
-            window=run.drills.window,
-            cluster=runner.roll.identity or "",
-            operator=run.operator,
-        )
+        self._authority = ReleaseAuthority(runner)
 
     def start(self) -> bool:
         """Announce the changes, take the lock, and finish what a killed run left undone."""
@@ -127,7 +113,7 @@ class Pacer:
             if roll.target is None:
                 hint = self._runner.request.format_command("watch")
                 raise CheckFailedError(Finding("only an upgrade can be paced", hint=hint))
-            self._announce()
+            self._authority.announce()
             run.add_note(lock_for_roll(run.drills.locks, roll.id, run.ledger.folder))
             state = self._read_state()
             finished = self._list_released(state) - set(list_remaining(roll))
@@ -192,49 +178,67 @@ class Pacer:
     ) -> bool:
         """Add as many nodes to the batch as may go together, and return False after a failure."""
         runner = self._runner
-        cluster = self._run.cluster
-        size = rules.get_batch_size(runner.roll, cluster)
+        size = rules.get_batch_size(runner.roll, self._run.cluster)
         candidates = [
-            *rules.list_nodes_in_transition(runner.roll),
+            *runner.roll.reserved_nodes,
+            *runner.roll.list_nodes(NodeStatus.FAILED),
             *runner.roll.list_nodes(NodeStatus.PENDING),
         ]
-        # Trying an agent that does not fit costs a whole step, so the attempts are limited.
-        for name in candidates[: 2 * size]:
-            if batch and (
-                len(batch) >= size
-                or rules.list_blocking_nodes(runner.roll, name, cluster)
-                or not self._has_free_slot(state, [*batch, name])
-            ):
-                continue
-            if name in at_target and runner.roll.nodes[name].status is not NodeStatus.PENDING:
+        name: str | None = candidates[0]
+        # An agent that is deferred has cost a whole step, so the attempts are limited.
+        for _ in range(2 * size):
+            if name is None:
+                break
+            candidates.remove(name)
+            outcome = self._reserve(name, is_at_target=name in at_target)
+            if outcome is steps.Outcome.PASSED:
                 batch.append(name)
-                continue
-            # With the same binary, the controller would restart nothing, so it is not needed.
-            if name not in at_target and not self._prepare_release(name):
+            elif outcome is not steps.Outcome.DEFERRED:
                 return False
-            result = steps.run_next(runner, name, resume=True)
-            if result:
-                batch.append(name)
-            elif not batch or result.outcome.name != "DEFERRED":
+            elif not batch:
+                # Nothing is running that could make room, so `next` has to say what is wrong.
+                finding = Finding(f"{name} cannot go beside the other reserved nodes")
+                runner.report_error("watch.state", STATE_TITLE, CheckFailedError(finding), name)
                 return False
+            name = self._choose_mate(batch, candidates, state) if len(batch) < size else None
         return True
 
-    def _has_free_slot(self, state: ControllerState, names: list[str]) -> bool:
-        """Return whether the last node's Plan would start it while the other nodes are running.
+    def _reserve(self, name: str, *, is_at_target: bool) -> steps.Outcome:
+        """Run `next` for the node. One that runs the target does not need the controller."""
+        if is_at_target and self._runner.roll.nodes[name].status is not NodeStatus.PENDING:
+            return steps.Outcome.PASSED
+        if not is_at_target and not self._prepare_release(name):
+            return steps.Outcome.REFUSED
+        return steps.run_next(self._runner, name, resume=True).outcome
 
-        A node beyond the Plan's concurrency would start later, at a time that no gate has checked.
-        """
-        nodes = self._retry(Nodes(self._run.cluster, self._run.client).via_api, "the API responds")
-        registered = [node for name in names if (node := nodes.find_node(name))]
+    def _choose_mate(
+        self, batch: list[str], candidates: list[str], state: ControllerState
+    ) -> str | None:
+        """Return an agent that may go together with those of the batch, or None."""
+        roll = self._runner.roll
+        cluster = self._run.cluster
+        allowed = [
+            name for name in candidates if not rules.list_blocking_nodes(roll, name, cluster)
+        ]
+        if not allowed:
+            return None
+        nodes = self._retry(Nodes(cluster, self._run.client).via_api, "the API lists the nodes")
+        # A node beyond its Plan's concurrency would start later, when no gate has checked it.
         for plan in state.plans:
-            selected = [node.name for node in registered if plan.selects(node, self._roll_id)]
-            if names[-1] in selected and len(selected) > plan.spec.concurrency:
+            selected = {node.name for node in nodes.nodes if plan.selects(node, self._roll_id)}
+            is_full = len(selected.intersection(batch)) >= plan.spec.concurrency
+            if is_full and selected.intersection(allowed):
                 self._run.add_note(
                     f"Plan {plan} has concurrency {plan.spec.concurrency}, so fewer agents go "
-                    f"together than --parallel={self._runner.roll.parallel} allows"
+                    f"together than --parallel={roll.parallel} allows"
                 )
-                return False
-        return True
+                allowed = [name for name in allowed if name not in selected]
+        if not allowed or roll.nodes[allowed[0]].status is not NodeStatus.PENDING:
+            return next(iter(allowed), None)
+        name, obstacle = find_fitting_agent(self._runner, allowed)
+        if obstacle:
+            self._run.add_note(f"no further agent goes with {batch[0]}: {obstacle.headline}")
+        return name
 
     def _prepare_release(self, name: str) -> bool:
         """Return whether this run may release the node, and the controller would upgrade it."""
@@ -249,7 +253,7 @@ class Pacer:
             )
 
         return self._check(
-            "authorized", "This run may release a node", self._require_may_release, name
+            "authorized", "This run may release a node", self._authority.require_may_release, name
         ) and self._check("plans", "One Plan upgrades it to the target", check_plans, name)
 
     def _release(self, name: str) -> bool:
@@ -258,20 +262,17 @@ class Pacer:
         def release() -> None:
             # The gates of `next` can take minutes, in which any of this may have changed.
             require_no_findings(self._create_context(name).evaluate(*_RELEASE_CHECKS))
-            self._require_may_release()
+            self._authority.require_may_release()
             self._record_violations(self._runner.roll)
-            self._require_reserved(name)
-            scope = frozenset({f"watch.release[{name}]"})
-            fields = replace(self._authorization, scope=scope).to_log_fields()
-            self._run.write_log(LineKind.AUTHORIZATION, node=name, **fields)
-            self._run.send_log_anchor()
+            self._authority.require_reserved(name)
+            self._authority.log_release(name)
             self._runner.require_running()
             # The label may be set even if the response is lost. The request is never repeated,
             # because the checks before it would be outdated.
             self._releases[name] = _Release()
             self._create_withdrawal().set_label(name, self._roll_id)
             # `abandon` may have looked for labels just before this one was set.
-            self._require_reserved(name)
+            self._authority.require_reserved(name)
 
         if self._check("release", "The node is released to the controller", release, name):
             return True
@@ -330,7 +331,7 @@ class Pacer:
             hold = self._find_hold(follower)
             if not final and not hold:
                 return findings
-            if not self._is_lock_taken() and self._withdraw([name]).running:
+            if not self._authority.is_lock_taken() and self._withdraw([name]).running:
                 follower.has_begun = True
                 return (Finding(f"the job that upgrades {name} has just begun"),)
             release.hold = hold
@@ -342,10 +343,10 @@ class Pacer:
         """Return why a released node whose Job has not begun may no longer start, or None."""
         if plan := follower.closed_window:
             observed = f"the window of Plan {plan} is closed, so releases are paused"
-            hint = f"once the window is open: {self._format_watch_command()}"
-            return _PausedError(Finding(observed, hint=hint))
+            hint = f"once the window is open: {self._authority.format_watch_command()}"
+            return PausedError(Finding(observed, hint=hint))
         try:
-            self._require_may_release()
+            self._authority.require_may_release()
         except CheckFailedError as error:
             return error
         return None
@@ -354,7 +355,7 @@ class Pacer:
         """Withdraw the node as a gate of its own, and return whether that left no problem."""
 
         def withdraw() -> None:
-            if not has_passed and self._is_lock_taken():
+            if not has_passed and self._authority.is_lock_taken():
                 self._run.add_note(f"{name} is left to the run that holds the lock now")
             elif self._retry(partial(self._withdraw, [name]), f"{name} is withdrawn").running:
                 self._run.add_note(self._describe_running(name))
@@ -373,7 +374,7 @@ class Pacer:
         signals = self._runner.config.stash[SIGNAL_HANDLER]
         with signals.defer_signals("withdrawing the nodes that have not begun, stopping after it"):
             try:
-                if self._is_lock_taken():
+                if self._authority.is_lock_taken():
                     return
                 running = self._withdraw(names).running
             except InconclusiveError:
@@ -385,7 +386,7 @@ class Pacer:
         """Return the note for a node that keeps its label."""
         return (
             f"{name} keeps its label, and the controller may still upgrade it. "
-            f"To follow it: {self._format_watch_command()}"
+            f"To follow it: {self._authority.format_watch_command()}"
         )
 
     def _withdraw(self, names: Collection[str]) -> Withdrawal:
@@ -400,43 +401,6 @@ class Pacer:
         """Return the object that changes labels and Jobs, and logs each change."""
         return Withdrawal(self._run.cluster, self._run.client, self._run.log_step)
 
-    def _require_may_release(self) -> None:
-        """Raise unless the authorization is valid, no flag is set and this run has the lock."""
-        authorization = self._authorization
-        if datetime.now(UTC) >= authorization.expires_at:
-            observed = (
-                f"the authorization by {authorization.name} expired at "
-                f"{authorization.expires_at:%H:%M:%S}Z, so releases are paused"
-            )
-            raise _PausedError(Finding(observed, hint=self._format_watch_command()))
-        roll = self._runner.roll
-        # `next --resume` lets a reserved node go on, but one that has no label has not begun.
-        if not roll.list_nodes(NodeStatus.FAILED) and roll.before_passed_at is None:
-            hint = self._runner.request.format_command(rules.format_before_arguments(roll))
-            observed = "the roll is stopped until `before` passes again"
-            raise CheckFailedError(Finding(observed, hint=hint))
-        steps.require_no_flags(self._runner, roll)
-        require_own_lock(self._run.drills.locks)
-
-    def _is_lock_taken(self) -> bool:
-        """Return whether another `watch` holds the lock, and may be following the same nodes."""
-        locks = self._run.drills.locks
-        with suppress(InconclusiveError):
-            owner = locks.read_lock_owner()
-            return owner.get("roll") == self._roll_id and owner.get("run") != locks.owner["run"]
-        return False
-
-    def _require_reserved(self, name: str) -> None:
-        """Fail unless nothing but this run's reservations has happened since the node's."""
-        roll = self._runner.state.read()
-        expected = (EventType.RESERVED, self._run.ledger.run)
-        events = reversed(roll.events if roll else [])
-        latest = takewhile(lambda event: (event.type, event.run) == expected, events)
-        if not any(event.node == name for event in latest):
-            hint = self._runner.request.format_command("status")
-            observed = f"the roll was stopped or changed after {name} was reserved"
-            raise CheckFailedError(Finding(observed, hint=hint))
-
     def _read_state(self) -> ControllerState:
         """Return the Plans, the labelled nodes and the Jobs as they are now."""
 
@@ -450,25 +414,6 @@ class Pacer:
         """Return the nodes that have this roll's label."""
         nodes = state.released.values()
         return {node.name for node in nodes if node.get_label(RELEASE_LABEL) == self._roll_id}
-
-    def _format_watch_command(self) -> str:
-        """Return the command that continues the roll with a new authorization."""
-        name = plans.format_word(self._authorization.name)
-        return self._runner.request.format_command(f"watch --authorize={name} --window=2h")
-
-    def _announce(self) -> None:
-        """Show what will be changed and a countdown, if a person watches a real cluster."""
-        run = self._run
-        roll = self._runner.roll
-        authorization = self._authorization
-        if run.mode == "real" and Terminal.is_interactive:
-            remaining = len(list_remaining(roll))
-            run.live.print_notice(
-                f"{run.cluster.name} is a real cluster. {authorization.name} authorizes upgrading "
-                f"{remaining} nodes to {roll.target} until {authorization.expires_at:%H:%M:%S}Z.\n"
-                f"Each gets the label {RELEASE_LABEL} in turn, and the controller restarts it."
-            )
-            count_down(run.live, run.cluster.name, self._limits.authorization_countdown)
 
     def _retry(self, action: Callable[[], T], description: str) -> T:
         """Return the action's result, and repeat it for a while if it is inconclusive."""
@@ -493,7 +438,7 @@ class Pacer:
         def check_or_pause() -> None:
             try:
                 check()
-            except _PausedError as error:
+            except PausedError as error:
                 assert self._run.current is not None
                 self._run.current.skip(Verdict.UNAUTHORIZED, error.args[0])
 

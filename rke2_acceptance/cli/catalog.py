@@ -20,8 +20,10 @@ from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.gates import GATES, STEPS, Gate, GateScope, build_graph
 from rke2_acceptance.inventory.health_checks import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import find_similar, quote_argument
+from rke2_acceptance.network.codes import FINDING_CODES
 from rke2_acceptance.procedure.procedure import explain_missing_parts
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, ROLL, STATE_TITLE, load_procedure
@@ -52,10 +54,11 @@ _OWN_GATES: Final = {
     ),
 }
 
+_NETWORK_TITLE: Final = "Pods reach pods on other nodes, Services and DNS."
 _WIDTH: Final = 100
 _LABEL_WIDTH: Final = 14
 _LIST_HELP: Final = f"""\
-usage: {COMMAND_NAME} list [gates|checks|PHASE|upgrade|maintenance|KIND] [--inventory=FILE]
+usage: {COMMAND_NAME} list [gates|checks|network|PHASE|upgrade|maintenance|KIND] [--inventory=FILE]
 
 List the gates of the runbook, of upgrades and of maintenance in running order, and the checks.
 With `gates` (the runbook's), `checks` or a phase such as `c`, list only those.
@@ -140,12 +143,14 @@ def list_items(arguments: list[str]) -> int:
         return 0
     words, cluster = _parse_arguments(arguments)
     graph, sections = build_graph(cluster), []
-    for word in words or ("gates", "upgrade", "maintenance", "checks"):
+    for word in words or ("gates", "upgrade", "maintenance", "checks", NETWORK_CHECK):
         if word == "gates":
             sections += [_format_phase(phase, graph) for phase in graph.steps]
             sections += ["\n".join(_format_left_out(graph, STEPS))] if graph.left_out else []
         elif word in {"checks", "health"}:
             sections.append(_format_checks(cluster))
+        elif word == NETWORK_CHECK:
+            sections.append(f"Network test\n{_wrap(f'  {NETWORK_CHECK}  ', _NETWORK_TITLE)}")
         elif phase := find_phase(word):
             sections.append(
                 "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
@@ -154,7 +159,7 @@ def list_items(arguments: list[str]) -> int:
             sections.append(_format_roll(word, cluster))
         else:
             raise UsageError(
-                "list takes `upgrade`, `maintenance`, `gates`, `checks` or a phase, "
+                "list takes `upgrade`, `maintenance`, `gates`, `checks`, `network` or a phase, "
                 f"not {quote_argument(word)}"
             )
     print("\n\n".join(sections))
@@ -213,6 +218,8 @@ def _describe(word: str, cluster: Cluster | None) -> str:
         return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate, graph))
     if check := find_check(word.partition(".")[0]):
         return _format_rows(f"{check.id}: {check.name}", _describe_check(check, cluster))
+    if word.lower().partition(".")[0] == NETWORK_CHECK:
+        return _format_rows(f"{NETWORK_CHECK}: {_NETWORK_TITLE}", _describe_network(word.lower()))
     if phase := find_phase(word):
         return "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
     if description := describe_gate(word.partition("[")[0], cluster):
@@ -220,7 +227,7 @@ def _describe(word: str, cluster: Cluster | None) -> str:
     if _select_kinds(word):
         return _format_roll(word, cluster)
     names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
-    similar = find_similar(word, [*names, *_list_gate_ids()])
+    similar = find_similar(word, [*names, *_list_gate_ids(), NETWORK_CHECK])
     raise UsageError(
         f"{quote_argument(word)} is not a gate or a health check. "
         + (f"Did you mean {similar}? " if similar else "")
@@ -275,6 +282,22 @@ def _describe_check(check: Check, cluster: Cluster | None) -> Iterator[tuple[str
     yield "findings", ", ".join(check.codes)
     yield "run", f"{COMMAND_NAME} health {check.name}"
     yield "leave out", f"{COMMAND_NAME} health --skip-check={check.name}"
+
+
+def _describe_network(word: str) -> Iterator[tuple[str, str]]:
+    """Yield the labelled rows that describe the network test, and the finding's code if given."""
+    yield word.partition(".")[2], FINDING_CODES.get(word, "")
+    yield (
+        "verifies",
+        (
+            "TCP, UDP and packets of the full MTU pass between pods on different nodes, and TCP "
+            "from the hosts. A new Service, the API's Service and each DNS pod answer."
+        ),
+    )
+    yield "effect", "It creates a temporary namespace with a pod on each node, and removes it."
+    yield "findings", ", ".join(FINDING_CODES)
+    yield "plan", f"{COMMAND_NAME} network --plan"
+    yield "run", f"{COMMAND_NAME} network"
 
 
 def _format_rows(heading: str, rows: Iterable[tuple[str, str]]) -> str:

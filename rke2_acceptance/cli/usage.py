@@ -33,6 +33,7 @@ class Subcommand(NamedTuple):
 
 SUBCOMMANDS: Final = {
     "health": Subcommand("cli.health:main", "check a running cluster without changing it"),
+    "network": Subcommand("cli.network:main", "test the pod network with a pod on each node"),
     "init": Subcommand("cli.init:main", "discover a running cluster and write its inventory"),
     "run": Subcommand("cli.runbook:run", "run gates of the bring-up runbook, or custom checks"),
     "plan": Subcommand("cli.runbook:plan", "print the commands that `run` would send; send none"),

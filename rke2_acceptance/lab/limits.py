@@ -29,7 +29,7 @@ _LATE_RESPONSE_SECONDS = 2.0
 
 # How long the suite waits for a state that a fault may prevent.
 _DEADLINES_WITH_FAULTS: _Table = (
-    (1.0, ("vip_settle", "connectivity_end")),
+    (1.0, ("vip_settle", "connectivity_end", "network_service")),
     (1.2, ("outage_longest",)),
     (1.5, ("encryption_settles", "hubble_growth")),
     (1.6, ("outage_window",)),
@@ -39,7 +39,7 @@ _DEADLINES_WITH_FAULTS: _Table = (
     (3.0, ("roll_node",)),
     (4.0, ("reboot",)),
     (5.0, ("dns_pod_ready", "dns_utils_ready", "api_port_open", "snapshot_save")),
-    (5.0, ("peer_rejoin", "pod_ready", "hubble")),
+    (5.0, ("peer_rejoin", "pod_ready", "hubble", "network_pod_ready", "network_accept")),
     (6.0, ("roll_idle",)),
     (10.0, ("trial_removal", "snapshot_copy")),
     (15.0, ("connectivity_test",)),
@@ -53,7 +53,7 @@ _HEALTHY_DEADLINE_FACTOR = 10
 _FIXED_PERIODS: _Table = (
     (0.1, ("trial_poll",)),
     (0.3, ("sampler_baseline", "roll_settle")),
-    (0.5, ("vip_holds",)),
+    (0.5, ("vip_holds", "network_probe")),
     (1.0, ("netpol_probe", "ceph_port", "persist_failure", "journal_quiet", "ready_holds")),
     (1.8, ("outage_watch",)),
     (2.0, ("sampler_request",)),

@@ -16,6 +16,7 @@ import yaml
 
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES, format_timestamp
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.faults.registry import FaultError
@@ -238,7 +239,7 @@ def _parse_expected_verdicts(located: LocatedValue) -> dict[str, str]:
     for key, verdict in located.as_mapping().items():
         check = find_check(key)
         gate = check.id if check else key
-        if not check and not _GATE_PATTERN.fullmatch(gate):
+        if not check and gate != NETWORK_CHECK and not _GATE_PATTERN.fullmatch(gate):
             raise verdict.build_error(
                 f"`{gate}` is not a gate such as C.1 or C.3[rke-cp01], or a health check"
             )

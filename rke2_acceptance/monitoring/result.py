@@ -78,10 +78,10 @@ class Result(msgspec.Struct):
     left_out: list[LeftOut] = []
 
 
-def build_schema() -> dict[str, Any]:
+def build_schema(result_type: type[Result] = Result) -> dict[str, Any]:
     """Return the JSON Schema of the output."""
     dialect = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
-    return dialect | msgspec.json.schema(Result)
+    return dialect | msgspec.json.schema(result_type)
 
 
 def build_result(

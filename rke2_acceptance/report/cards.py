@@ -11,6 +11,7 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.text import join_abbreviated
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
@@ -293,7 +294,8 @@ def _format_rerun_advice(
     runbook_gates = [gate for gate in map(gates.find_gate, ids) if gate]
     if not runbook_gates:
         custom_tests = unique_nonempty(name.partition("(")[0] for name in ids if "::" in name)
-        return format_command(*custom_tests or ("-m", "health"))
+        marker = NETWORK_CHECK if ids == [NETWORK_CHECK] else "health"
+        return format_command(*custom_tests or ("-m", marker))
     if with_attestation:
         return format_command(*advice.build_rerun_options(graph, runbook_gates[:1], ids))
     if any(advice.needs_escalation(gate, records[0].verdict) for gate in runbook_gates):

@@ -12,6 +12,8 @@ from rke2_acceptance.queries.kube.model import Object, decode, require_fields
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange, Result
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from rke2_acceptance.inventory.cluster import Ceph, Cluster, Label
 
 CONTAINER_NAME: Final = "trial"
@@ -59,6 +61,10 @@ class PodSpec:
         claim: The name of a PersistentVolumeClaim in the pod's namespace, or empty for none.
         mount: The path at which the claim's volume is mounted.
         writable_paths: The directories to which the image writes, and which belong to root.
+        node: The node to run on, even if it is cordoned or tainted. Such a pod is deleted without
+            waiting for its kubelet, so a node that dies cannot hold up the removal.
+        restricted: Whether it meets the `restricted` Pod Security level on any cluster.
+        labels: Its labels, besides those of every temporary object.
     """
 
     name: str
@@ -68,16 +74,22 @@ class PodSpec:
     claim: str = ""
     mount: str = ""
     writable_paths: tuple[str, ...] = ()
+    node: str = ""
+    restricted: bool = False
+    labels: tuple[Label, ...] = ()
 
 
-def build_namespace(name: str, run: str, *, restricted: bool = False) -> Manifest:
+def build_namespace(
+    name: str, run: str, *, restricted: bool = False, labels: Iterable[Label] = ()
+) -> Manifest:
     """Return the manifest of a namespace with the `restricted` or `baseline` Pod Security level.
 
     The level is always set, because the cluster's default may reject images that start as root.
     """
     level = "restricted" if restricted else "baseline"
-    labels = build_ownership_labels(run) | {"pod-security.kubernetes.io/enforce": level}
-    return _build_manifest("Namespace", "/api/v1/namespaces", name, labels, {})
+    all_labels = build_ownership_labels(run) | {"pod-security.kubernetes.io/enforce": level}
+    all_labels |= {label.key: label.value for label in labels}
+    return _build_manifest("Namespace", "/api/v1/namespaces", name, all_labels, {})
 
 
 def build_pod(namespace: str, pod_spec: PodSpec, run: str, cluster: Cluster) -> Manifest:
@@ -107,13 +119,18 @@ def build_pod(namespace: str, pod_spec: PodSpec, run: str, cluster: Cluster) -> 
             {"name": _VOLUME_NAME, "persistentVolumeClaim": {"claimName": pod_spec.claim}}
         ]
         container["volumeMounts"] = [{"name": _VOLUME_NAME, "mountPath": pod_spec.mount}]
-    if cluster.cis_profile:
+    if cluster.cis_profile or pod_spec.restricted:
         _restrict_pod(spec, container, pod_spec.writable_paths)
-    if not cluster.workers:
+    if pod_spec.node:
+        spec["nodeName"] = pod_spec.node
+        spec["tolerations"] = [{"operator": "Exists"}]
+        spec["terminationGracePeriodSeconds"] = 0
+    elif not cluster.workers:
         own = [cluster.control_plane_taint.key] if cluster.control_plane_taint else []
         keys = dict.fromkeys([*own, *_SERVER_TAINT_KEYS])
         spec["tolerations"] = [{"key": key, "operator": "Exists"} for key in keys]
     labels = build_ownership_labels(run) | {APP_LABEL_KEY: pod_spec.name}
+    labels |= {label.key: label.value for label in pod_spec.labels}
     return _build_manifest(
         "Pod", f"/api/v1/namespaces/{namespace}/pods", pod_spec.name, labels, {"spec": spec}
     )
@@ -151,12 +168,16 @@ def build_volume_claim(namespace: str, name: str, ceph: Ceph, run: str) -> Manif
     )
 
 
-def build_service(namespace: str, pod_spec: PodSpec, port: int, run: str) -> Manifest:
+def build_service(
+    namespace: str, pod_spec: PodSpec, port: int, run: str, *, dual_stack: bool = False
+) -> Manifest:
     """Return the manifest of a service that selects the pod and has the same name."""
-    spec = {
+    spec: dict[str, Any] = {
         "selector": {APP_LABEL_KEY: pod_spec.name},
         "ports": [{"port": port, "protocol": "TCP"}],
     }
+    if dual_stack:
+        spec["ipFamilyPolicy"] = "PreferDualStack"
     path = f"/api/v1/namespaces/{namespace}/services"
     return _build_manifest(
         "Service", path, pod_spec.name, build_ownership_labels(run), {"spec": spec}
@@ -165,8 +186,19 @@ def build_service(namespace: str, pod_spec: PodSpec, port: int, run: str) -> Man
 
 def build_default_deny_policy(namespace: str, name: str, run: str) -> Manifest:
     """Return the manifest of a NetworkPolicy that denies all ingress in the namespace."""
+    return _build_policy(namespace, name, run, {"policyTypes": ["Ingress"]})
+
+
+def build_allow_all_policy(namespace: str, name: str, run: str) -> Manifest:
+    """Return the manifest of a NetworkPolicy that allows all traffic of the namespace's pods."""
+    rules = {"policyTypes": ["Ingress", "Egress"], "ingress": [{}], "egress": [{}]}
+    return _build_policy(namespace, name, run, rules)
+
+
+def _build_policy(namespace: str, name: str, run: str, rules: dict[str, Any]) -> Manifest:
+    """Return the manifest of a NetworkPolicy that selects all pods of the namespace."""
     path = f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies"
-    spec = {"podSelector": {}, "policyTypes": ["Ingress"]}
+    spec = {"podSelector": {}, **rules}
     extra_fields = {"apiVersion": "networking.k8s.io/v1", "spec": spec}
     return _build_manifest("NetworkPolicy", path, name, build_ownership_labels(run), extra_fields)
 

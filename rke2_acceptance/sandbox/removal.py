@@ -75,6 +75,7 @@ class NamespaceRemover:
     clear_cache: Callable[[], None]
     log: StepLogger
     wait: Wait
+    accepts_empty: bool = field(default=False, kw_only=True)
     _deletion_requested: set[str] = field(default_factory=set)
     _missing_once: set[str] = field(default_factory=set)
     _deleted: set[str] = field(default_factory=set)
@@ -131,7 +132,8 @@ class NamespaceRemover:
         except InconclusiveError as error:
             self.clear_cache()
             return str(error) or "no response"
-        if namespace is not None and target.matches(namespace):
+        is_empty = namespace is not None and self.accepts_empty and _is_only_awaiting_api(namespace)
+        if namespace is not None and target.matches(namespace) and not is_empty:
             return (
                 _describe_blockers(namespace)
                 if namespace.terminating
@@ -170,6 +172,17 @@ class NamespaceRemover:
     def _log_step(self, target: NamespaceToRemove, **fields: str) -> None:
         """Write a step of a namespace's removal to the apply log."""
         self.log(format_removal_title(target.name), host=KUBERNETES, of=target.run, **fields)
+
+
+def _is_only_awaiting_api(namespace: Namespace) -> bool:
+    """Return whether a terminating namespace is empty, and waits only for an aggregated API.
+
+    A broken pod network takes metrics-server's API down, and no namespace disappears until it is
+    back. Kubernetes then finishes the deletion by itself.
+    """
+    return bool(namespace.remaining) and all(
+        message.startswith("Discovery failed for some groups") for message in namespace.remaining
+    )
 
 
 def _describe_blockers(namespace: Namespace) -> str:

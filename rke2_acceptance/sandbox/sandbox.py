@@ -121,11 +121,11 @@ def _build_pod_finding(
         image: The image that the pod was created with, for image pull errors.
         details: Further lines of detail.
     """
-    explanation = Finding(_explain_pod_state(pod, image))
+    explanation = Finding(explain_pod_state(pod, image))
     return Finding(observed, details=[explanation.observed, *details], hint=explanation.hint)
 
 
-def _explain_pod_state(pod: Pod | None, image: str) -> str:
+def explain_pod_state(pod: Pod | None, image: str) -> str:
     """Explain why a pod is not running and Ready."""
     if pod is None or pod.deleting:
         return "it was deleted externally" if pod is None else "it is being deleted externally"
@@ -197,6 +197,8 @@ class Sandbox:
         log: Records a step in the apply log.
         wait: Polls and shows the progress.
         clear_cache: Discards cached failures, so that a retry uses a new connection.
+        accepts_empty_namespace: Whether the removal is done once only an unavailable aggregated
+            API keeps the namespace from disappearing.
     """
 
     cluster: Cluster
@@ -206,6 +208,7 @@ class Sandbox:
     clear_cache: Callable[[], None]
     log: StepLogger
     wait: Wait
+    accepts_empty_namespace: bool = field(default=False, kw_only=True)
     _created_namespace: NamespaceToRemove | None = None
     _images: dict[str, str] = field(default_factory=dict)
     _adoptions: list[NamespaceAdoption] = field(default_factory=list)
@@ -243,11 +246,16 @@ class Sandbox:
 
     def start(self, *pods: PodSpec) -> tuple[ExecTarget, ...]:
         """Create the namespace and the given pods in it, without waiting for the pods."""
+        self.create_namespace(restricted=self.cluster.cis_profile)
+        return self.create_pods(*pods)
+
+    def create_namespace(self, *, restricted: bool, labels: Iterable[Label] = ()) -> None:
+        """Create the namespace with the `restricted` or the `baseline` Pod Security level."""
         # Check first that the API is reachable. After a create request without a response, every
         # gate would have to look for its namespace until the removal times out.
         self._namespaces.by_name.refresh(self.namespace)
         manifest = manifests.build_namespace(
-            self.namespace, self.run, restricted=self.cluster.cis_profile
+            self.namespace, self.run, restricted=restricted, labels=labels
         )
         # Record the namespace first, because a request without a response may still create it.
         self._created_namespace = NamespaceToRemove(manifest.name, self.run, None)
@@ -255,7 +263,6 @@ class Sandbox:
             manifest.name, self.run, self.create(manifest)[0]
         )
         self._wait_for_service_account()
-        return self.create_pods(*pods)
 
     def create_pods(self, *pods: PodSpec) -> tuple[ExecTarget, ...]:
         """Create pods in the namespace that `start` created, without waiting for them."""
@@ -446,7 +453,13 @@ class Sandbox:
 
     def create_remover(self) -> NamespaceRemover:
         """Return a namespace remover that uses this sandbox's client, log and wait function."""
-        return NamespaceRemover(self._namespaces, self.clear_cache, self.log, self.wait)
+        return NamespaceRemover(
+            self._namespaces,
+            self.clear_cache,
+            self.log,
+            self.wait,
+            accepts_empty=self.accepts_empty_namespace,
+        )
 
     def clean_up(self) -> None:
         """Delete the sandbox's namespace and the adopted ones, and wait until they are gone.

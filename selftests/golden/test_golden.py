@@ -87,5 +87,5 @@ def test_every_scenario_has_golden_verdicts():
     """`selftests/scenarios/replay.py` compares each replay with these verdicts."""
     written = {line.partition(" | ")[0] for line in read_golden_lines("scenarios.txt")}
     paths = (path.relative_to(SCENARIOS) for path in SCENARIOS.rglob("*.yaml"))
-    # The scenarios of rolls run no gate of the runbook, and have a replay of their own.
-    assert written == {str(path) for path in paths if path.parts[0] != "rolls"}
+    # These scenarios run no gate of the runbook, and have replays of their own.
+    assert written == {str(path) for path in paths if path.parts[0] not in {"rolls", "network"}}

@@ -36,7 +36,9 @@ def test_scenarios_expect_something_of_gates_only():
     undone = {f"{gate.id}.undo" for gate in GATES if gate.drill}
     # The replay of a roll's scenario fails if its gate does not exist.
     steps = ("before.", "next.", "node.", "after.", "watch.")
-    assert {gate for gate in coverage.verdicts() if not gate.startswith(steps)} <= IDS | undone
+    assert {gate for gate in coverage.verdicts() if not gate.startswith(steps)} <= IDS | undone | {
+        "network"
+    }
 
 
 def test_the_stop_clauses_list_exactly_the_existing_gates():

@@ -111,6 +111,18 @@ RESOURCE_TYPES = (
     ResourceType("EndpointSlice", "discovery.k8s.io/v1"),
     ResourceType("PodDisruptionBudget", "policy/v1", ("pdb",)),
     ResourceType("NetworkPolicy", "networking.k8s.io/v1", ("netpol",)),
+    ResourceType(
+        "GlobalNetworkPolicy", "crd.projectcalico.org/v1", namespaced=False, is_optional=True
+    ),
+    ResourceType(
+        "CiliumClusterwideNetworkPolicy", "cilium.io/v2", namespaced=False, is_optional=True
+    ),
+    ResourceType(
+        "AdminNetworkPolicy",
+        "policy.networking.k8s.io/v1alpha1",
+        namespaced=False,
+        is_optional=True,
+    ),
     ResourceType("Plan", "upgrade.cattle.io/v1", is_optional=True),
     ResourceType("Volume", "longhorn.io/v1beta2", is_optional=True),
     ResourceType("Replica", "longhorn.io/v1beta2", is_optional=True),

@@ -41,7 +41,9 @@ IMAGES = {
     "busybox": Image(
         _SHELL_PROGRAMS,
         container_programs={
+            "httpd": "network.programs.run_httpd",
             "nslookup": "pods.in_container.run_busybox_nslookup",
+            "timeout": "network.programs.run_timeout",
             "wget": "pods.in_container.run_busybox_wget",
         },
         default_command=("sh",),

@@ -23,6 +23,7 @@ from rke2_acceptance.lab.cluster.pod_index import is_pod_finished, is_pod_ready
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.components.ceph import volumes
 from rke2_acceptance.lab.components.cilium import cilium
+from rke2_acceptance.lab.components.network.programs import add_kernel_files
 from rke2_acceptance.lab.components.pods.in_container import ExecStartError, run_in_pod
 from rke2_acceptance.lab.components.pods.objects import MIRROR_ANNOTATION
 from rke2_acceptance.lab.model.host import Host
@@ -243,6 +244,7 @@ def _start_container(world: World, pod: KubeObject, name: str) -> None:
             world.objects.put(current_pod)
 
     container = world.containers.get_or_create(world, pod, name)
+    add_kernel_files(world, pod, container)
     volumes.mount_volumes(world, world.objects, pod, container)
     container.previous_log, container.log = container.log, bytearray()
     container.task = world.timeline.start_task(

@@ -12,9 +12,17 @@ from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
 from rke2_acceptance.lab.api.selectors import matches_label_selector
 from rke2_acceptance.lab.cluster.images import find_image
 from rke2_acceptance.lab.cluster.pod_index import is_pod_ready, list_pod_addresses
+from rke2_acceptance.lab.components.network.state import POD_MTU, SMALL_PACKET
+from rke2_acceptance.lab.model.host import LinkState
 
 if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
+
+_LOOPBACK = "127.0.0.1"
+_API_SERVICE_PORT = 443
+_DNS_PORT = 53
+# IPv6, and TCP with timestamps.
+_MAX_HEADER_BYTES = 72
 
 
 class PodConnectionOutcome(Enum):
@@ -27,10 +35,11 @@ class PodConnectionOutcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class PodConnection:
-    """A connection from a pod. `content` is the response body for `GET /`."""
+    """A connection from a pod. `content` is the response body, and `error` an HTTP error status."""
 
     outcome: PodConnectionOutcome
     content: bytes = b""
+    error: str = ""
 
 
 def _find_service_by_address(store: ObjectStore, address: str) -> KubeObject | None:
@@ -53,36 +62,144 @@ def _list_service_backends(store: ObjectStore, service: KubeObject) -> list[Kube
 
 
 def connect_from_pod(
-    world: World, store: ObjectStore, source: KubeObject, address: str, port: int
+    world: World,
+    store: ObjectStore,
+    source: KubeObject,
+    address: str,
+    port: int,
+    *,
+    path: str = "/",
 ) -> PodConnection:
-    """Simulate a connection from a pod, and record the flow for Hubble."""
-    service = _find_service_by_address(store, address)
-    if service is not None:
-        ports = [
-            service_port
-            for service_port in service["spec"]["ports"]
-            if service_port["port"] == port
-        ]
-        pods = _list_service_backends(store, service) if ports else []
-        # Both kube-proxy and Cilium reject connections to a Service without backends.
-        if not pods:
-            return PodConnection(PodConnectionOutcome.REFUSED)
-        index = world.seed.derive_integer("backend", source["metadata"]["name"]) % len(pods)
-        return _connect_to_pod(world, store, source, pods[index], ports[0].get("targetPort", port))
-    for pod in store.iterate("Pod"):
-        if address in list_pod_addresses(pod) and not pod["spec"].get("hostNetwork"):
-            return _connect_to_pod(world, store, source, pod, port)
+    """Simulate a request from a pod, and record the flow for Hubble."""
+    if service := _find_service_by_address(store, address):
+        return _connect_to_service(world, source, service, port, path)
+    if address == _LOOPBACK:
+        return _serve(world, source, port, path)
+    if pod := _find_pod_by_address(store, address):
+        return _connect_to_pod(world, source, pod, port, path)
     return PodConnection(PodConnectionOutcome.DROPPED)
 
 
+def _connect_to_service(
+    world: World, source: KubeObject, service: KubeObject, port: int, path: str
+) -> PodConnection:
+    """Simulate a request from a pod to one of a Service's backends."""
+    node = source["spec"].get("nodeName", "")
+    if node in world.pod_network.nodes_without_service_rules:
+        return PodConnection(PodConnectionOutcome.DROPPED)
+    if (service["spec"]["clusterIP"], port) == (
+        world.layout.kubernetes_service_ip,
+        _API_SERVICE_PORT,
+    ):
+        if not world.pod_network.forwards(node, "tcp"):
+            return PodConnection(PodConnectionOutcome.DROPPED)
+        # This is how Go's TLS server answers a request in plain HTTP.
+        return PodConnection(PodConnectionOutcome.SERVED, error="HTTP/1.0 400 Bad Request")
+    ports = [entry for entry in service["spec"]["ports"] if entry["port"] == port]
+    pods = _list_service_backends(world.objects, service) if ports else []
+    # Both kube-proxy and Cilium reject connections to a Service without backends.
+    if not pods:
+        return PodConnection(PodConnectionOutcome.REFUSED)
+    index = world.seed.derive_integer("backend", source["metadata"]["name"]) % len(pods)
+    return _connect_to_pod(world, source, pods[index], ports[0].get("targetPort", port), path)
+
+
+def _find_pod_by_address(store: ObjectStore, address: str) -> KubeObject | None:
+    """Return the pod that has this address on the pod network, or None."""
+    pods = (pod for pod in store.iterate("Pod") if not pod["spec"].get("hostNetwork"))
+    return next((pod for pod in pods if address in list_pod_addresses(pod)), None)
+
+
+def _crosses_overlay(world: World, sender: str, receiver: str, size: int = SMALL_PACKET) -> bool:
+    """Return whether a packet gets from one node to another, or stays on its node."""
+    if sender == receiver:
+        return True
+    hosts = [world.hosts[name] for name in (sender, receiver) if name in world.hosts]
+    return (
+        all(host.link is LinkState.UP for host in hosts)
+        and world.cilium.hosts_without_tunnel.isdisjoint((sender, receiver))
+        and world.pod_network.carries(sender, receiver, size)
+    )
+
+
+def _is_delivered(
+    world: World, sender: KubeObject, receiver: KubeObject, protocol: str, size: int = SMALL_PACKET
+) -> bool:
+    """Return whether a packet gets from one pod to another."""
+    nodes = [pod["spec"].get("nodeName", "") for pod in (sender, receiver)]
+    is_forwarded = all(world.pod_network.forwards(node, protocol) for node in nodes)
+    if world.pod_network.denies_all:
+        return False
+    return is_forwarded and _crosses_overlay(world, nodes[0], nodes[1], size)
+
+
+def connect_from_host(
+    world: World, node: str, address: str, port: int
+) -> PodConnectionOutcome | None:
+    """Simulate a connection from a node's own network. Return None if no pod has the address."""
+    pod = _find_pod_by_address(world.objects, address)
+    if pod is None or world.objects.peek("Node", "", node) is None:
+        return None
+    target = pod["spec"].get("nodeName", "")
+    is_reachable = node == target or (
+        world.pod_network.forwards(target, "tcp")
+        and _crosses_overlay(world, node, target)
+        and _crosses_overlay(world, target, node)
+    )
+    return _serve(world, pod, port, "/").outcome if is_reachable else PodConnectionOutcome.DROPPED
+
+
+def send_datagram_from_pod(
+    world: World, source: KubeObject, address: str, port: int
+) -> PodConnectionOutcome:
+    """Simulate a UDP request. Only CoreDNS answers one, and any other pod refuses it with ICMP."""
+    network = world.pod_network
+    store = world.objects
+    node = source["spec"].get("nodeName", "")
+    pod = source if address == _LOOPBACK else _find_pod_by_address(store, address)
+    if service := _find_service_by_address(store, address):
+        backends = _list_service_backends(store, service)
+        if not backends:
+            return PodConnectionOutcome.REFUSED
+        if node not in network.nodes_without_service_rules:
+            pod = backends[world.seed.derive_integer("backend", node) % len(backends)]
+    is_local = address == _LOOPBACK
+    if pod is None or not (is_local or _is_delivered(world, source, pod, "udp")):
+        return PodConnectionOutcome.DROPPED
+    if not is_local and _is_denied_by_policy(world, store, source, pod):
+        return PodConnectionOutcome.DROPPED
+    if network.loses_round_trip(node, pod["spec"].get("nodeName", ""), f"udp/{address}/{port}"):
+        return PodConnectionOutcome.DROPPED
+    if port == _DNS_PORT and has_labels(pod, {"k8s-app": "kube-dns"}) and is_pod_ready(pod):
+        is_silent = pod["metadata"]["name"] in network.silent_dns_pods
+        is_answered = not is_silent and _is_delivered(world, pod, source, "udp")
+        return PodConnectionOutcome.SERVED if is_answered else PodConnectionOutcome.DROPPED
+    network.datagrams[pod["metadata"]["uid"], 6 if ":" in address else 4] += 1
+    is_answered = is_local or _is_delivered(world, pod, source, "icmp")
+    return PodConnectionOutcome.REFUSED if is_answered else PodConnectionOutcome.DROPPED
+
+
 def _connect_to_pod(
-    world: World, store: ObjectStore, source: KubeObject, pod: KubeObject, port: int
+    world: World, source: KubeObject, pod: KubeObject, port: int, path: str
 ) -> PodConnection:
     """Simulate a connection between pods and return whether it is served, refused or dropped."""
-    if _is_denied_by_policy(world, store, source, pod):
+    if _is_denied_by_policy(world, world.objects, source, pod):
         world.flows.record(source, pod, "DROPPED", "POLICY_DENIED", port=port)
         return PodConnection(PodConnectionOutcome.DROPPED)
     world.flows.record(source, pod, "FORWARDED", port=port)
+    response = _serve(world, pod, port, path)
+    size = min(POD_MTU, len(response.content) + _MAX_HEADER_BYTES)
+    if _is_delivered(world, source, pod, "tcp") and _is_delivered(world, pod, source, "tcp", size):
+        return response
+    return PodConnection(PodConnectionOutcome.DROPPED)
+
+
+def _serve(world: World, pod: KubeObject, port: int, path: str) -> PodConnection:
+    """Return the response of the pod's web server, or a refusal if nothing listens on the port."""
+    if read_file := world.pod_network.web_servers.get((pod["metadata"]["uid"], port)):
+        file = read_file(path)
+        error = "HTTP/1.1 404 Not Found" if file is None else ""
+        return PodConnection(PodConnectionOutcome.SERVED, file or b"", error)
     image = find_image(pod["spec"]["containers"][0]["image"])
     content = image.content_by_port.get(port) if image and is_pod_ready(pod) else None
     return (

@@ -353,6 +353,9 @@ def provision_netstat_counters(world: World) -> None:
     """Add `/proc/net/netstat` to every host."""
     for host in world.hosts.values():
         host.files.add_file("/proc/net/netstat", partial(render_proc_netstat, world, host), 0o444)
+        for setting in ("ipv4/ip_forward", "ipv6/conf/all/forwarding"):
+            render = partial(world.pod_network.render_forwarding, host.name)
+            host.files.add_file(f"/proc/sys/net/{setting}", render)
 
 
 def provision_control_plane(world: World, host: Host, pki: Pki | None = None) -> None:

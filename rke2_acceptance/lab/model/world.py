@@ -12,12 +12,14 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.lab.cluster import networking
 from rke2_acceptance.lab.cluster.containers import ContainerRuntime
 from rke2_acceptance.lab.components.argocd.state import ArgoCdState
 from rke2_acceptance.lab.components.ceph.network import CephLan, is_ceph_address, is_gateway
 from rke2_acceptance.lab.components.ceph.storage import StorageState
 from rke2_acceptance.lab.components.cilium.cilium import HUBBLE_PORT, CiliumState, is_hubble_serving
 from rke2_acceptance.lab.components.cilium.traffic import ConnectivityFaults, FlowState
+from rke2_acceptance.lab.components.network.state import PodNetwork
 from rke2_acceptance.lab.components.nodes import controllers
 from rke2_acceptance.lab.components.nodes.controllers import NodeControllers
 from rke2_acceptance.lab.components.preconditions.bastion_state import BastionState
@@ -73,6 +75,13 @@ class TcpOutcome(Enum):
     REFUSED = auto()
     NO_ROUTE = auto()
     DROPPED = auto()
+
+
+_TCP_OUTCOMES = {
+    networking.PodConnectionOutcome.SERVED: TcpOutcome.OPEN,
+    networking.PodConnectionOutcome.REFUSED: TcpOutcome.REFUSED,
+    networking.PodConnectionOutcome.DROPPED: TcpOutcome.DROPPED,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +158,7 @@ class World:
     serial: int = 0
     # The traffic between pods, for Hubble.
     flows: FlowState = field(default_factory=FlowState)
+    pod_network: PodNetwork = field(default_factory=PodNetwork)
     # The changes that injected faults have made to Cilium.
     cilium: CiliumState = field(default_factory=CiliumState)
     # The bastion's state apart from its files.
@@ -295,6 +305,8 @@ class World:
         host = self.find_host_by_address(address, source) if address else None
         if host is None and address and self.is_on_ceph_network(address):
             return self._connect_to_ceph_monitor(source, address, port)
+        if host is None and (to_pod := networking.connect_from_host(self, source.name, name, port)):
+            return ConnectionAttempt(_TCP_OUTCOMES[to_pod])
         if host is None or (host.link is LinkState.DOWN and host is not source):
             return ConnectionAttempt(TcpOutcome.NO_ROUTE)
         drops = host.link is LinkState.DROPPED or (host.name, port) in self.cilium.dropped_ports

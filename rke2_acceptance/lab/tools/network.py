@@ -4,8 +4,9 @@ import asyncio
 from ipaddress import ip_interface
 from typing import Any
 
-from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.components.ceph import network as ceph_lan
+from rke2_acceptance.lab.components.network.state import POD_MTU
 from rke2_acceptance.lab.model.host import Host, InterfaceAddress, LinkState
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import TcpOutcome, World
@@ -25,6 +26,12 @@ _INTERFACES = {
     ceph_lan.WAN_INTERFACE: (3, *_ETHERNET_PROPERTIES),
     ceph_lan.CEPH_INTERFACE: (4, *_ETHERNET_PROPERTIES),
     "cilium_host": (4, "BROADCAST,MULTICAST,NOARP,UP,LOWER_UP", 1500, "noqueue", "UP"),
+}
+_VXLAN_DEVICES = {
+    Cni.CANAL: ("flannel.1", 8472),
+    Cni.CILIUM: ("cilium_vxlan", 8472),
+    Cni.CALICO: ("vxlan.calico", 4789),
+    Cni.FLANNEL: ("flannel.4096", 4789),
 }
 
 SYN_TIMEOUT_SECONDS = 127.0
@@ -65,7 +72,7 @@ def list_host_addresses(world: World, host: Host) -> list[InterfaceAddress]:
 
 
 async def ip(call: Invocation) -> None:
-    """Emulate `ip addr show`, `ip route show` and `ip route get`, as text or JSON."""
+    """Emulate `ip addr show`, `ip route show` and `ip route get`, and `ip -d -j link show`."""
     error_template = 'Option "{flag}" is unknown, try "ip -help".'
     options = call.parse_options(
         "-4 -6 -j|-json -o|-oneline -br|-brief -d -s -p", "", error_template, 255
@@ -75,6 +82,8 @@ async def ip(call: Invocation) -> None:
         entries, format_entry = _list_interfaces(call, words, options), _format_interface
     elif family and "route".startswith(family):
         entries, format_entry = _list_routes(call, words), _format_route
+    elif family == "link" and "-d" in options and "-j" in options:
+        entries, format_entry = _list_links(call, options), _format_interface
     else:
         raise UsageError(f'Object "{family}" is unknown, try "ip help".')
     if "-j" in options and not call.rc:
@@ -99,6 +108,8 @@ def _list_interfaces(
         name = ceph_lan.get_lan_interface(call.world, call.host) if key == "eth0" else key
         if key == ceph_lan.CEPH_INTERFACE and call.world.ceph_lan.unplugged:
             flags, state = "NO-CARRIER,BROADCAST,MULTICAST,UP", "DOWN"
+        if key == "eth0":
+            mtu = call.world.pod_network.mtus.get(call.host.name, mtu)
         link_addresses = [address for address in addresses if address.interface == key]
         if link_addresses and requested_name in (None, name):
             link = {"ifindex": index, "ifname": name, "flags": flags.split(","), "mtu": mtu}
@@ -107,6 +118,21 @@ def _list_interfaces(
     if requested_name and not interfaces:
         call.fail(f'Device "{requested_name}" does not exist.')
     return interfaces
+
+
+def _list_links(call: Invocation, options: ParsedOptions) -> list[dict[str, Any]]:
+    """Return the interfaces that `ip -d link` lists, with the network plugin's VXLAN device."""
+    links = _list_interfaces(call, [], options)
+    for link in links:
+        del link["addr_info"]
+    is_node = call.world.objects.peek("Node", "", call.host.name) is not None
+    if is_node and (device := _VXLAN_DEVICES.get(call.world.layout.cni)):
+        details = {"info_kind": "vxlan", "info_data": {"port": device[1]}}
+        flags = ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"]
+        links.append(
+            {"ifindex": 5, "ifname": device[0], "flags": flags, "mtu": POD_MTU, "linkinfo": details}
+        )
+    return links
 
 
 def _build_address_info(label: str, addresses: list[InterfaceAddress]) -> list[dict[str, Any]]:

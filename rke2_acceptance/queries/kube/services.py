@@ -1,16 +1,44 @@
-"""The models of EndpointSlices, and of the webhooks and APIServices that the API server calls."""
+"""The models of Services and EndpointSlices, and of the API server's webhooks and APIServices."""
 
 from __future__ import annotations
 
 from typing import ClassVar, Final
+
+from msgspec import field
 
 from rke2_acceptance.queries.kube.model import Object, Reference, Status, Struct
 
 _ADMISSION: Final = "/apis/admissionregistration.k8s.io/v1"
 
 
+class _Port(Struct, frozen=True):
+    name: str = ""
+    port: int | None = None
+    protocol: str = "TCP"
+
+
+class _ServiceSpec(Struct, frozen=True):
+    cluster_ip: str = field(name="clusterIP", default="")
+    cluster_ips: tuple[str, ...] = field(name="clusterIPs", default=())
+    ports: tuple[_Port, ...] = ()
+
+
+class Service(Object, frozen=True):
+    """A Service."""
+
+    kind_name: ClassVar[str] = "Service"
+    path: ClassVar[str] = "/api/v1/services"
+    spec: _ServiceSpec = _ServiceSpec()
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """Return its cluster IPs, which have not been validated. The primary one comes first."""
+        return self.spec.cluster_ips or (self.spec.cluster_ip,)
+
+
 class _Conditions(Struct, frozen=True):
     ready: bool | None = None
+    terminating: bool | None = None
 
 
 class Endpoint(Struct, frozen=True):
@@ -18,6 +46,8 @@ class Endpoint(Struct, frozen=True):
 
     conditions: _Conditions = _Conditions()
     target_ref: Reference | None = None
+    addresses: tuple[str, ...] = ()
+    node_name: str = ""
 
     @property
     def ready(self) -> bool:
@@ -31,6 +61,12 @@ class EndpointSlice(Object, frozen=True):
     kind_name: ClassVar[str] = "EndpointSlice"
     path: ClassVar[str] = "/apis/discovery.k8s.io/v1/endpointslices"
     endpoints: tuple[Endpoint, ...] | None = None
+    ports: tuple[_Port, ...] | None = None
+
+    @property
+    def service_name(self) -> str:
+        """Return the name of its Service, or an empty string if it has none."""
+        return self.metadata.labels.get("kubernetes.io/service-name", "")
 
 
 class _Backend(Struct, frozen=True):

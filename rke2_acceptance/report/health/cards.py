@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings
+from rke2_acceptance.applylog.network import SUSPECTED
+from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.report import advice
@@ -126,11 +128,13 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command(*_select_checks(checks))]
         excuse = "excused: " if main.excused_by else ""
+        # The findings of the network test name their nodes in their own words.
+        headline = main.observed if main.check == NETWORK_CHECK else main.headline
         cards.append(
             Card(
                 CardStatus(main.level.value),
                 to_single_line(main.check if main.level is Level.UNKNOWN else main.code),
-                to_single_line(excuse + main.headline),
+                to_single_line(excuse + headline),
                 {label: list(map(to_single_line, lines)) for label, lines in rows.items() if lines},
                 records=[by_check[check] for check in checks if check in by_check],
                 is_health=True,
@@ -141,6 +145,8 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
 
 def _select_checks(checks: Sequence[str]) -> list[str]:
     """Return the arguments that run these checks again. A custom check is selected by its path."""
+    if list(checks) == [NETWORK_CHECK]:
+        return ["-m", NETWORK_CHECK]
     custom = unique_nonempty(check.partition("(")[0] for check in checks if "::" in check)
     built_in = [check for check in checks if "::" not in check]
     if not built_in:
@@ -166,10 +172,15 @@ def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]
     else:
         incomplete = []
     since = min(filter(None, (finding.since for finding in problem.findings)), default="")
+    suspected = [line for line in main.details if line.startswith(SUSPECTED)]
+    observed = [line for line in main.details if line not in suspected]
     return {
-        "observed": [*main.details, *_summarize(others, main_finding=main)],
+        "observed": [*observed, *_summarize(others, main_finding=main)],
+        "suspect": [line.removeprefix(SUSPECTED) for line in suspected],
         "effects": [*incomplete, *_summarize(symptoms)],
-        "since": [f"{since[:16].replace('T', ' ')}Z"] if main.level is not Level.UNKNOWN else [],
+        "since": [f"{since[:16].replace('T', ' ')}Z"]
+        if since and main.level is not Level.UNKNOWN
+        else [],
         "diagnose": [] if main.waived else list(main.diagnose),
         "fix": [] if main.waived else list(main.fix),
     }

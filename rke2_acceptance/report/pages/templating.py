@@ -21,7 +21,7 @@ from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import MAX_RECENT_LINES
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.text import format_count, format_duration
-from rke2_acceptance.report import advice, run_summary
+from rke2_acceptance.report import advice, network, run_summary
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
@@ -90,6 +90,7 @@ def get_jinja_environment() -> jinja2.Environment:
     )
     for helper in (
         anchors,
+        network,
         run_summary,
         describe,
         drills,

@@ -64,7 +64,8 @@ def format_inventory_required(config: pytest.Config) -> str:
     elif ssh_config := getattr(option, "ssh_config", None):
         words.append(f"--ssh-config={ssh_config}")
     return (
-        "--ssh works with health, ping and init. Gates, drills and plans need an inventory.\n"
+        "--ssh works with health, network, ping and init. "
+        "Gates, drills and plans need an inventory.\n"
         f"To write one: {shlex.join(words)}"
     )
 

@@ -124,7 +124,7 @@ def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
         refusal = invocation.format_inventory_required(config)
         yield f"--plan contacts nothing, so it cannot discover a cluster.\n{refusal}"
     has_selection = (
-        re.search(r"(?<!not )\bhealth\b", option.markexpr)
+        re.search(r"(?<!not )\b(health|network)\b", option.markexpr)
         or invocation.list_command_options(config)
         or invocation.list_custom_paths(config)
         or any("health" in path for path in config.args)

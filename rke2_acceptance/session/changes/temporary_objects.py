@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from itertools import count
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rke2_acceptance.applylog.record import LineKind, LogLine
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import VolumeLifecycle
 from rke2_acceptance.components.secrets.at_rest import ProbeSecret
+from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.queries.kube.namespaces import Namespaces
 from rke2_acceptance.sandbox.sandbox import Sandbox
+from rke2_acceptance.session.leftovers.objects import remove_leftover_namespaces
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -18,12 +22,30 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 T = TypeVar("T")
+_NETWORK_TEST_NUMBERS: Final = count(1)
 
 
 def open_sandbox(run: Run, wait: Wait) -> AbstractContextManager[Sandbox]:
     """Return a context manager for the running gate's sandbox, which removes its objects."""
     assert run.current is not None
     sandbox = _create_sandbox(run, wait, run.current.gate.id)
+    return _remove_on_exit(run, sandbox, sandbox.clean_up)
+
+
+def open_network_sandbox(run: Run, wait: Wait) -> AbstractContextManager[Sandbox]:
+    """Return a context manager for the sandbox of one network test, which removes its objects.
+
+    The namespaces that dead runs in this log have left are removed first.
+    """
+    assert run.current is not None
+    number = next(_NETWORK_TEST_NUMBERS)
+    if number == 1:
+        run.client.discard(Namespaces.all_namespaces.first_requests(run.cluster))
+        remove_leftover_namespaces(run, accepts_empty=True)
+    # A roll tests many times in one run, and the last namespace may still be terminating.
+    name = NETWORK_CHECK if number == 1 else f"{NETWORK_CHECK}-{number}"
+    sandbox = _create_sandbox(run, wait, name)
+    sandbox.accepts_empty_namespace = True
     return _remove_on_exit(run, sandbox, sandbox.clean_up)
 
 

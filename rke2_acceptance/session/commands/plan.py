@@ -5,10 +5,13 @@ from __future__ import annotations
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.drills.placeholders import render_placeholders
-from rke2_acceptance.drills.plan import PlannedRequests, PlanNote
+from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.health.registry import list_run_checks
+from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.network.plan import plan_network_test
 from rke2_acceptance.queries.prefetch import list_first_requests
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
@@ -18,6 +21,7 @@ from rke2_acceptance.queries.requests import (
     format_kube_request,
 )
 from rke2_acceptance.report.left_out import format_left_out, format_left_out_lines, list_left_out
+from rke2_acceptance.sandbox.dry_run import DryRunSandbox
 from rke2_acceptance.session.commands.dry_run import PlanSection, build_plan_sections
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_gate_key
@@ -68,18 +72,31 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     if health:
         requests = list_first_requests(list_run_checks(cluster, map(get_gate_key, health)))
         batch.append(PlanSection(None, "health", requests, is_complete=False))
+    network = [item for item in items if get_gate_key(item) == NETWORK_CHECK]
+    if network:
+        batch.append(_plan_network_test(cluster))
     sections = [*build_plan_sections(cluster, items), *batch]
     for section in sections:
         yield ""
         yield from format_section(cluster, section)
     if checks := [
-        get_gate_key(item) for item in items if CUSTOM_CHECK in item.stash and item not in health
+        get_gate_key(item)
+        for item in items
+        if CUSTOM_CHECK in item.stash and item not in health + network
     ]:
         yield ""
         yield "custom checks: a plan does not run them, so their requests are not listed"
         yield from (f"  {key}" for key in checks)
     yield ""
     yield format_total(sections)
+
+
+def _plan_network_test(cluster: Cluster) -> PlanSection:
+    """Return the section of the network test."""
+    planner = PlanningClient(cluster)
+    planner.send(build_identity_requests(cluster))
+    plan_network_test(DryRunSandbox(cluster, planner, NETWORK_CHECK))
+    return PlanSection(None, NETWORK_CHECK, entries=planner.pop_entries())
 
 
 def format_total(sections: Sequence[PlanSection]) -> str:

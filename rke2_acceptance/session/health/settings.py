@@ -15,6 +15,8 @@ from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefix
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
 LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()
 """The reason why each selected check that does not apply to the cluster was left out, by id."""
+NETWORK_OPTIONS: Final = ("--format", "--fail-on")
+"""The health options that also apply to the network test."""
 _CHOICES: Final = {"fail-on": ("failure", "warning"), "format": ("text", "json")}
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,5})([smh]?)")
 _SECONDS_PER_UNIT: Final = {"": 1, "s": 1, "m": 60, "h": 3600}
@@ -30,6 +32,12 @@ def list_given_options(config: pytest.Config) -> list[str]:
 def selects_health(config: pytest.Config) -> bool:
     """Return whether `-m` asks for the health checks."""
     return re.search(r"(?<!not )\bhealth\b", config.option.markexpr) is not None
+
+
+def selects_network(config: pytest.Config) -> bool:
+    """Return whether `-m` asks for the network test."""
+    selected = re.sub(r"\bnot\s*(\(.*?\)|\s\w+)", "", config.option.markexpr)
+    return "network" in re.findall(r"\w+", selected)
 
 
 def runs_checks(config: pytest.Config) -> bool:
@@ -74,6 +82,8 @@ def require_valid_health_options(config: pytest.Config) -> None:
             "--webhook-file takes a file that holds the URL: other users can read a command line"
         )
     health_options = list_given_options(config)
+    if selects_network(config):
+        health_options = [name for name in health_options if name not in NETWORK_OPTIONS]
     if health_options and not selects_health(config):
         raise pytest.UsageError(
             f"{health_options[0]} applies to health checks only: use it with -m health"

@@ -146,8 +146,11 @@ def list_namespace_requests(phase: Step, cluster: Cluster) -> Sequence[Request]:
     )
 
 
-def remove_leftover_namespaces(run: RunState) -> bool:
-    """Remove dead runs' namespaces, wait for their volumes, and return whether there were any."""
+def remove_leftover_namespaces(run: RunState, *, accepts_empty: bool = False) -> bool:
+    """Remove dead runs' namespaces, wait for their volumes, and return whether there were any.
+
+    `accepts_empty` is as `Sandbox.accepts_empty_namespace`.
+    """
     lines, run_id, is_running = (
         run.ledger.read().lines,
         run.ledger.run,
@@ -169,7 +172,9 @@ def remove_leftover_namespaces(run: RunState) -> bool:
     run.notes += [line for note in notes.values() for line in note]
     if dead:
         names = ", ".join(f"{namespace.name} (run {namespace.run})" for namespace in dead)
-        remove = partial(_create_cleanup_sandbox(run).create_remover().remove, dead)
+        sandbox = _create_cleanup_sandbox(run)
+        sandbox.accepts_empty_namespace = accepts_empty
+        remove = partial(sandbox.create_remover().remove, dead)
         _remove_and_report(run, f"left {names}", remove, "has been removed")
     if claimed:
         # The CSI driver can only be still deleting volumes if the claims were just removed.

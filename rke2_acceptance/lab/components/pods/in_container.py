@@ -13,13 +13,13 @@ from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.cluster import containers, networking
 from rke2_acceptance.lab.cluster.images import find_image
 from rke2_acceptance.lab.cluster.networking import PodConnectionOutcome
+from rke2_acceptance.lab.components.network.programs import TIME_SCALE, query_name_server
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import ShellExitError, Streams
 from rke2_acceptance.lab.tools.call import UNRECOGNIZED_OPTION_TEMPLATE, Invocation, UsageError
 
-_TIME_SCALE = 0.1
 _DEFAULT_TIMEOUT_SECONDS = 900.0
 
 
@@ -170,6 +170,8 @@ async def run_bind_nslookup(call: Invocation, pod: KubeObject) -> int:
 
 async def run_busybox_nslookup(call: Invocation, pod: KubeObject) -> int:
     """Simulate busybox's `nslookup NAME`, which ignores the search list for dotted names."""
+    if any(word.startswith("-timeout=") for word in call.arguments):
+        return await query_name_server(call, pod)
     if not _contact_dns_server(call, ":"):
         return 1
     (name,) = call.arguments
@@ -214,15 +216,15 @@ def _print_addresses(call: Invocation, name: str, addresses: Iterable[str] | Non
 async def run_busybox_wget(call: Invocation, pod: KubeObject) -> int:
     """Simulate `wget -qO- [-T SECONDS] URL`, printing the page or an error."""
     options = call.parse_options(
-        "-q|--quiet --spider", "-O|--output-document -T|--timeout", UNRECOGNIZED_OPTION_TEMPLATE
+        "-q|--quiet --spider", "-O|--output-document -T|--timeout -Y", UNRECOGNIZED_OPTION_TEMPLATE
     )
     downloads = "--spider" not in options
     url, store = (
         urlsplit(options.positional[0] if len(options.positional) == 1 else ""),
         call.world.objects,
     )
-    to_file = downloads and options.get("-O") != "-"
-    if url.scheme != "http" or not url.hostname or url.path[1:] or to_file:
+    to_file = downloads and options.get("-O") not in {"-", "/dev/null"}
+    if url.scheme != "http" or not url.hostname or to_file:
         raise UsageError(f"wget: the lab supports only `-O- http://HOST`, not {call.arguments}")
     try:
         address = str(ipaddress.ip_address(url.hostname))
@@ -232,11 +234,15 @@ async def run_busybox_wget(call: Invocation, pod: KubeObject) -> int:
         ):
             return call.fail(f"wget: bad address '{url.netloc}'")
         address = resolved[1][0]
-    connection = networking.connect_from_pod(call.world, store, pod, address, url.port or 80)
+    connection = networking.connect_from_pod(
+        call.world, store, pod, address, url.port or 80, path=url.path or "/"
+    )
+    if connection.error:
+        return call.fail(f"wget: server returned error: {connection.error}")
     if connection.outcome is PodConnectionOutcome.SERVED:
-        call.write(connection.content if downloads else "")
+        call.write(connection.content if downloads and options.get("-O") == "-" else "")
         return 0
     if connection.outcome is PodConnectionOutcome.REFUSED:
         return call.fail(f"wget: can't connect to remote host ({address}): Connection refused")
-    await asyncio.sleep(float(options.get("-T") or _DEFAULT_TIMEOUT_SECONDS) * _TIME_SCALE)
+    await asyncio.sleep(float(options.get("-T") or _DEFAULT_TIMEOUT_SECONDS) * TIME_SCALE)
     return call.fail("wget: download timed out")

@@ -1,0 +1,5 @@
+name: a cluster-wide policy denies the traffic
+phase: g
+expect: {network: UNKNOWN}
+faults:
+  - cluster-policy-denies

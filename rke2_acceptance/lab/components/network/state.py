@@ -1,0 +1,69 @@
+"""The state of the pod network, and which packets it delivers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+HOST_MTU: Final = 1500
+VXLAN_OVERHEAD: Final = 50
+POD_MTU: Final = HOST_MTU - VXLAN_OVERHEAD
+SMALL_PACKET: Final = 100
+
+
+@dataclass(slots=True)
+class PodNetwork:
+    """The faults of the pod network, and what the pods' kernels and servers hold.
+
+    Attributes:
+        blocked_nodes: The nodes that drop the overlay's packets when they arrive.
+        blocked_paths: The pairs of nodes between which they are dropped, from first to second.
+        mtus: The MTU of each node's interface, unless it is `HOST_MTU`.
+        dropped_protocols: The pairs of a node and a protocol that it does not forward.
+        loss: For each node, every how-manieth round trip of its pods is lost.
+        denies_all: Whether a cluster-wide policy denies all traffic between pods.
+        web_servers: By pod UID and port, the function that returns the file at a path, or None.
+        datagrams: By pod UID and IP version, the datagrams that arrived for a closed port.
+    """
+
+    blocked_nodes: set[str] = field(default_factory=set)
+    blocked_paths: set[tuple[str, str]] = field(default_factory=set)
+    mtus: dict[str, int] = field(default_factory=dict)
+    nodes_without_forwarding: set[str] = field(default_factory=set)
+    nodes_without_service_rules: set[str] = field(default_factory=set)
+    dropped_protocols: set[tuple[str, str]] = field(default_factory=set)
+    silent_dns_pods: set[str] = field(default_factory=set)
+    loss: dict[str, int] = field(default_factory=dict)
+    denies_all: bool = False
+    web_servers: dict[tuple[str, int], Callable[[str], bytes | None]] = field(default_factory=dict)
+    datagrams: Counter[tuple[str, int]] = field(default_factory=Counter)
+    _round_trips: Counter[tuple[str, str, str]] = field(default_factory=Counter)
+
+    def forwards(self, node: str, protocol: str) -> bool:
+        """Return whether the node forwards packets of the protocol to and from its pods."""
+        is_dropped = (node, protocol) in self.dropped_protocols
+        return not is_dropped and node not in self.nodes_without_forwarding
+
+    def render_forwarding(self, node: str) -> bytes:
+        """Return the content of the node's `/proc/sys/net/ipv4/ip_forward`."""
+        return b"0\n" if node in self.nodes_without_forwarding else b"1\n"
+
+    def carries(self, sender: str, receiver: str, size: int) -> bool:
+        """Return whether the overlay carries a packet between two nodes.
+
+        A sender with a small MTU fragments the outer packet, so only the receiver's MTU matters.
+        """
+        is_blocked = receiver in self.blocked_nodes or (sender, receiver) in self.blocked_paths
+        return not is_blocked and size + VXLAN_OVERHEAD <= self.mtus.get(receiver, HOST_MTU)
+
+    def loses_round_trip(self, source: str, target: str, protocol: str) -> bool:
+        """Count a round trip, and return whether it is one of those that a lossy node loses."""
+        period = self.loss.get(source) or self.loss.get(target)
+        if not period or source == target:
+            return False
+        self._round_trips[source, target, protocol] += 1
+        return self._round_trips[source, target, protocol] % period == 1

@@ -1,0 +1,1 @@
+"""The test of the pod network: `rke2-acceptance network` (docs/network.md)."""

@@ -1,0 +1,62 @@
+"""Lists the requests of the network test for `--plan`, with the functions that a real run uses."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.pods.dns import get_kubernetes_service_name
+from rke2_acceptance.drills.placeholders import make_placeholder
+from rke2_acceptance.network import ownership, pods, targets
+from rke2_acceptance.network.busybox import DnsQuestion
+from rke2_acceptance.network.check import SERVICE_COUNT, query_nodes
+from rke2_acceptance.network.hosts import HostNetworks
+from rke2_acceptance.network.pods import NetworkObjects, ProbePod
+from rke2_acceptance.network.policies import ClusterPolicies
+from rke2_acceptance.network.prober import Prober
+from rke2_acceptance.network.probes import PATH_KINDS, Kind, Probe
+from rke2_acceptance.queries.query import run_query
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from rke2_acceptance.sandbox.dry_run import DryRunSandbox
+
+
+def plan_network_test(sandbox: DryRunSandbox, focus: Collection[str] = ()) -> None:
+    """Record the test's requests in the sandbox's planner, including the removal of its objects."""
+    cluster = sandbox.cluster
+    planner = sandbox.planner
+    observer = NetworkObjects(cluster, planner)
+    run_query(planner, query_nodes(cluster, focus, ()))
+    nodes = [node.name for node in cluster.nodes]
+    if focus:
+        nodes = [*focus, make_placeholder("peer")]
+    planner.add_note(f"the pods run {pods.get_image(cluster)}; only Ready Linux nodes get one")
+    created = pods.create_pods(sandbox, nodes)
+    ownership.remove_expired_namespaces(sandbox)
+    with planner.only_if("a dead run has left its namespace, or another run's has expired"):
+        sandbox.remove_placeholder_namespace("leftover")
+    pods.wait_for_pods(sandbox, {})
+    pods.create_services(sandbox, dict(list(created.items())[:SERVICE_COUNT]))
+    observer.api_service()
+    observer.dns_endpoints()
+    planner.add_note("these probes are run from every node, and those that fail are repeated")
+    _plan_probes(sandbox, ProbePod(nodes[0], created[nodes[0]], {}))
+    with planner.only_if("a probe fails; the commands run on each blamed node"):
+        ClusterPolicies(cluster, planner).may_deny()
+        HostNetworks(cluster, planner).inspect(cluster.nodes[:1])
+    sandbox.clean_up()
+
+
+def _plan_probes(sandbox: DryRunSandbox, pod: ProbePod) -> None:
+    """Record the probes of one node, with placeholders for the addresses."""
+    probes = [
+        *targets.list_self_tests([pod.node]),
+        *(Probe(kind, pod.node, address=make_placeholder("peer-pod")) for kind in PATH_KINDS),
+        Probe(Kind.SERVICE, pod.node, address=make_placeholder("service")),
+        Probe(Kind.API, pod.node, address=make_placeholder("api-service"), port=targets.API_PORT),
+        Probe(Kind.DNS, pod.node, address=make_placeholder("dns-pod"), port=pods.DNS_PORT),
+        Probe(Kind.RESOLVER, pod.node),
+    ]
+    question = DnsQuestion(f"{get_kubernetes_service_name(sandbox.cluster)}.")
+    Prober(sandbox, {pod.node: pod}, question).send(probes)

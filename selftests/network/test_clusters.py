@@ -1,0 +1,161 @@
+"""The network test on clusters of every shape, and with nodes and pods that do not cooperate."""
+
+import pytest
+
+from rke2_acceptance.network import pods
+from rke2_acceptance.queries.requests import KubeChange, KubeExec, KubeGet
+from selftests.health.harness import fault, merge, reply
+from selftests.network.harness import connect, create_sandbox, run_network, run_on
+
+pytestmark = pytest.mark.sampled
+NODE = "rke-platform02"
+TEST_LABELS = {
+    "app.kubernetes.io/managed-by": "rke2-acceptance",
+    "rke2-acceptance/run": "elsewhere",
+    "rke2-acceptance/test": "network",
+    "rke2-acceptance/lifetime-seconds": "1020",
+}
+
+
+def pod_reply(pod, stdout="", **fields):
+    return {"replies": [{"pod": f"*/{pod}", "command": "wait", "stdout": stdout, **fields}]}
+
+
+def test_a_healthy_cluster_passes_with_every_pair_tested(tmp_path):
+    outcome = run_network(tmp_path)
+    assert outcome.findings == []
+    assert [cell.status for cell in outcome.matrix.paths] == ["passed"] * 30
+    assert [cell.status for cell in outcome.matrix.services] == ["passed"] * 18
+    assert outcome.facts["dns_pods"] == 2
+    assert outcome.namespaces == []
+
+
+@pytest.mark.parametrize("example", ["single-server", "hardened", "edge", "split-roles"])
+def test_other_clusters_pass(tmp_path, example):
+    outcome = run_network(tmp_path, example=example)
+    assert outcome.findings == []
+    assert {cell.status for cell in outcome.matrix.paths + outcome.matrix.services} == {"passed"}
+
+
+def test_dual_stack_is_tested_over_both_families(tmp_path):
+    outcome = run_network(tmp_path, example="dual-stack")
+    assert outcome.findings == []
+    assert outcome.matrix.families == [4, 6]
+
+
+def test_a_cordoned_node_is_tested(tmp_path):
+    outcome = run_network(tmp_path, fault("node-cordoned", node=NODE))
+    assert outcome.findings == []
+    assert len(outcome.matrix.paths) == 30
+
+
+def test_a_windows_node_is_left_out(tmp_path):
+    windows = merge("Node", {"metadata": {"labels": {"kubernetes.io/os": "windows"}}}, name=NODE)
+    outcome = run_network(tmp_path, windows)
+    assert outcome.findings == []
+    assert outcome.facts["windows_nodes"] == [NODE]
+    assert NODE not in outcome.matrix.nodes
+
+
+def test_a_node_that_is_not_ready_gets_no_pod(tmp_path):
+    outcome = run_network(tmp_path, fault("node-not-ready", node=NODE))
+    assert outcome.summary == [f"UNKNOWN network.node {NODE}"]
+    bodies = [request.body or "" for request in outcome.requests if isinstance(request, KubeChange)]
+    assert not any(NODE in body for body in bodies)
+
+
+def test_a_node_that_has_just_died_holds_up_neither_the_start_nor_the_removal(tmp_path):
+    def stop_kubelet(world):
+        world.hosts[NODE].processes.clear()
+
+    outcome = run_network(tmp_path, stop_kubelet, limits={"network_accept": 3})
+    assert f"UNKNOWN network.pod {NODE}" in outcome.summary
+    assert not any(line.startswith("FAIL") for line in outcome.summary)
+    assert outcome.namespaces == []
+
+
+def test_an_image_that_cannot_be_pulled_is_unknown(tmp_path):
+    outcome = run_network(tmp_path, images={"network": "registry.example/missing:1"})
+    assert {(finding.level, finding.code) for finding in outcome.findings} == {
+        ("UNKNOWN", "network.pod")
+    }
+    assert "registry.example/missing:1` cannot be pulled" in outcome.findings[0]
+    assert outcome.namespaces == []
+
+
+def test_a_pod_whose_commands_do_not_work_is_unknown(tmp_path):
+    broken = pod_reply("probe-3", "tcp 127.0.0.1:8080 127 sh: wget: not found\n")
+    outcome = run_network(tmp_path, broken)
+    assert outcome.summary == ["UNKNOWN network.image rke-cp03"]
+    assert "wget: not found" in outcome.findings[0]
+
+
+def test_a_host_that_cannot_run_its_probes_is_unknown(tmp_path):
+    outcome = run_network(tmp_path, reply(NODE, "/dev/tcp", "nonsense"))
+    assert outcome.summary == [f"UNKNOWN network.ssh {NODE}"]
+
+
+def test_loss_is_reported_as_loss(tmp_path):
+    outcome = run_network(tmp_path, fault("pod-packet-loss", node=NODE))
+    assert outcome.summary == [f"FAIL network.loss {NODE}"]
+
+
+def test_an_unrelated_policy_does_not_hide_a_broken_node(tmp_path):
+    policy = merge("GlobalNetworkPolicy", {"spec": {"selector": "app == 'shop'"}}, name="shop")
+    outcome = run_network(tmp_path, policy, fault("overlay-blocked", node=NODE))
+    assert outcome.summary == [f"FAIL network.blocked {NODE}"]
+
+
+def test_firewalld_on_the_blamed_node_is_named(tmp_path):
+    firewalld = reply(NODE, "is-active firewalld", "active\nactive\n")
+    devices = reply(NODE, "nmcli", "eth0:connected\nflannel.1:disconnected\ncali12:unmanaged\n")
+    (finding,) = run_network(tmp_path, firewalld, devices, fault("overlay-blocked")).findings
+    assert f"firewalld is active on {NODE}" in finding
+    assert f"NetworkManager manages flannel.1 on {NODE}" in finding
+
+
+def test_a_large_cluster_is_sampled_and_its_broken_node_is_found(tmp_path):
+    outcome = run_network(
+        tmp_path, fault("overlay-blocked", node=NODE), nodes=12, limits={"network_full_mesh": 6}
+    )
+    assert outcome.summary == [f"FAIL network.blocked {NODE}"]
+    assert outcome.matrix.sampled
+    assert sum(cell.target == NODE for cell in outcome.matrix.paths) > 4
+
+
+def test_a_focus_uses_a_few_peers_and_lists_no_nodes(tmp_path):
+    outcome = run_network(
+        tmp_path, fault("overlay-blocked", node=NODE), nodes=12, focus=[NODE], exclude=["rke-cp01"]
+    )
+    assert outcome.summary == [f"FAIL network.blocked {NODE}"]
+    assert len({request.pod for request in outcome.requests if isinstance(request, KubeExec)}) == 4
+    assert "rke-cp01" not in outcome.matrix.nodes
+    assert not any(r.path == "/api/v1/nodes" for r in outcome.requests if isinstance(r, KubeGet))
+
+
+def test_only_expired_namespaces_of_other_tests_are_removed(tmp_path):
+    def namespace(name, age, labels):
+        metadata = {"labels": labels, "creationTimestamp": f"now-{age}"}
+        return merge("Namespace", {"metadata": metadata}, name=f"rke2-acceptance-network-{name}")
+
+    outcome = run_network(
+        tmp_path,
+        namespace("expired", "18m", TEST_LABELS),
+        namespace("recent", "16m", TEST_LABELS),
+        namespace("unlabelled", "9d", {}),
+    )
+    assert outcome.findings == []
+    assert sorted(outcome.namespaces) == [
+        "rke2-acceptance-network-recent",
+        "rke2-acceptance-network-unlabelled",
+    ]
+
+
+def test_a_concurrent_run_is_neither_disturbed_nor_removed(tmp_path):
+    with connect(tmp_path) as client:
+        other = create_sandbox(client, "other")
+        targets = pods.create_pods(other, [NODE])
+        outcome = run_on(client)
+        assert outcome.findings == []
+        assert outcome.namespaces == [other.namespace]
+        assert list(pods.wait_for_pods(other, targets)[0]) == [NODE]

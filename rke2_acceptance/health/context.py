@@ -18,6 +18,7 @@ from rke2_acceptance.applylog.health.history import (
 )
 from rke2_acceptance.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
 from rke2_acceptance.health import policy, removed_parts, rolls
+from rke2_acceptance.health.skipped import excuse_skipped
 from rke2_acceptance.inventory.health_checks import (
     explain_left_out,
     explain_missing_part,
@@ -142,6 +143,7 @@ class HealthContext(Context):
         running_drills: The drills that other runs are performing right now.
         roll: The open upgrade or maintenance, which excuses the findings that it explains.
         hosts: The only nodes on which checks of single nodes run, or None for all nodes.
+        skipped: The nodes that the open roll skips, whose findings are excused.
     """
 
     previous_facts: Mapping[str, Any]
@@ -150,6 +152,7 @@ class HealthContext(Context):
     running_drills: Sequence[RunningDrill] = ()
     roll: Roll | None = None
     hosts: Collection[str] | None = None
+    skipped: Collection[str] = ()
     _removals: list[Finding] = field(default_factory=list)
 
     @classmethod
@@ -279,6 +282,7 @@ class HealthContext(Context):
         findings = [policy.unify_unreachable(finding, self.cluster) for finding in findings]
         findings = [policy.remove_needless_sudo(finding, self.cluster) for finding in findings]
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
+        findings = [excuse_skipped(finding, self.skipped) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         return _prepare_findings(policy.merge_findings(findings), self.history, self.now)

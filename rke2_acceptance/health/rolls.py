@@ -82,8 +82,14 @@ class OpenRoll(Observer):
     @query
     def find(self) -> Query[Roll | None]:
         """Return the open roll, or None. A state that cannot be read excuses nothing."""
+        roll: Roll | None = yield from self.find_latest.subquery()
+        return roll if roll and roll.is_open else None
+
+    @query
+    def find_latest(self) -> Query[Roll | None]:
+        """Return the open roll, or else the latest closed one, or None if none can be read."""
         roll = yield or_unknown(RollStore(self.cluster, self.client).read_query())
-        return roll if isinstance(roll, Roll) and roll.is_open else None
+        return roll if isinstance(roll, Roll) else None
 
 
 def excuse(finding: Finding, roll: Roll, reason: str) -> Finding:

@@ -57,7 +57,7 @@ CHECKS: Final = (
     Check("H12", "clocks", "skew unsynchronized"),
     Check("H13", "services", "failed-unit crash-loop stopped disabled restarts"),
     Check("H14", "oom-kills", "container kernel"),
-    Check("H15", "versions", "mixed inventory binary static-pod rollout roll-overdue"),
+    Check("H15", "versions", "mixed inventory binary static-pod rollout roll-overdue skipped"),
     Check("H16", "nodes", "missing unlisted not-ready heartbeat cordoned condition flapping"),
     Check("H17", "pods", "crash-loop not-ready terminating restarts static-pod"),
     Check("H18", "leader-leases", "no-leader"),

@@ -76,8 +76,9 @@ class LabProcess:
         """Tell the lab's operator to prepare a step of a roll, and wait until that is done."""
         summary = {"id": roll.id, "kind": roll.kind, "target": roll.target, "drains": roll.drains}
         nodes = {name: progress.status for name, progress in roll.nodes.items()}
+        members = {"nodes": nodes, "skipped": roll.skipped}
         request = {"step": step, "node": node, "authorized": authorized}
-        self._send(request | {"roll": summary | {"nodes": nodes}}, f"the step {step}")
+        self._send(request | {"roll": summary | members}, f"the step {step}")
 
     def _send(self, message: dict[str, Any], description: str) -> None:
         """Send a control message, and raise `LabProcessError` unless the lab confirms it."""

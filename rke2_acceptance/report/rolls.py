@@ -79,6 +79,8 @@ _ACTIONS: Final = {
     EventType.RESERVED: "reserved {}",
     EventType.NODE_PASSED: "found that {} passed",
     EventType.NODE_FAILED: "found that {} FAILED",
+    EventType.NODES_SKIPPED: "skipped {}",
+    EventType.NODES_ADDED: "added {}",
     EventType.VIOLATION: "found that a rule was BROKEN",
     EventType.COMPLETED: "completed the roll",
     EventType.ABANDONED: "abandoned the roll",
@@ -96,7 +98,9 @@ def format_progress(roll: Roll) -> str:
     """Return how far the roll has come, such as `open, 2 of 6 nodes passed`."""
     state = "open" if roll.is_open else roll.events[-1].type.value
     passed = len(roll.list_nodes(NodeStatus.PASSED))
-    return f"{state}, {passed} of {format_count(len(roll.nodes), 'node')} passed"
+    skipped = f", {format_first_names(list(roll.skipped), _MAX_NAMES)} skipped"
+    progress = f"{state}, {passed} of {format_count(len(roll.nodes), 'node')} passed"
+    return to_single_line(progress + skipped) if roll.skipped else progress
 
 
 def _format_selector(roll: Roll) -> str:
@@ -172,6 +176,7 @@ def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
     if isinstance(snapshot := roll.facts.get("snapshot"), dict):
         yield "snapshot", f"{snapshot.get('name')} on {snapshot.get('node')}"
     yield from (("accepted", f"{name}: {reason}") for name, reason in roll.accepted.items())
+    yield from (("skipped", f"{name}: {reason}") for name, reason in roll.skipped.items())
     for status in (NodeStatus.PASSED, NodeStatus.PENDING):
         if names := roll.list_nodes(status):
             yield status.value, format_first_names(names, _MAX_NAMES)
@@ -205,6 +210,7 @@ def format_roll_json(roll: Roll | None) -> str:
         "selector": roll and _format_selector(roll),
         "nodes": nodes,
         "remaining": [name for name, status in nodes.items() if status != NodeStatus.PASSED],
+        "skipped": roll.skipped if roll else {},
         "reserved": next(iter(in_progress), None),
         "in_progress": in_progress,
         "parallel": roll.parallel if roll else 1,
@@ -430,8 +436,12 @@ class RollTimeline:
         )
 
     def list_node_lanes(self) -> list[Lane]:
-        """Return a lane for each node, in the roll's order."""
-        return [self._build_node_lane(name) for name in self._roll.nodes]
+        """Return a lane for each node, in the roll's order, and then for each skipped one."""
+        skipped = [
+            Lane(name, [], reason, "skipped", self._format_versions(name, ()))
+            for name, reason in self._roll.skipped.items()
+        ]
+        return [*map(self._build_node_lane, self._roll.nodes), *skipped]
 
     def _build_node_lane(self, name: str) -> Lane:
         """Return the lane of one node."""
@@ -485,7 +495,8 @@ class RollTimeline:
 
 def _describe_event(event: RollEvent) -> str:
     """Return what the operator did, with the reason and the failures that were accepted."""
-    text = _ACTIONS[event.type].format(event.node)
+    names = dict_or_empty(event.data.get("skipped") or event.data.get("versions"))
+    text = _ACTIONS[event.type].format(event.node or ", ".join(names))
     if accepted := dict_or_empty(event.data.get("accepted")):
         text += f" and accepted {', '.join(accepted)}"
     reason = event.data.get("reason")

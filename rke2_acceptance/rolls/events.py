@@ -50,6 +50,8 @@ class EventType(StrEnum):
     RESERVED = "reserved"  # facts
     NODE_PASSED = "node-passed"  # facts
     NODE_FAILED = "node-failed"  # reason
+    NODES_SKIPPED = "nodes-skipped"  # skipped, accepted
+    NODES_ADDED = "nodes-added"  # versions, order
     VIOLATION = "violation"  # reason
     COMPLETED = "completed"  # facts
     ABANDONED = "abandoned"  # reason

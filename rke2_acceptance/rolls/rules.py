@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.rolls.events import EventType, RollSetting
-from rke2_acceptance.rolls.state import NodeStatus
+from rke2_acceptance.rolls.state import STATUS_AFTER_EVENT, NodeStatus
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -51,12 +51,31 @@ def list_nodes_in_transition(roll: Roll) -> list[str]:
 def get_batch_size(roll: Roll, cluster: Cluster) -> int:
     """Return how many nodes may be reserved at this stage of the roll.
 
-    It is 1 until every server and one agent have passed.
+    It is 1 until every server and one agent have passed, and again after a skip of a node that may
+    have been changed.
     """
+    if _must_prove_change_again(roll):
+        return 1
     servers = {node.name for node in cluster.control_planes}
     unfinished = {*roll.list_nodes(NodeStatus.PENDING), *list_nodes_in_transition(roll)}
     passed_agents = set(roll.list_nodes(NodeStatus.PASSED)) - servers
     return roll.parallel if passed_agents and not unfinished & servers else 1
+
+
+def _must_prove_change_again(roll: Roll) -> bool:
+    """Return whether a node was skipped after it had begun, and none has begun and passed since."""
+    begun: set[str | None] = set()
+    begun_since_skip: set[str | None] | None = None
+    for event in roll.events:
+        if event.type is EventType.NODES_SKIPPED and begun.intersection(event.data["skipped"]):
+            begun_since_skip = set()
+        elif event.type in STATUS_AFTER_EVENT:
+            if begun_since_skip is not None and event.node not in begun:
+                begun_since_skip.add(event.node)
+            begun.add(event.node)
+            if event.type is EventType.NODE_PASSED and event.node in (begun_since_skip or ()):
+                begun_since_skip = None
+    return begun_since_skip is not None
 
 
 def list_blocking_nodes(roll: Roll, name: str, cluster: Cluster) -> list[str]:
@@ -155,7 +174,12 @@ def should_record_failure(roll: Roll, name: str) -> bool:
 
     A node that was never released stays pending, so that asking about it too early blocks nothing.
     """
-    return roll.nodes[name].status is not NodeStatus.PENDING
+    return name in roll.nodes and roll.nodes[name].status is not NodeStatus.PENDING
+
+
+def format_skip_option(name: str) -> str:
+    """Return the option that leaves the node out of the roll."""
+    return f"--skip={shlex.quote(f'{name}: REASON')}"
 
 
 def format_before_arguments(roll: Roll) -> str:
@@ -179,6 +203,8 @@ def _describe_transition(roll: Roll, name: str, format_command: FormatCommand) -
             f"once it has been changed, run: {check}\n"
             f"if nobody is working on it any more, take it over with: {resume}"
         )
+    skip = format_command(f"node {word} {format_skip_option(name)}")
+    hint += f"\nif it will not come back, leave it out with: {skip}"
     return Finding(observed, details=_list_reason(progress.latest), hint=hint)
 
 

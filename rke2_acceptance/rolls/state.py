@@ -48,7 +48,7 @@ class Roll:
     Attributes:
         id: Its id, which is also the value of `RELEASE_LABEL`.
         target: The RKE2 version to which an upgrade leads, or None for maintenance.
-        nodes: The nodes that it changes, servers first.
+        nodes: The nodes that it changes, servers first. A skipped node is not among them.
         drains: Whether each node is drained before its change.
         identity: The identity of the cluster on which it was opened.
         baseline_sha256: The digest of the baseline, which is stored separately.
@@ -57,6 +57,8 @@ class Roll:
         before_passed_at: When `before` last passed, or None if its latest run did not pass.
         events: Its events, oldest first.
         settings: The latest value of each `RollSetting` that one of its events has set.
+        skipped: The reason for each node that is left out, by its name.
+        inventory: The names of the inventory's nodes when it was opened, and of those added since.
     """
 
     id: str
@@ -71,6 +73,8 @@ class Roll:
     before_passed_at: datetime | None = None
     events: list[RollEvent] = field(default_factory=list)
     settings: dict[str, Any] = field(default_factory=dict)
+    skipped: dict[str, str] = field(default_factory=dict)
+    inventory: set[str] = field(default_factory=set)
 
     @property
     def parallel(self) -> int:
@@ -90,8 +94,10 @@ class Roll:
 
     @property
     def has_started(self) -> bool:
-        """Return whether any node has been reserved or has passed."""
-        return len(self.list_nodes(NodeStatus.PENDING)) < len(self.nodes)
+        """Return whether any node has been reserved or has passed, even if it is skipped now."""
+        return len(self.list_nodes(NodeStatus.PENDING)) < len(self.nodes) or any(
+            event.type in STATUS_AFTER_EVENT for event in self.events
+        )
 
     @property
     def may_be_unchanged(self) -> bool:
@@ -103,16 +109,30 @@ class Roll:
         """Return the names of the nodes that have one of these statuses, in the roll's order."""
         return [name for name, progress in self.nodes.items() if progress.status in statuses]
 
+    def skip_nodes(self, reasons: Mapping[str, str]) -> None:
+        """Take these nodes out of the roll."""
+        for name, reason in reasons.items():
+            self.nodes.pop(name, None)
+            self.skipped.setdefault(name, str(reason))
+
     def apply(self, event: RollEvent) -> None:
         """Update the state with the roll's next event."""
         self.events.append(event)
         self.accepted |= event.data.get("accepted", {})
         self.settings |= event.data.get("settings", {})
         if event.type in {EventType.OPENED, EventType.BEFORE_PASSED}:
+            self.skip_nodes(self.settings.get(RollSetting.SKIPPED, {}))
             self.before_passed_at = event.occurred_at
             self.facts |= event.data.get("facts", {})
         elif event.type in {EventType.BEFORE_FAILED, EventType.VIOLATION}:
             self.before_passed_at = None
+        elif event.type is EventType.NODES_SKIPPED:
+            self.skip_nodes(event.data["skipped"])
+        elif event.type is EventType.NODES_ADDED:
+            self._add_nodes(event.data["versions"], event.data["order"])
+        elif event.node in self.skipped:
+            # The run that was checking this node had not yet learned that it is skipped.
+            return
         elif event.node is not None and event.type in STATUS_AFTER_EVENT:
             progress = self.nodes[event.node]
             progress.status, progress.latest = STATUS_AFTER_EVENT[event.type], event
@@ -120,6 +140,13 @@ class Roll:
                 progress.reservation = progress.reservation or event
             else:
                 progress.needs_repair = event.type is EventType.NODE_FAILED
+
+    def _add_nodes(self, versions: Mapping[str, str], order: Iterable[str]) -> None:
+        """Remember the inventory's new nodes. Those that the new order names become pending."""
+        self.inventory.update(versions)
+        self.facts["versions"] = {**versions, **self.facts.get("versions", {})}
+        names = [name for name in (*order, *self.nodes) if name not in self.skipped]
+        self.nodes = {name: self.nodes.get(name) or NodeProgress() for name in names}
 
 
 STATUS_AFTER_EVENT: Final[Mapping[EventType, NodeStatus]] = {
@@ -140,6 +167,7 @@ def create_roll(opened: RollEvent) -> Roll:
         drains=data["drains"],
         identity=data["identity"],
         baseline_sha256=data["baseline_sha256"],
+        inventory={*data.get("inventory", ()), *data["order"]},
     )
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix, format_findings
+from rke2_acceptance.queries.findings import Finding, Fix, format_findings, split_into_findings
 from rke2_acceptance.queries.host.state_directory import get_state_directory
 from rke2_acceptance.queries.query import or_unknown, run_query
 from rke2_acceptance.queries.requests import HostCommand
@@ -31,10 +31,14 @@ from rke2_acceptance.rolls.event_files import (
     parse_host_events,
 )
 from rke2_acceptance.rolls.events import EventType, NewerRollError, RollEvent, RollKind
-from rke2_acceptance.rolls.rules import format_before_arguments, list_nodes_in_transition
+from rke2_acceptance.rolls.rules import (
+    format_before_arguments,
+    format_skip_option,
+    list_nodes_in_transition,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
     from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster
@@ -74,6 +78,7 @@ class RollStore:
         replaced_node: The node that a new roll is to replace. It may be unreachable, and it is not
             chosen to keep the roll.
         format_command: Formats the commands in the advice about a damaged state.
+        skipped: The nodes that a new roll is to skip, to which the same applies.
     """
 
     def __init__(
@@ -82,8 +87,11 @@ class RollStore:
         client: Client,
         replaced_node: str | None = None,
         format_command: FormatCommand = f"{COMMAND_NAME} upgrade {{}}".format,
+        skipped: Collection[str] = (),
     ) -> None:
-        self.cluster, self.client, self.replaced_node = cluster, client, replaced_node
+        self.cluster = cluster
+        self.client = client
+        self._absent_hosts = {replaced_node, *skipped}
         self._format_command = format_command
         self.directory = f"{get_state_directory(cluster)}/roll"
         self._by_host: dict[str, HostEvents] = {}
@@ -95,7 +103,7 @@ class RollStore:
         if self._current and self._current.roll and self._current.roll.is_open:
             return self._current.host
         hosts = self._list_candidate_hosts()
-        return next((host for host in hosts if host != self.replaced_node), hosts[0])
+        return next((host for host in hosts if host not in self._absent_hosts), hosts[0])
 
     def read(self) -> Roll | None:
         """Return the open roll, or else the latest closed one, or None. This bypasses the cache.
@@ -120,7 +128,11 @@ class RollStore:
             for host, result in results.items()
             if isinstance(result, HostEvents) and not result.damage
         }
-        rolls = [(stored.roll, stored) for stored in self._by_host.values() if stored.roll]
+        rolls = [
+            (stored.roll, stored)
+            for stored in self._by_host.values()
+            if stored.roll and not self._is_superseded(stored.roll, stored.host)
+        ]
         roll, self._current = max(
             rolls,
             key=lambda pair: (pair[0].is_open, pair[0].events[0].occurred_at),
@@ -131,10 +143,11 @@ class RollStore:
         for result in results.values():
             if isinstance(result, HostEvents):
                 self._require_intact(result)
+        absent = {*self._absent_hosts, *(roll.skipped if roll else ())} if self._by_host else set()
         errors = [
-            result.reason
+            self._explain_unreachable(host, result)
             for host, result in results.items()
-            if isinstance(result, Unknown) and (host != self.replaced_node or not self._by_host)
+            if isinstance(result, Unknown) and host not in absent
         ]
         if errors:
             raise InconclusiveError(format_findings(errors, "cannot tell whether a roll is open"))
@@ -219,6 +232,24 @@ class RollStore:
             if script
         }
 
+    def _is_superseded(self, roll: Roll, host: str) -> bool:
+        """Return whether a later roll was opened without this one's host, which was down then."""
+        opened_at = roll.events[0].occurred_at
+        return any(
+            other.roll
+            and host in other.roll.skipped
+            and other.roll.events[0].occurred_at > opened_at
+            for other in self._by_host.values()
+        )
+
+    def _explain_unreachable(self, host: str, result: Unknown) -> str:
+        """Return why a host could not be read, and how to go on if it is a dead server."""
+        if not self._by_host:
+            return result.reason
+        finding = split_into_findings(result.reason)[0]
+        advice = f"if {host} is dead, open a new roll: add {format_skip_option(host)} to `before`"
+        return finding.copy_with(hint=f"{finding.hint}\n{advice}".strip())
+
     def _list_candidate_hosts(self) -> list[str]:
         """Return the hosts that can keep a roll, starting with the admin host."""
         servers = () if self.cluster.bastion else self.cluster.control_planes
@@ -277,7 +308,8 @@ class RollStore:
 
     def _yield_to_other_roll(self, host: str, opened: RollEvent) -> None:
         """Abandon the new roll if another one was opened on another server at the same time."""
-        others = [other for other in self._list_candidate_hosts() if other != host]
+        ignored = {host, *self._absent_hosts}
+        others = [other for other in self._list_candidate_hosts() if other not in ignored]
         if RollKind(opened.data["kind"]) is RollKind.REPLACE:
             others = [other for other in others if other not in opened.data["order"]]
 
@@ -286,7 +318,11 @@ class RollStore:
             return results
 
         for stored in run_query(self.client, read_others(), refresh=True) if others else ():
-            if stored.roll and stored.roll.is_open:
+            if (
+                stored.roll
+                and stored.roll.is_open
+                and not self._is_superseded(stored.roll, stored.host)
+            ):
                 reason = {"reason": "another roll was opened at the same time"}
                 self.append(replace(opened, type=EventType.ABANDONED, data=reason))
                 raise RollConflictError(describe_conflict(stored.roll))

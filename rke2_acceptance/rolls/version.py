@@ -11,6 +11,13 @@ _VERSION: Final = re.compile(
     r"v(\d{1,4})\.(\d{1,4})\.(\d{1,4})(?:-rc([1-9]\d{0,3}))?[+-]rke2r(\d{1,4})", re.ASCII
 )
 _IMAGE_TAG: Final = re.compile(rf":({_VERSION.pattern})(?:[-@]|$)", re.ASCII)
+_KUBERNETES_VERSION: Final = re.compile(r"v(\d{1,4})\.(\d{1,4})\.(\d{1,4})", re.ASCII)
+
+
+def parse_kubernetes_version(text: str) -> tuple[int, ...] | None:
+    """Return the numbers of a text that starts like `v1.36.4`, or None if it does not."""
+    match = _KUBERNETES_VERSION.match(text)
+    return tuple(map(int, match.groups())) if match else None
 
 
 @total_ordering

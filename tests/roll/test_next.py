@@ -15,6 +15,7 @@ from rke2_acceptance.rolls.checks.next_node import (
     check_safety_again,
     check_servers_upgraded,
 )
+from rke2_acceptance.rolls.checks.skips import check_skipped_servers_minor
 from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.rolls.checks.workloads import check_add_ons, check_workloads
 from rke2_acceptance.rolls.events import RollKind
@@ -89,7 +90,8 @@ def test_nodes(roll: RollContext) -> None:
 )
 def test_order(roll: RollContext) -> None:
     """Every server runs the target before this agent goes."""
-    wait_until(roll, f"every server runs {roll.state.target}", check_servers_upgraded)
+    description = f"every server runs {roll.state.target}"
+    wait_until(roll, description, check_servers_upgraded, check_skipped_servers_minor)
 
 
 @next_node.gate(

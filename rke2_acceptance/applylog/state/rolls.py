@@ -111,7 +111,7 @@ class LoggedRoll:
         """Return the roll, or None if it was never opened. Malformed events are left out."""
         roll = None
         for event in self._events.values():
-            with suppress(KeyError, TypeError, ValueError):
+            with suppress(AttributeError, KeyError, TypeError, ValueError):
                 if roll is None and event.type is EventType.OPENED:
                     names = event.data["order"]
                     roll = create_roll(event) if all(type(name) is str for name in names) else None

@@ -68,6 +68,12 @@ class Identity(Observer):
         uid = parse_stdout(require_success(namespace), parse_kube_system_uid)
         return f"{hashlib.sha256(authority.stdout).hexdigest()}:{uid}"
 
+    @query
+    def authority_digest(self, node: Node) -> Query[str]:
+        """Return the first part of `cluster_id`, which can be read while the API is down."""
+        authority = yield self.command_on(node.name, f"sudo -n cat {TLS}/server-ca.crt")
+        return hashlib.sha256(require_success(authority).stdout).hexdigest()
+
     def get_node_summary(self) -> dict[str, Any]:
         """Return the worker count and the servers' etcd member names and Node revisions.
 

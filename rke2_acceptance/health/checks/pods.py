@@ -15,7 +15,7 @@ from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import require_success
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Container, Iterator, Mapping
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -98,7 +98,7 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
         ]
         details = [f"{name}: {state.reason} {state.message}".strip() for name, state in states]
         fields: dict[str, Any] = {"details": tuple(filter(None, (pod.reason, *details)))}
-        if outside := find_outside_causes(pod, nodes):
+        if outside := find_outside_causes(pod, nodes, ctx.skipped):
             fields |= {"symptom_of": outside, "namespace": ""}
         yield _build_finding(code, pod, f"pod {pod.name} {message}", **fields)
 
@@ -155,8 +155,12 @@ def _is_crash_looping(ctx: HealthContext, container: ContainerStatus) -> bool:
     )
 
 
-def find_outside_causes(pod: PodSummary, nodes: Mapping[str, RegisteredNode]) -> tuple[str, ...]:
+def find_outside_causes(
+    pod: PodSummary, nodes: Mapping[str, RegisteredNode], skipped: Container[str] = ()
+) -> tuple[str, ...]:
     """Return the problems of its node, the network or storage that would explain a broken pod."""
+    if pod.node in skipped and not pod.ready:
+        return (node_cause(pod.node),)
     node = nodes.get(pod.node)
     if node and (not node.is_ready or node.status.find("NetworkUnavailable", "True")):
         return (node_cause(pod.node),)

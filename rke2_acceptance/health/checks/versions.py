@@ -18,6 +18,7 @@ from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_com
 from rke2_acceptance.components.pods.system_components import Components
 from rke2_acceptance.health import rolls
 from rke2_acceptance.health.causes import API_CAUSE
+from rke2_acceptance.health.skipped import check_nodes_left_behind
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.pods.rollouts import Rollout
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.kube.nodes import NodeList
     from rke2_acceptance.queries.kube.pods import PodList
 
 _CAUSE: Final = "versions"
@@ -79,7 +81,8 @@ def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -
     nodes = ctx.query(Nodes).via_api()
     expected = {node.name: rolls.list_expected_versions(roll, node.name) for node in nodes.nodes}
     if finding.code == "H15.mixed":
-        return all(node.kubelet in expected[node.name] for node in nodes.nodes if node.kubelet)
+        compared = [node for node in nodes.nodes if node.kubelet and node.name not in ctx.skipped]
+        return all(node.kubelet in expected[node.name] for node in compared)
     if (finding.code, finding.where) == ("H15.inventory", "etcd"):
         views = ctx.query(EtcdStatus).via_all_servers()
         return rolls.has_two_etcd_versions_at_most(views, cluster)
@@ -109,6 +112,8 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding for each component that does not run the expected version."""
     cluster, nodes = ctx.cluster, ctx.query(Nodes).via_api()
     kubelets = {node.name: node.kubelet for node in nodes.nodes if node.kubelet}
+    yield from _check_skipped_nodes(ctx, nodes)
+    kubelets = {name: kubelet for name, kubelet in kubelets.items() if name not in ctx.skipped}
     versions = sorted(set(kubelets.values()))
     ctx.record(Measurement("kubelet_versions", len(versions), maximum=1))
     if len(versions) > 1:
@@ -148,6 +153,15 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
         yield from _check_rollout(ctx, rollouts.cilium(), pods.agents())
     if ctx.applies("the Ceph driver's rollout", Part.CEPH, "H15.rollout ceph-csi-rbd"):
         yield from _check_rollout(ctx, rollouts.csi(), pods.csi())
+
+
+def _check_skipped_nodes(ctx: HealthContext, nodes: NodeList) -> Iterator[Finding]:
+    """Warn about the nodes that the latest roll has left behind, if the nodes differ at all."""
+    is_uniform = len({(node.kubelet, node.is_ready) for node in nodes.nodes}) <= 1
+    if is_uniform and nodes.names.issuperset(node.name for node in ctx.cluster.nodes):
+        return
+    if roll := ctx.roll or ctx.query(rolls.OpenRoll).find_latest():
+        yield from check_nodes_left_behind(roll, ctx.cluster, nodes)
 
 
 def _check_rollout(ctx: HealthContext, rollout: Rollout, pods: PodList) -> Iterator[Finding]:

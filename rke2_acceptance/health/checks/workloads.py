@@ -105,7 +105,7 @@ def _check_controller(
     if not (failure or is_stuck) and is_recent(ctx, max(activity)):
         return
     broken = [pod for pod in pods if not pod.ready or find_outside_causes(pod, nodes)]
-    outside = [find_outside_causes(pod, nodes) for pod in broken]
+    outside = [find_outside_causes(pod, nodes, ctx.skipped) for pod in broken]
     fields: dict[str, Any] = {"symptom_of": (ETCD_NOSPACE_CAUSE, _NO_LEADER)}
     if outside and all(outside) and not failure:
         explanations = dict.fromkeys(cause for pod_causes in outside for cause in pod_causes)
@@ -249,7 +249,9 @@ def check_required_workloads(ctx: HealthContext, code: str, *names: str) -> Iter
             diagnose=(f"kubectl -n {subject.partition('/')[0]} get all -o wide | grep {name}",),
             cause=workload_cause(subject),
             symptom_of=tuple(
-                cause for pod in pods for cause in find_outside_causes(pod, get_nodes(ctx))
+                cause
+                for pod in pods
+                for cause in find_outside_causes(pod, get_nodes(ctx), ctx.skipped)
             ),
         )
 

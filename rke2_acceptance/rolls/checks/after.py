@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rke2_acceptance.components.nodes.installation import normalize_version
 from rke2_acceptance.components.secrets.encryption import Encryption, check_servers_agree
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, Level
+from rke2_acceptance.queries.findings import Finding, Findings, Fix, Level
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.rolls.checks import versions
 from rke2_acceptance.rolls.checks.baseline import (
@@ -21,6 +21,7 @@ from rke2_acceptance.rolls.checks.baseline import (
 from rke2_acceptance.rolls.checks.etcd import check_leader_and_alarms, query_members
 from rke2_acceptance.rolls.checks.next_node import VERSION_CHECKS
 from rke2_acceptance.rolls.checks.waiting import check_each_node
+from rke2_acceptance.rolls.rules import format_skip_option
 
 if TYPE_CHECKING:
     from rke2_acceptance.queries.query import Query
@@ -54,10 +55,13 @@ def check_versions(roll: RollContext) -> Query[Findings]:
             f"the kubelet and static pods of {sanitize(name, 253)} run {' and '.join(found)}",
             where=sanitize(name, 253),
             expected=f"expected {target or 'a version that the cluster had before the roll'}",
-            hint=Diagnose("kubectl get nodes"),
+            hint=(
+                "give it that version, or else leave it out by adding "
+                + format_skip_option(sanitize(name, 253))
+            ),
         )
         for name, found in running.items()
-        if found not in allowed
+        if found not in allowed and name not in roll.state.skipped
     )
 
 
@@ -73,7 +77,8 @@ def check_labels_and_taints(roll: RollContext) -> Query[Findings]:
         for label in get_labels(node).items() - roll.baseline["nodes"][node.name]["labels"].items()
     )
     for node in nodes.nodes:
-        if (recorded := roll.baseline["nodes"].get(node.name)) is None:
+        recorded = roll.baseline["nodes"].get(node.name)
+        if recorded is None or node.name in roll.state.skipped:
             continue
         labels, taints, name = get_labels(node), get_taints(node), sanitize(node.name, 253)
         lost_labels = []

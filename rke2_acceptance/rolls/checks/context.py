@@ -106,7 +106,7 @@ class RollContext(Context):
         """
         # The inventory names either the old version or the new one. The roll's gates check both.
         pins = {key: pin for key, pin in self.cluster.versions.items() if key not in _PINS_OF_RKE2}
-        cluster = replace(self.cluster, versions=pins)
+        cluster = replace(self.cluster.with_skipped_nodes, versions=pins)
         without_grace = replace(cluster, limits=replace(cluster.limits, transition=0.0))
         hosts = [node.name] if node else hosts
         checks = registry.list_speculative_checks(cluster, check_ids, hosts)
@@ -124,7 +124,7 @@ class RollContext(Context):
             checked = cluster if has_grace else without_grace
             ctx = self.add_history(HealthContext.without_history(checked, client, check_id))
             ctx = replace(ctx, now=now, hosts=hosts, roll=self.state if excuse_roll else None)
-            findings += registry.run_health_check(ctx, node)
+            findings += registry.run_health_check(replace(ctx, skipped=self.state.skipped), node)
             if check_id == "H8":
                 consistency_facts = ctx.facts
         if not any(finding.code == "H10.quorum" for finding in findings):

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
 
 def query_members(roll: RollContext) -> Query[list[MemberState]]:
     """Return etcd's members, as another server than the step's node sees them."""
-    return roll.query(EtcdMembers).seen_by_peers.subquery(roll.current_node)
+    return EtcdMembers(roll.cluster.with_skipped_nodes, roll.client).seen_by_peers.subquery(
+        roll.current_node
+    )
 
 
 def check_leader_and_alarms(

@@ -109,6 +109,8 @@ def check_quorum_without_node(roll: RollContext) -> Query[Findings]:
     if roll.node.runs_etcd and len(roll.cluster.etcd_nodes) <= 2:
         # The outage cannot be avoided, and `check_no_outage` announces it.
         needed = len(others)
+    # A skipped member may be switched off at any time.
+    others = [member for member in others if member.node not in roll.state.skipped]
     problems = [problem for member in others if (problem := next(check_member(member), None))]
     if (healthy := len(others) - len(problems)) >= needed:
         return ()
@@ -295,8 +297,10 @@ def _check_state(roll: RollContext, heartbeat: Heartbeat, running: list[str]) ->
         allowed = [entry["versions"] for entry in recorded.values()]
     else:
         allowed = [[normalize_version(target)]]
-        if name in recorded and name not in roll.state.list_nodes(NodeStatus.PASSED):
-            allowed.append(recorded[name]["versions"])
+        if name not in roll.state.list_nodes(NodeStatus.PASSED):
+            # A node that has joined during the roll may have any version that the cluster had.
+            entries = [recorded[name]] if name in recorded else recorded.values()
+            allowed += [entry["versions"] for entry in entries]
     if running in allowed:
         return ()
     finding = Finding(

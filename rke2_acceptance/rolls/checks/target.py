@@ -231,7 +231,12 @@ def _read_versions(roll: RollContext) -> Query[dict[str, Rke2Version]]:
     """Return the version of each node's kubelet, or raise if a node does not report one."""
     registered = yield roll.query(Nodes).via_api.subquery()
     reported = dict.fromkeys((node.name for node in roll.cluster.nodes), "")
-    reported |= {node.name: node.kubelet for node in registered.nodes}
+    # A skipped server still limits the target, because it may return with its old API server.
+    reported |= {
+        node.name: node.kubelet
+        for node in registered.nodes
+        if node.name not in roll.state.skipped or node.runs_api_server
+    }
     versions = {}
     for name, text in reported.items():
         try:

@@ -26,6 +26,7 @@ from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode, build_node
 from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.query import Query, or_unknown
 from rke2_acceptance.queries.results import excerpt, require_known
+from rke2_acceptance.rolls.version import parse_kubernetes_version
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -135,7 +136,12 @@ def _find_problem(
     # etcd and the cloud controller have their own versions, so their manifests decide.
     if target and component.startswith("kube-"):
         version = get_image_version(manifest.image)
-        if version != normalize_version(target):
+        if version is None and not _names_other_release(manifest.image, target):
+            roll.warn(
+                f"the image of {component} on {roll.node.name} names no RKE2 version, so make "
+                f"sure that it belongs to {target}: {excerpt(manifest.image)}"
+            )
+        elif version != normalize_version(target):
             return (
                 f"is {version or excerpt(manifest.image)} in its manifest, expected {target}: RKE2 "
                 f"has not rewritten it, or its configuration sets {component}-image"
@@ -151,6 +157,12 @@ def _find_problem(
     if mirror is None or mirror.kubelet_uid != manifest.uid:
         return "has started, but the kubelet has not reported it to the API"
     return "" if mirror.healthy else f"is {format_pod_state(mirror)}"
+
+
+def _names_other_release(image: str, target: str) -> bool:
+    """Return whether the image's tag is another version of Kubernetes. A digest names none."""
+    tag = image.partition("@")[0].rpartition("/")[2].partition(":")[2]
+    return parse_kubernetes_version(tag) not in {None, parse_kubernetes_version(target)}
 
 
 def check_api_version(roll: RollContext) -> Query[Findings]:

@@ -135,6 +135,17 @@ class WorkloadState:
         text = " ".join([controller.uid, *parts])
         return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:_REVISION_LENGTH]
 
+    def count_pods_lost_with(self, nodes: Container[str]) -> int:
+        """Return how many pods it cannot have for as long as these nodes are away.
+
+        An evicted pod counts only if it cannot be replaced, or its replacement fits on no node.
+        """
+        stranded = sum(node in nodes for node in self.unready_nodes)
+        if self.controller and not isinstance(self.controller, Deployment):
+            return stranded
+        evicted = min(stranded, self.terminating)
+        return stranded - evicted + min(evicted, self.unready_nodes.count(""))
+
     def was_changed_since(self, record: WorkloadRecord) -> bool:
         """Return whether its owner has changed its pod template since. Scaling is no change."""
         if (controller := self.controller) is None:

@@ -156,7 +156,9 @@ class _Comparison:
         was_complete = record is None or record.available >= record.desired
         if not was_complete or self._count_pods_of_down_nodes(state):
             return
-        if _find_role(key) and state.is_rolling_out:
+        # A rollout cannot finish on a skipped node.
+        is_held_up = state.count_pods_lost_with(self.roll.state.skipped) > 0
+        if _find_role(key) and state.is_rolling_out and not is_held_up:
             yield self._build_finding(key, f"{_describe(key)} has not finished its rollout")
         elif not state.is_complete:
             yield Finding(observed, expected="but has lost none", level=Level.WARN)
@@ -176,6 +178,7 @@ class _Comparison:
             vanished = Counter(record.nodes) - Counter([*state.ready_nodes, *state.unready_nodes])
             lost = sum(count for node, count in vanished.items() if node in self.passed_nodes)
             wanted = state.desired + lost
+        wanted -= state.count_pods_lost_with(self.roll.state.skipped)
         return min(had, wanted) - self._count_pods_of_down_nodes(state)
 
     def _count_pods_of_down_nodes(self, state: WorkloadState) -> int:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.health.skipped import list_nodes_left_behind
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, ROLL_TESTS
 from rke2_acceptance.inventory.text import find_similar, format_first_names, sanitize
@@ -20,6 +23,7 @@ from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks.encryption_key import find_rotated_server
 from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
+from rke2_acceptance.rolls.checks.skips import SKIP_ACCEPTANCE, leave_out_nodes
 from rke2_acceptance.rolls.checks.withdrawal import Withdrawal
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
@@ -33,7 +37,7 @@ from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
-from rke2_acceptance.session.rolls import opening, steps
+from rke2_acceptance.session.rolls import membership, opening, steps
 from rke2_acceptance.session.rolls.batches import BatchReservation
 from rke2_acceptance.session.rolls.procedure import ROLL, STATE_TITLE
 from rke2_acceptance.session.rolls.runner import RollRunner, RollScreen
@@ -79,6 +83,8 @@ def parse_acceptances(values: Iterable[str]) -> dict[str, str]:
 
 def _require_acceptable(name: str) -> None:
     """Raise `UsageError` unless this names a health check, a finding or an acceptable gate."""
+    if name == SKIP_ACCEPTANCE:
+        return
     gates = {declared.gate.id: declared for declared in ROLL.list_gates()}
     codes = [code for check in CHECKS for code in (*check.codes, f"{check.id}.unknown")]
     if name in gates and not gates[name].acceptable:
@@ -189,8 +195,10 @@ def run_command(session: pytest.Session) -> None:
         config.stash[SIGNAL_HANDLER] = SignalHandler(live.print_notice)
         config.stash[SIGNAL_HANDLER].install()
         state, roll, error = _connect(config, live), None, None
+        changes = membership.NodeChanges()
         try:
             roll = opening.select_roll(request, config.stash[CLUSTER], state.read())
+            changes = _find_node_changes(config, state, roll)
         except InconclusiveError as unreadable:
             error = unreadable
     except (pytest.UsageError, KeyboardInterrupt):
@@ -198,11 +206,16 @@ def run_command(session: pytest.Session) -> None:
         raise
     finally:
         live.clear()
-    runner = _start_run(session, live, state, roll, accepted)
+    runner = _start_run(session, live, state, roll, accepted, changes=changes)
+    if roll:
+        roll = membership.apply_node_changes(runner, roll, changes)
     if isinstance(error, DamagedRollError) and request.action == "abandon":
         config.stash[COMMAND_FAILED] = not run_abandon(runner, error)
     elif error:
         runner.report_error(f"{request.action}.state", STATE_TITLE, error)
+    elif roll and roll.is_open and request.action != "before" and request.node in roll.skipped:
+        is_passed = membership.report_skipped_node(runner, roll, request.nodes[0])
+        config.stash[COMMAND_FAILED] = not is_passed
     elif roll and (_run_action(runner, roll) if roll.is_open else _report_completed(runner)):
         runner.require_running()
         # `watch` may have seen a gate fail that passed later.
@@ -223,12 +236,39 @@ def print_status(config: pytest.Config) -> bool:
         return False
     if roll and roll.is_open:
         opening.require_own_command(request, roll)
+    elif roll and roll.skipped:
+        roll = _forget_upgraded_nodes(config, roll)
     if config.option.rke2_json:
         live.print_results(rolls.format_roll_json(roll).splitlines())
     else:
         options = parse_target_options(request.format_command("status"))
         live.print_results(map(redact, rolls.format_roll_lines(roll, datetime.now(UTC), options)))
     return True
+
+
+def _forget_upgraded_nodes(config: pytest.Config, roll: Roll) -> Roll:
+    """Return a closed roll without the skipped nodes that are known to have caught up or gone."""
+    cluster = config.stash[CLUSTER]
+    with suppress(InconclusiveError):
+        nodes = Nodes(cluster, config.stash[CLIENT]).via_api()
+        return replace(roll, skipped=list_nodes_left_behind(roll, cluster, nodes))
+    return roll
+
+
+def _find_node_changes(
+    config: pytest.Config, state: SharedState, roll: Roll
+) -> membership.NodeChanges:
+    """Return the nodes that the command skips or adds, without waiting for a skipped one."""
+    request = config.stash[ROLL_REQUEST]
+    if not roll.is_open or request.action == "abandon":
+        return membership.NodeChanges()
+    cluster = config.stash[CLUSTER]
+    client = config.stash[CLIENT]
+    adapted = adapt_cluster(cluster, roll.kind, list(roll.nodes))
+    reduced = leave_out_nodes(adapted, {*roll.skipped, *request.skips}, state.store.host)
+    if reduced is not cluster:
+        client.extend(reduced.with_skipped_nodes)
+    return membership.find_node_changes(request, cluster, client, roll)
 
 
 def _validate(session: pytest.Session) -> dict[str, str]:
@@ -257,7 +297,10 @@ def _connect(config: pytest.Config, live: LiveLine) -> SharedState:
     replaced = request.node if request.kind is RollKind.REPLACE else None
     # The node that is being changed may carry the state, or the way to it.
     timeout = cluster.limits.roll_node if request.action in {"node", "watch"} else 0.0
-    return SharedState(RollStore(cluster, client, replaced, request.format_command), live, timeout)
+    # Only `before` can do without a server that may keep the roll, by opening a new one.
+    skipped = request.skips if request.action == "before" else ()
+    store = RollStore(cluster, client, replaced, request.format_command, skipped)
+    return SharedState(store, live, timeout)
 
 
 def _start_run(
@@ -266,6 +309,8 @@ def _start_run(
     state: SharedState,
     roll: Roll | None,
     accepted: dict[str, str],
+    *,
+    changes: membership.NodeChanges,
 ) -> RollRunner:
     """Log the start of the run, and print its header. Without a roll, its state is unreadable."""
     config, request = session.config, session.config.stash[ROLL_REQUEST]
@@ -290,8 +335,9 @@ def _start_run(
         screen = RollScreen(config, run, sanitize_output_line(subject))
         terminal.start_screen(session, run, screen)
     if roll and request.action != "abandon":
-        run.cluster = adapt_cluster(run.cluster, roll.kind, list(roll.nodes))
-        client.extend(run.cluster)
+        adapted = adapt_cluster(run.cluster, roll.kind, list(roll.nodes))
+        run.cluster = leave_out_nodes(adapted, {*roll.skipped, *changes.skipped}, state.store.host)
+        client.extend(run.cluster.with_skipped_nodes)
     runner = RollRunner(session, run, state, screen, accepted)
     if roll and roll.events:
         runner.log_events(roll)

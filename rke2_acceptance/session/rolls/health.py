@@ -10,7 +10,7 @@ from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.health.registry import HOST_CHECKS
 from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.queries.context import WARNINGS
+from rke2_acceptance.queries.context import WARNINGS, node_cause
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -37,6 +37,7 @@ from rke2_acceptance.rolls.checks.new_failures import (
     list_hosts_to_check,
 )
 from rke2_acceptance.rolls.checks.next_node import may_be_broken
+from rke2_acceptance.rolls.rules import format_skip_option
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -257,6 +258,8 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
     else:
         options = " ".join(dict.fromkeys(map(_format_option, members)))
         advice = f"to accept it for this roll, add {options}"
+    if main.cause == node_cause(main.where):
+        advice = f"to go on without this node, add {format_skip_option(main.where)}\n{advice}"
     return Finding(
         f"{main.code}: {main.headline}",
         where=main.where,
@@ -296,7 +299,8 @@ def _check_no_open_undo(roll: RollContext) -> Findings:
 
 def _note_outdated_pins(roll: RollContext) -> None:
     """Advise updating the inventory if health would now fail because of its versions."""
-    registered = roll.query(Nodes).via_api().nodes
+    nodes = roll.query(Nodes).via_api().nodes
+    registered = [node for node in nodes if node.name not in roll.state.skipped]
     running = {"rke2": registered[0].kubelet, "kubernetes": registered[0].kubelet.partition("+")[0]}
     pins = roll.cluster.versions
     changes = [

@@ -70,15 +70,8 @@ def select_roll(request: RollRequest, cluster: Cluster, latest: Roll | None) -> 
             f"To open one: {request.format_command(before)}"
         )
     require_own_command(request, latest)
-    if request.action != "abandon":
-        _require_same_inventory(request, cluster, latest)
     if request.action == "before":
         _require_same_roll(request, latest)
-    elif request.node and request.node not in latest.nodes:
-        raise pytest.UsageError(
-            f"{request.node} is not part of roll {_sanitize(latest.id)}, "
-            f"which covers {_format_names(latest.nodes)}"
-        )
     return latest
 
 
@@ -96,28 +89,11 @@ def _was_just_completed_by_watch(request: RollRequest, cluster: Cluster, roll: R
     )
 
 
-def _require_same_inventory(request: RollRequest, cluster: Cluster, roll: Roll) -> None:
-    """Raise `UsageError` unless the inventory has the nodes that it had when the roll opened."""
-    names = {node.name for node in cluster.nodes}
-    opened_with = {*map(str, roll.events[0].data.get("inventory", names)), *roll.nodes}
-    differences = [
-        f"{label} {_format_names(sorted(different))}"
-        for label, different in (("lacks", opened_with - names), ("adds", names - opened_with))
-        if different
-    ]
-    if differences:
-        raise pytest.UsageError(
-            f"roll {_sanitize(roll.id)} was opened with other nodes: this inventory "
-            f"{' and '.join(differences)}.\nUse the same inventory, or close the roll and open a "
-            f"new one: {request.format_command('abandon --reason=TEXT')}"
-        )
-
-
 def _require_same_roll(request: RollRequest, roll: Roll) -> None:
     """Raise `UsageError` unless `before` describes the open roll, which it then resumes."""
     if (request.kind, request.target) != (roll.kind, roll.target):
         problem = "One roll is open at a time"
-    elif request.nodes and set(request.nodes) != roll.nodes.keys():
+    elif request.nodes and set(request.nodes) - roll.skipped.keys() != roll.nodes.keys():
         problem = f"It covers other nodes: {_format_names(roll.nodes)}"
     elif request.drains and not roll.drains:
         problem = "It was opened without --drain"

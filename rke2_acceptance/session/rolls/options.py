@@ -70,6 +70,11 @@ ROLL_OPTIONS: Final[dict[str, dict[str, Any]]] = {
         "metavar": "'NAME: reason'",
         "help": "before, next, node, after, watch: accept a known failure for this roll",
     },
+    "--skip": {
+        "action": "append",
+        "metavar": "'NODE: reason'",
+        "help": "before, next, node, after, watch: leave a dead or absent node out of this roll",
+    },
     "--reason": {"metavar": "TEXT", "help": "abandon: why the roll is closed"},
     "--json": {"action": "store_true", "default": None, "help": "status: print JSON"},
     **GATE_OPTIONS,

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.etcd.members import EtcdMembers
 from rke2_acceptance.drills.dry_run import RUN_PLACEHOLDER, DryRunLocks
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.plan import PlanningClient, PlanNote
@@ -127,6 +128,8 @@ class _Planner:
             plan_withdrawal(self.cluster, self.client, ["<node>"])
             Nodes(self.cluster, self.client).via_api.refresh()
             yield self._flush("remove the roll's labels, and list cordoned nodes and versions")
+        elif action != "node" or self.request.skips:
+            yield from self._plan_node_changes()
         if action == "watch":
             from rke2_acceptance.session.rolls.watch import plan_watch
 
@@ -138,6 +141,17 @@ class _Planner:
                 yield from self._plan_step(step, node)
         if plan_log_anchor(self.cluster, self.client):
             yield self._flush("at the end")
+
+    def _plan_node_changes(self) -> Iterator[PlanSection]:
+        """Yield the sections that find and record the nodes which are skipped or added."""
+        Nodes(self.cluster, self.client).via_api.refresh()
+        yield self._flush("look for nodes that run Windows, have joined or have left")
+        if self.request.skips:
+            for server in self.cluster.etcd_nodes[:1]:
+                EtcdMembers(self.cluster, self.client).seen_by.refresh(server)
+            plan_withdrawal(self.cluster, self.client, list(self.request.skips))
+            yield self._flush("check that the skipped nodes can be spared, and withdraw them")
+            yield self._plan_event("record the skipped nodes", opens=False)
 
     def _imagine_roll(self, kind: RollKind) -> Roll:
         """Return a roll as this command would find it, with placeholders for what it keeps."""
@@ -205,9 +219,9 @@ class _Planner:
             client.add_note(f"only for {', '.join(kinds)}")
         return is_complete
 
-    def _plan_event(self, title: str) -> PlanSection:
+    def _plan_event(self, title: str, *, opens: bool = True) -> PlanSection:
         """Return the section that stores an event of the roll beside the lock."""
-        writes = self.store.list_planned_writes(opens=self.request.action == "before")
+        writes = self.store.list_planned_writes(opens=opens and self.request.action == "before")
         for description, request in writes.items():
             self.client.announce_change(description, request.command)
             self.client.refresh([request])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,7 +22,7 @@ from rke2_acceptance.inventory.text import (
 from rke2_acceptance.report.advice import parse_target_options
 from rke2_acceptance.rolls.events import MAINTENANCE_KINDS, PARALLEL_KINDS, RollKind
 from rke2_acceptance.rolls.version import Rke2Version
-from rke2_acceptance.session.arguments.parsing import parse_required_text
+from rke2_acceptance.session.arguments.parsing import clean_option_text, parse_required_text
 from rke2_acceptance.session.rolls.options import (
     GATE_OPTIONS,
     list_actions_of_option,
@@ -61,6 +61,7 @@ class RollRequest:
         nodes: The names of the nodes that were given.
         acceptances: The values of `--accept`, as they were typed.
         options: The values for `RollContext.options`.
+        skips: The reason for each node that `--skip` names.
     """
 
     command: str
@@ -72,6 +73,7 @@ class RollRequest:
     acceptances: tuple[str, ...]
     reason: str
     options: Mapping[str, Any]
+    skips: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def node(self) -> str | None:
@@ -87,7 +89,7 @@ class RollRequest:
         """Raise `UsageError` with a suggestion if the inventory lacks one of the nodes."""
         names = [node.name for node in cluster.nodes]
         for name in self.nodes:
-            if name not in names:
+            if name not in names and name not in self.skips:
                 similar = find_similar(name, names)
                 raise pytest.UsageError(
                     f"{cluster.name} has no node {quote_argument(name)}. "
@@ -113,7 +115,18 @@ def parse_request(config: pytest.Config, command: str, action: str) -> RollReque
         acceptances=tuple(given.get("--accept", ())),
         reason="" if reason is None else parse_required_text(reason, "--reason"),
         options={name[2:].replace("-", "_"): given.get(name) for name in GATE_OPTIONS},
+        skips=dict(map(_parse_skip, given.get("--skip", ()))),
     )
+
+
+def _parse_skip(value: str) -> tuple[str, str]:
+    """Return the node and the reason of a `--skip`, or raise `UsageError`."""
+    text = clean_option_text(value, "--skip")
+    name, colon, reason = text.partition(":")
+    if not colon or len(name.split()) != 1:
+        shown = sanitize(text, MAX_ARGUMENT_LENGTH)
+        raise pytest.UsageError(f'--skip="{shown}": expected "NODE: reason", for one node')
+    return name.strip(), parse_required_text(reason, "--skip")
 
 
 def _check_selection(config: pytest.Config, action: str) -> Iterator[str]:

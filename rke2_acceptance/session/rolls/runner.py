@@ -22,6 +22,7 @@ from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.prefetch import prefetch, sample_once
 from rke2_acceptance.report import layout
 from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.skips import leave_out_nodes
 from rke2_acceptance.rolls.events import EventType, RollEvent
 from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.session import marks
@@ -176,7 +177,8 @@ class RollRunner:
         """Return the context from which those of a step's gates are derived."""
         run = self.run
         return RollContext(
-            run.cluster,
+            # Another run may have skipped a node since this one began.
+            leave_out_nodes(run.cluster, roll.skipped, self.state.store.host),
             PathLookupClient(run.cluster, run.client),
             "",
             wait=self._wait,

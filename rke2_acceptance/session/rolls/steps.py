@@ -16,6 +16,7 @@ from rke2_acceptance.queries.findings import Finding, format_findings, require_n
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.rolls import rules
+from rke2_acceptance.rolls.checks.outage import GATES_WITHOUT_API, is_outage_repair
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.session.rolls import optional_gates, procedure
@@ -243,6 +244,7 @@ class _Step:
         self.expanded = self.step.expand(self.roll, cluster, self.context.current_node)
         # Checking a node changes nothing, and whoever stopped the roll wants to know its state.
         self.obeys_flags = self.step is not procedure.node
+        self.repairs_outage = False
 
     def run(
         self,
@@ -265,7 +267,7 @@ class _Step:
 
         def confirm_and_record() -> None:
             # Gates can take minutes, and the API may have been down when they began.
-            if runner.run.identity is None:
+            if runner.run.identity is None and not self.repairs_outage:
                 _require_same_cluster(runner, self.roll, self.node, must_be_known=True)
             if self.obeys_flags:
                 require_no_flags(runner, self.roll)
@@ -297,6 +299,9 @@ class _Step:
             )
         if roll.events and self.step is not procedure.node:
             self.context.baseline.update(runner.state.store.read_baseline(roll))
+        self.repairs_outage = is_outage_repair(self.context)
+        if self.repairs_outage:
+            self._leave_out_gates_that_need_the_api()
         runner.send_batch(
             [declared for _, declared in self.expanded.tasks],
             self.context,
@@ -305,6 +310,17 @@ class _Step:
             ),
         )
         _require_same_cluster(runner, roll, self.node, must_be_known=False)
+
+    def _leave_out_gates_that_need_the_api(self) -> None:
+        """Keep only the gates that can pass before the node has been repaired."""
+        tasks = []
+        for task, declared in self.expanded.tasks:
+            if task.gate.id in GATES_WITHOUT_API:
+                tasks.append((replace(task, waits_for=()), declared))
+            else:
+                reason = f"the API is down until {self.node} has been repaired"
+                self.expanded.left_out[task.gate.id] = reason
+        self.expanded.tasks = tasks
 
     def _report_left_out(self) -> None:
         """Show and log the gates that do not apply."""

@@ -219,6 +219,8 @@ class Watch:
         self._poll(roll or self._runner.roll, is_in_step=True)
         if roll and (roll.id != self._roll_id or not roll.is_open):
             raise StepCancelledError("the roll was closed")
+        if roll and name in roll.skipped:
+            raise StepCancelledError(f"another run has skipped {name}")
         if roll and name and roll.nodes[name].status is NodeStatus.PASSED:
             raise StepCancelledError(f"{name} has passed in another run")
         if pacer:
@@ -285,6 +287,9 @@ class Watch:
         if (last := roll.events[-1]).type is EventType.ABANDONED:
             reason = sanitize(f"{last.operator}: {last.data.get('reason')}", 300)
             raise CheckFailedError(Finding(f"the roll was abandoned by {reason}"))
+        if not roll.nodes.keys() <= {node.name for node in self._runner.run.cluster.nodes}:
+            hint = "start `watch` again, with the inventory that has the new node"
+            raise CheckFailedError(Finding("another run has added a node to the roll", hint=hint))
         return roll
 
     def _peek(self) -> Roll | None:

@@ -73,7 +73,7 @@ class Player:
         if "stops" in story:
             steps[-1] = {"exit": 1} | steps[-1]
         for step in steps:
-            outcome = _run(directory, cluster, step, [*always, story.get("with", {})])
+            outcome = run_step(directory, cluster, step, [*always, story.get("with", {})])
         assert outcome.stopped == story.get("stops", {}), outcome.text
         for phrase in story.get("says", ()):
             assert phrase in " ".join(outcome.text.split()), outcome.text
@@ -89,7 +89,7 @@ class Player:
             if not (stage / "complete").exists():
                 shutil.rmtree(stage, ignore_errors=True)
                 shutil.copytree(previous / "reports", stage / "reports")
-                _run(stage, cluster, step, scenarios)
+                run_step(stage, cluster, step, scenarios)
                 (stage / "complete").touch()
         return stage
 
@@ -125,7 +125,7 @@ def combine_scenarios(parts, limits):
     return scenario
 
 
-def _run(directory, cluster, step, scenarios):
+def run_step(directory, cluster, step, scenarios):
     """Run one command with the reports in `directory`, and assert its exit status."""
     reports = directory / "reports"
     expected_status = step.get("exit", 0)

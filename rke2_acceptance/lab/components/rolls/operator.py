@@ -238,7 +238,7 @@ def take_snapshot_for(world: World, roll: Roll, step: str) -> None:
     """Take and copy the snapshot that the step asks for."""
     avoid = roll.nodes if roll.kind is RollKind.REPLACE and step == "before" else ()
     outcome = world.rolls.snapshot_outcomes.get(step, "")
-    take_snapshot(world, NAME_BY_STEP[step], avoid=avoid, outcome=outcome)
+    take_snapshot(world, NAME_BY_STEP[step], avoid={*avoid, *roll.skipped}, outcome=outcome)
 
 
 def reboot_bastion_if_asked(world: World) -> None:

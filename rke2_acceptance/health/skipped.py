@@ -1,0 +1,107 @@
+"""Excuses the findings that a roll's skipped nodes explain, and names those that are behind."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.health.causes import etcd_member_cause, full_disk_cause
+from rke2_acceptance.health.rolls import REPORTED_BY_PEER, is_excusing
+from rke2_acceptance.inventory.text import format_first_names, sanitize
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.rolls.version import parse_kubernetes_version
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+    from datetime import datetime
+
+    from rke2_acceptance.inventory.cluster import Cluster, Limits
+    from rke2_acceptance.queries.kube.nodes import NodeList, RegisteredNode
+    from rke2_acceptance.rolls.state import Roll
+
+_MAX_NAMES: Final = 5
+_MAX_TEXT_LENGTH: Final = 253
+_NODE_CAUSES: Final = (node_cause(""), etcd_member_cause(""), full_disk_cause(""))
+
+
+def excuse_skipped(finding: Finding, skipped: Collection[str]) -> Finding:
+    """Return the finding as a warning if only skipped nodes are behind it.
+
+    A problem of the whole cluster, such as lost quorum, is never put down to them.
+    """
+    if not skipped or finding.urgency is Urgency.CLUSTER_DOWN or finding.code == "H15.skipped":
+        return finding
+    suspects = _list_suspects(finding)
+    if finding.where in skipped:
+        suspects = {finding.where}
+    if suspects.isdisjoint(skipped):
+        return finding
+    if not suspects.issubset(skipped):
+        # What is left may be explained by a reserved node.
+        excused = {prefix + name for prefix in _NODE_CAUSES for name in skipped}
+        causes = tuple(cause for cause in finding.symptom_of if cause not in excused)
+        return finding.copy_with(symptom_of=causes)
+    names = format_first_names(sorted(suspects), _MAX_NAMES)
+    return finding.copy_with(
+        level=Level.WARN,
+        notify=False,
+        waived=False,
+        details=(f"excused, because the open roll skips {names}", *finding.details),
+    )
+
+
+def list_excused_nodes(roll: Roll | None, limits: Limits, now: datetime) -> list[str]:
+    """Return the skipped nodes that a health run excuses. A forgotten roll excuses none."""
+    return list(roll.skipped) if roll and is_excusing(roll, roll.kind, limits, now) else []
+
+
+def _list_suspects(finding: Finding) -> set[str]:
+    """Return the nodes, and the claims as `claim NAME`, that the finding is put down to."""
+    causes = {finding.cause, *finding.symptom_of}
+    suspects = {
+        cause.removeprefix(prefix)
+        for cause in causes
+        for prefix in _NODE_CAUSES
+        if cause.startswith(prefix)
+    }
+    if finding.code in REPORTED_BY_PEER:
+        suspects.discard(finding.where)
+    return suspects | {cause for cause in causes if cause.startswith("claim ")}
+
+
+def list_nodes_left_behind(roll: Roll, cluster: Cluster, nodes: NodeList) -> dict[str, str]:
+    """Return the skipped nodes that still exist and do not run the target, with their reasons."""
+    listed = {node.name for node in cluster.nodes}
+    behind = {}
+    for name, reason in roll.skipped.items():
+        node = nodes.find_node(name)
+        is_behind = not _runs_target(node, roll.target) if node else name in listed
+        if is_behind:
+            behind[name] = reason
+    return behind
+
+
+def _runs_target(node: RegisteredNode, target: str | None) -> bool:
+    """Return whether the node is Ready with the target. A Windows kubelet has no `rke2rN`."""
+    if target is None or not node.is_ready:
+        return False
+    if node.is_linux:
+        return node.kubelet == target
+    return parse_kubernetes_version(node.kubelet) == parse_kubernetes_version(target)
+
+
+def check_nodes_left_behind(roll: Roll, cluster: Cluster, nodes: NodeList) -> Iterator[Finding]:
+    """Warn about each node that an upgrade, or maintenance that is still open, has skipped."""
+    if roll.target is None and not roll.is_open:
+        return
+    fix = f"Upgrade it to {roll.target}" if roll.target else "Give it the same maintenance"
+    for name, reason in list_nodes_left_behind(roll, cluster, nodes).items():
+        yield Finding(
+            f"{name} was skipped in the {roll.kind} roll {roll.id}",
+            code="H15.skipped",
+            where=name,
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
+            details=(sanitize(reason, _MAX_TEXT_LENGTH),),
+            fix=(f"{fix} when it is available, or remove it from the cluster and the inventory.",),
+        )

@@ -25,16 +25,20 @@ def list_modules(tasks):
         yield from (key for key in task if "." in key)
 
 
-def test_the_playbook_changes_one_node_at_a_time_and_needs_only_ansible_core():
+def test_the_playbook_stops_at_an_error_and_needs_only_ansible_core():
     plays = yaml.safe_load(TEXT)
-    assert [play.get("serial") for play in plays] == [None, 1, None]
+    assert all("serial" in play for play in plays[1:-1])
+    assert plays[1]["serial"] == plays[-2]["serial"] == 1
     assert all(play["any_errors_fatal"] for play in plays)
     modules = {module for play in plays for module in list_modules(play["tasks"])}
     assert {module.rpartition(".")[0] for module in modules} == {"ansible.builtin"}
+    # Ubuntu 22.04 has ansible-core 2.12, in which this module has only its old name.
+    assert "ansible.builtin.systemd_service" not in modules
 
 
 def test_the_page_explains_every_setting_of_the_playbook():
-    settings = set(re.findall(r"\brke2_[a-z_]+", TEXT)) - {"rke2_remaining"}
+    internal_groups = {"rke2_remaining", "rke2_alone", "rke2_upgraded"}
+    settings = set(re.findall(r"\brke2_[a-z_]+", TEXT)) - internal_groups
     assert settings == set(re.findall(r"\brke2_[a-z_]+", PAGE))
 
 

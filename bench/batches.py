@@ -1,9 +1,10 @@
 """Compares an upgrade of 50 agents with `--parallel=10` and one by one.
 
-The roll with batches really runs on the embedded lab: every `next` and `node` is a new process,
-and the suite decides how large each batch is. A real node needs minutes for its upgrade and its
-settling time, which is not waited for but added once for each batch. The first agent goes alone,
-so the time for one by one is its time multiplied by the number of agents.
+The servers, the first agent and the first batches are really upgraded on the embedded lab: every
+`next` and `node` is a new process, and the suite decides how large each batch is. The later batches
+are extrapolated from those, and the roll without batches from the first agent, which goes alone.
+A real node needs minutes for its upgrade and its settling time. That time is not waited for, but is
+added once for each batch.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import yaml
 
-from bench.command import run_suite, try_suite
+from bench.command import read_suite_output, run_suite
 from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 
@@ -48,9 +49,11 @@ def main() -> int:
         default=120.0,
         help="the simulated time for upgrading a node and letting it settle",
     )
+    parser.add_argument("--batches", type=int, default=2, help="how many batches really run")
     options = parser.parse_args()
-    batches = _upgrade_cluster(options.agents, options.parallel)
-    one_by_one = [batches[0]] * options.agents
+    measured = _upgrade_cluster(options.agents, options.parallel, max(1, options.batches))
+    batches = _extrapolate(measured, options.agents)
+    one_by_one = [measured[0]] * options.agents
     totals = []
     rows = []
     for parallel, roll in ((1, one_by_one), (options.parallel, batches)):
@@ -63,39 +66,52 @@ def main() -> int:
     headings = ["`--parallel`", "Batches", "The suite's commands", "Simulated node work", "Total"]
     print(format_markdown_table(headings, rows))
     ratio = totals[1] / totals[0]
-    print(f"Batch sizes: {[batch.size for batch in batches]}. Ratio of the totals: {ratio:.2f}.")
-    print("The commands for --parallel=1 are extrapolated from the first agent, which goes alone.")
+    sizes = ", ".join(str(batch.size) for batch in measured)
+    print(f"The ratio is {ratio:.2f}. Batches of {sizes} really ran, and the rest is extrapolated.")
     goal = f"a roll with batches takes at most {_MAX_RATIO:g} times as long as one without"
     return report_goals([goal] if ratio > _MAX_RATIO else [])
 
 
-def _upgrade_cluster(agents: int, parallel: int) -> list[Batch]:
-    """Upgrade the servers and then the agents, and return the batches of the agents."""
+def _extrapolate(measured: Sequence[Batch], agents: int) -> list[Batch]:
+    """Return the batches of all agents. Those that did not run are like the last one that did."""
+    batches = list(measured)
+    last = measured[-1]
+    while remaining := agents - sum(batch.size for batch in batches):
+        size = min(last.size, remaining)
+        batches.append(Batch(size, last.seconds * size / last.size))
+    return batches
+
+
+def _upgrade_cluster(agents: int, parallel: int, count: int) -> list[Batch]:
+    """Upgrade the servers, the first agent and `count` batches, and return those of the agents."""
     with start_bench_lab(_SERVERS + agents, 0.0, "g") as (lab, _):
         assert lab.control is not None
         inventory = yaml.safe_load(lab.inventory.read_text("utf-8")) | {"limits": _LIMITS}
         lab.inventory.write_text(yaml.safe_dump(inventory), "utf-8")
         lab.control({"snapshot": "before-upgrade"})
         run_suite(_build_arguments(lab, "before", f"--to={_TARGET}", f"--parallel={parallel}"))
-        for server in lab.cluster.control_planes:
-            _upgrade_batch(lab, [server.name])
-        remaining = [node.name for node in lab.cluster.workers]
-        batches = [_upgrade_batch(lab, remaining[:1])]
-        while remaining := remaining[batches[-1].size :]:
-            batches.append(_upgrade_batch(lab, remaining[:parallel]))
+        for _server in lab.cluster.control_planes:
+            _upgrade_batch(lab, 1)
+        batches = [_upgrade_batch(lab, 1)]
+        while len(batches) <= count and (
+            remaining := agents - sum(batch.size for batch in batches)
+        ):
+            batches.append(_upgrade_batch(lab, min(parallel, remaining)))
         return batches
 
 
-def _upgrade_batch(lab: BenchLab, names: Sequence[str]) -> Batch:
-    """Reserve nodes in turn until one does not fit, upgrade them, and check them concurrently."""
+def _upgrade_batch(lab: BenchLab, size: int) -> Batch:
+    """Reserve as many nodes as fit, up to `size`, upgrade them, and check them concurrently."""
     assert lab.control is not None
     started = time.perf_counter()
-    run_suite(_build_arguments(lab, "next", names[0]))
-    reserved = [names[0]]
-    for name in names[1:]:
-        if not try_suite(_build_arguments(lab, "next", name, "--no-wait")):
+    reserved: list[str] = []
+    while len(reserved) < size:
+        arguments = _build_arguments(lab, "next", *(["--no-wait"] if reserved else []))
+        if not (name := read_suite_output(arguments).strip()):
             break
         reserved.append(name)
+    if not reserved:
+        raise SystemExit("`upgrade next` reserved no node, although none was in progress")
     seconds = time.perf_counter() - started
     for name in reserved:
         lab.control({"upgrade": name, "version": _TARGET})

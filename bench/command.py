@@ -38,10 +38,10 @@ def run_suite(arguments: Sequence[str], *, setup: str = "") -> Seconds:
     return Seconds(time.perf_counter() - started, _read_cpu_seconds_of_children() - cpu_before)
 
 
-def try_suite(arguments: Sequence[str]) -> bool:
-    """Run the command, and return whether it exits 0."""
+def read_suite_output(arguments: Sequence[str]) -> str:
+    """Run the command, and return what it writes to stdout, whatever its exit status is."""
     command = [sys.executable, "-c", _MAIN, *arguments]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
 def _read_cpu_seconds_of_children() -> float:

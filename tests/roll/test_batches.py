@@ -6,14 +6,14 @@ from rke2_acceptance.rolls.events import PARALLEL_KINDS
 from rke2_acceptance.rolls.rules import get_batch_size
 from rke2_acceptance.session.rolls.procedure import before, next_node
 
-ONE_AT_A_TIME = "one node goes at a time"
+WITHOUT_BATCHES = "this applies only to agents in batches"
 
 
 @before.gate(
     "parallel",
     stop="Your checks could pass for several agents that must not be down together.",
     kinds=PARALLEL_KINDS,
-    only_if=(lambda roll, _: roll.parallel > 1, ONE_AT_A_TIME),
+    only_if=(lambda roll, _: roll.parallel > 1, WITHOUT_BATCHES),
     acceptable=True,
 )
 def test_parallel(roll: RollContext) -> None:
@@ -25,7 +25,7 @@ def test_parallel(roll: RollContext) -> None:
     "batch",
     stop="This agent cannot go beside the reserved ones. It can go once they have passed.",
     kinds=PARALLEL_KINDS,
-    only_if=(lambda roll, cluster: get_batch_size(roll, cluster) > 1, ONE_AT_A_TIME),
+    only_if=(lambda roll, cluster: get_batch_size(roll, cluster) > 1, WITHOUT_BATCHES),
     last=True,
 )
 def test_batch(roll: RollContext) -> None:

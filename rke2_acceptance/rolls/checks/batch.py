@@ -227,11 +227,22 @@ class _Batch:
         self._roll = roll
         self._placement = placement
         self._names = frozenset(names)
+        unready = {name for name, node in placement.nodes.items() if not node.is_ready}
+        self._down = self._names | unready
         self._all_down = f"with {format_first_names(names, _MAX_LISTED)} down at once"
         self._saved_pods: dict[str, Mapping[str, int]] = {}
         for name in names:
             if reservation := roll.state.nodes[name].reservation:
-                self._saved_pods[name] = reservation.data.get("facts", {}).get(_SAVED_PODS, {})
+                saved = reservation.data.get("facts", {}).get(_SAVED_PODS)
+                self._saved_pods[name] = self._count_unscheduled_pods() if saved is None else saved
+
+    def _count_unscheduled_pods(self) -> dict[str, int]:
+        """Return what may have been evicted from an agent that was reserved to go alone."""
+        return {
+            key: count
+            for key, group in self._placement.groups.items()
+            if (count := sum(not pod.spec.node_name for pod in group.pods))
+        }
 
     def check_access(self) -> Iterator[Finding]:
         """Yield a finding for each agent without which the suite cannot check the others."""
@@ -306,7 +317,7 @@ class _Batch:
             is_affected = len(by_node) > 1 and not self._names.isdisjoint(by_node)
             if not by_node:
                 yield Finding(f"the replicas of the Longhorn volume {name} are unknown", where=name)
-            elif is_affected and not any(by_node[node] for node in by_node.keys() - self._names):
+            elif is_affected and not any(by_node[node] for node in by_node.keys() - self._down):
                 observed = f"the Longhorn volume {name} would have no healthy replica"
                 yield Finding(f"{observed} {self._all_down}", where=name)
 
@@ -339,8 +350,8 @@ class _Batch:
         return [pod for pod in pods if pod.spec.node_name in self._names]
 
     def _count_survivors(self, pods: Iterable[PodObject]) -> int:
-        """Return how many of the pods are Ready on other nodes."""
-        return sum(pod.spec.node_name not in self._names and _is_ready(pod) for pod in pods)
+        """Return how many of the pods are Ready on other nodes that are Ready themselves."""
+        return sum(pod.spec.node_name not in self._down and _is_ready(pod) for pod in pods)
 
     def _is_accepted(self, gate: str, location: str) -> bool:
         """Return whether the operator has accepted this problem for a node that goes alone."""

@@ -86,6 +86,7 @@ class BatchReservation:
         self._resume = bool(request.options["resume"])
         self._may_wait = not request.options["no_wait"]
         self._limits = self.runner.run.cluster.limits
+        self._first_seen = self.runner.roll
         self._decided_on = self.runner.roll
 
     def run(self) -> bool:
@@ -94,19 +95,20 @@ class BatchReservation:
         runner.on_wait = self._cancel_if_outdated
         roll_id = runner.roll.id
         deadline = self._start_deadline()
-        with WaitDisplay(runner.run, "the reserved nodes make room", label="next") as display:
-            while runner.state.roll and runner.roll.id == roll_id and runner.roll.is_open:
-                self._decided_on = runner.roll
-                outcome = self._attempt()
-                if isinstance(outcome, bool):
-                    return outcome
-                if not self._has_changed():
-                    if not self._may_wait or deadline.expired:
-                        return self._report_deferred(outcome)
-                    display.set_observation(outcome)
+        display = WaitDisplay(runner.run, "the reserved nodes make room", label="next")
+        while runner.state.roll and runner.roll.id == roll_id and runner.roll.is_open:
+            self._decided_on = runner.roll
+            outcome = self._attempt()
+            if isinstance(outcome, bool):
+                return outcome
+            if not self._has_changed():
+                if not self._may_wait or deadline.expired:
+                    return self._report_deferred(outcome)
+                display.set_observation(outcome)
+                with display:
                     self._pause(display, deadline)
-                if self._has_changed():
-                    deadline = self._start_deadline()
+            if self._has_changed():
+                deadline = self._start_deadline()
         return self._report_closed_roll()
 
     def _report_closed_roll(self) -> bool:
@@ -141,7 +143,9 @@ class BatchReservation:
                 return obstacle
         elif not self._requested:
             name = next((other for other in roll.nodes if roll.nodes[other].needs_repair), name)
-        result = steps.run_next(runner, name, resume=self._resume, may_wait=self._may_wait)
+        result = steps.run_next(
+            runner, name, resume=self._may_resume(name), may_wait=self._may_wait
+        )
         if result.outcome in {steps.Outcome.DEFERRED, steps.Outcome.CANCELLED}:
             return Finding(result.reason or "another run has changed the roll")
         self.name = name if result else None
@@ -152,9 +156,9 @@ class BatchReservation:
 
         Otherwise it is refused at once, as in a roll without batches.
         """
-        if not roll.reserved_nodes:
+        if not roll.reserved_nodes or name not in roll.nodes:
             return False
-        if self._resume and roll.nodes[name].status is not NodeStatus.PENDING:
+        if self._may_resume(name) and roll.nodes[name].status is not NodeStatus.PENDING:
             return roll.nodes[name].status is NodeStatus.FAILED and bool(self._requested)
         if roll.before_passed_at is None or any(node.needs_repair for node in roll.nodes.values()):
             return False
@@ -165,6 +169,10 @@ class BatchReservation:
             node.name in unfinished for node in self.runner.run.cluster.control_planes
         )
         return roll.nodes[name].status is NodeStatus.PENDING and not has_server_left
+
+    def _may_resume(self, name: str) -> bool:
+        """Return whether `--resume` applies. It takes no node from a run that has won a race."""
+        return self._resume and self.runner.roll.nodes.get(name) == self._first_seen.nodes.get(name)
 
     def _has_changed(self) -> bool:
         """Return whether the roll, as it was last read, is not that of the latest attempt."""

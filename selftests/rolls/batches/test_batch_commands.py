@@ -49,11 +49,11 @@ def test_no_wait_exits_1_while_the_first_agent_goes_alone_and_records_no_failure
 
 
 @pytest.mark.thorough
-def test_two_callers_that_race_get_one_agent_each(upgrade):
+@pytest.mark.parametrize("line", ["upgrade next", "upgrade next --resume"])
+def test_two_callers_that_race_get_one_agent_each(upgrade, line):
     upgrade.skip_to(f"node-passed {FIRST}")
     waits = [
-        upgrade.begin("upgrade next", *PLUGIN, first="meet(2)", reports=upgrade.root / name)
-        for name in "ab"
+        upgrade.begin(line, *PLUGIN, first="meet(2)", reports=upgrade.root / name) for name in "ab"
     ]
     results = [wait() for wait in waits]
     assert [ended.status for ended in results] == [0, 0]

@@ -147,6 +147,26 @@ def test_an_agent_does_not_fit(lab, objects, expected):
     assert expected in ask_for_agent_3(lab)
 
 
+def test_a_replica_on_a_node_that_is_down_is_no_survivor(lab):
+    reserve_agent_2(lab, volume(2, 3, 4))
+    lab.apply({"faults": [{"node-dead": {"node": "agent-4"}}]})
+    assert "no healthy replica" in ask_for_agent_3(lab)
+
+
+def test_an_agent_that_was_reserved_before_parallel_was_raised_may_have_lost_pods(lab):
+    rebuild(
+        lab,
+        list(
+            build_app("shop/db", owner="StatefulSet", pods=["=Unschedulable", "agent-3", "agent-4"])
+        ),
+    )
+    lab.open_roll(settings={"parallel": 3})
+    for name in ("server-1", "agent-1"):
+        lab.record(EventType.NODE_PASSED, name)
+    lab.record(EventType.RESERVED, "agent-2", facts={})
+    assert "would lose 2 pods" in ask_for_agent_3(lab)
+
+
 def test_a_pod_that_the_drain_has_removed_still_counts(lab):
     reserve_agent_2(lab, app(2, 3, 4, owner="Cluster"))
     lab.apply(lambda world: world.objects.delete("Pod", "shop", "web-0"))

@@ -30,9 +30,16 @@ def measure_increase(
     if baseline and len(baseline.values) == len(counters) + 1:
         started_then, *earlier = baseline.values
         increases = [round(now) - then for now, then in zip(counters, earlier, strict=True)]
-        if abs(started - started_then) < _START_TOLERANCE_SECONDS and min(increases) >= 0:
+        if not _has_restarted(started, started_then) and min(increases) >= 0:
             return increases
     return list(counters)
+
+
+def _has_restarted(started: float, started_then: float) -> bool:
+    """Return whether two start times are both known, and are those of different processes."""
+    return (
+        bool(started and started_then) and abs(started - started_then) >= _START_TOLERANCE_SECONDS
+    )
 
 
 def measure_share(
@@ -64,12 +71,7 @@ def measure_process_growth(
     previous = ctx.history.counters.get(f"{name} started")
     if started:
         ctx.measure_growth(f"{name} started", round(started))
-    if (
-        not started
-        or value <= initial
-        or previous is None
-        or abs(started - previous.value) < _START_TOLERANCE_SECONDS
-    ):
+    if value <= initial or previous is None or not _has_restarted(started, previous.value):
         return ctx.measure_growth(name, value)
     # The restart happened since the last reading, whatever the node's clock says.
     last_read = ctx.history.counters.get(name, previous).read_at

@@ -108,11 +108,17 @@ class ClusterLimits:
     pleg_relist: float = 10.0
     """Health: a kubelet's listing of its containers is slow beyond this (kubernetes-mixin)."""
     pod_sync: float = 60.0
-    """Health: a kubelet's start or update of a pod is slow beyond this (kubernetes-mixin)."""
+    """Health: a kubelet's start or update of a pod is slow beyond this (kubernetes-mixin).
+
+    The kubelet's histogram ends at 10 s. Slower ones are reported if their total time is so long
+    that they may have exceeded this limit.
+    """
     kubelet_slow_percent: float = 1.0
     """Health: the share of a day's listings or pod starts that may be slow (99th percentile)."""
     api_error_percent: float = 1.0
     """Health: the share of a day's API requests that may return a 5xx status."""
+    api_min_requests: int = 8640
+    """Health: fewer requests count as this many in a share; a kubelet's daily lease renewals."""
     api_terminated_percent: float = 20.0
     """Health: the share of a day's requests that an API server may terminate under load."""
     aggregated_api_errors: int = 10

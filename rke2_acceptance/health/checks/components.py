@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.api import build_local_readyz_command, read_local_readyz
 from rke2_acceptance.components.nodes.kubelets import query_kubelets
@@ -12,11 +12,13 @@ from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import needs_api
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks.vip import check_one_holder
+from rke2_acceptance.health.rates import MIN_OBSERVATIONS, measure_process_growth, measure_share
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.metrics import START_TIME_METRIC, Metrics, SlowCount, parse_metrics
 from rke2_acceptance.queries.requests import ConnectionRejected, HttpResponse, KubeGet, NoResponse
 from rke2_acceptance.queries.results import ParseError, require_success
 
@@ -27,13 +29,12 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import Request, Result
 
-_Series: TypeAlias = list[tuple[str, str, float]]
-_SAMPLE: Final = re.compile(r"(?m)^(\w+)(\{.*\}|) (\S+)")
 _SERVER_ERROR: Final = r'\bcode="5\d\d"'
 # An API server has megabytes of metrics, so they are filtered on its node.
 _API_SERIES: Final = (
     "apiserver_request_total|apiserver_request_terminations_total"
     "|aggregator_unavailable_apiservice_total|rest_client_requests_total"
+    f"|{START_TIME_METRIC}"
 )
 _COUNTERS: Final = (
     ("H34.evictions", "kubelet_evictions", "pod eviction"),
@@ -98,19 +99,49 @@ def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Fi
             symptom_of=(node_cause(name), API_CAUSE),
         )
         return
-    series, limits = objects.parse_response(result, _parse_metrics), ctx.limits
+    metrics = objects.parse_response(result, parse_metrics)
+    limits = ctx.limits
     for code, metric, noun in _COUNTERS:
-        if growth := ctx.measure_growth(f"{code} {name}", int(_sum(series, metric))):
+        count = int(metrics.count(metric))
+        if growth := measure_process_growth(ctx, f"{code} {name}", count, metrics.start_time):
             explanations = causes.full_disk_cause(name), causes.memory_cause(name)
             yield _warn(code, name, f"{format_count(growth, noun)} in 24 hours", explanations)
     for code, metric, seconds, operations in (
         ("H34.pleg", "kubelet_pleg_relist", limits.pleg_relist, "container listings (PLEG)"),
         ("H34.pod-start", "kubelet_pod_worker", limits.pod_sync, "pod starts and updates"),
     ):
-        counts = _count_slower(series, f"{metric}_duration_seconds_bucket", seconds)
-        message = f"of the kubelet's {operations} took over {seconds:g} s"
-        yield from _check_share(ctx, code, name, counts, message, limit=limits.kubelet_slow_percent)
-    yield from _check_client(ctx, "H34.client-errors", name, series)
+        histogram = f"{metric}_duration_seconds"
+        if f"{histogram}_bucket" not in metrics.series:
+            # A histogram with labels is absent until its first observation.
+            ctx.exchange_sample(f"{code} {name}", ())
+            continue
+        slower = metrics.count_slower(histogram, seconds)
+        if percent := _measure_slow_share(ctx, f"{code} {name}", metrics, slower):
+            observed = (
+                f"{percent:.1f} % of the kubelet's {operations} took over {slower.describe()}"
+            )
+            yield _warn(
+                code, name, f"{observed}, expected at most {limits.kubelet_slow_percent:g} %"
+            )
+    yield from _check_client(ctx, "H34.client-errors", name, metrics)
+
+
+def _measure_slow_share(
+    ctx: HealthContext, name: str, metrics: Metrics, slower: SlowCount
+) -> float | None:
+    """Return the percentage of the last day's observations that were slow, if it is too high."""
+    counters = (slower.slow, slower.total, slower.seconds or 0)
+    slow, total, seconds = measure_share(ctx, name, metrics.start_time, counters)
+    if not ctx.history.find_baseline(name, ctx.now):
+        return None
+    beyond_threshold = slow
+    spare_seconds = seconds - slow * slower.bound
+    if slower.bound < slower.threshold and spare_seconds >= 0:
+        # No bucket is that large, but the total time limits how many can have taken that long.
+        beyond_threshold = min(slow, spare_seconds // (slower.threshold - slower.bound))
+    if 100 * beyond_threshold / max(total, MIN_OBSERVATIONS) > ctx.limits.kubelet_slow_percent:
+        return 100 * slow / total
+    return None
 
 
 def check_api_servers(ctx: HealthContext) -> Iterator[Finding]:
@@ -173,80 +204,57 @@ def _check_api_server(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         )
         return
     request = _request_metrics(ctx.cluster, node)
-    series = _parse_metrics(require_success(ctx.client.send([request])[request]).text)
-    total = _sum(series, "apiserver_request_total")
-    counts = _sum(series, "apiserver_request_total", _SERVER_ERROR), total
-    message = "of its API server's responses were 5xx errors"
-    yield from _check_share(
-        ctx, "H35.errors", name, counts, message, limit=limits.api_error_percent
-    )
-    terminated = _sum(series, "apiserver_request_terminations_total")
-    counts, message = (terminated, total + terminated), "of its API requests were terminated"
-    limit = limits.api_terminated_percent
-    yield from _check_share(ctx, "H35.terminated", name, counts, message, limit=limit)
-    yield from _check_client(ctx, "H35.client-errors", name, series)
-    outages = int(_sum(series, "aggregator_unavailable_apiservice_total"))
-    if (growth := ctx.measure_growth(f"aggregated {name}", outages)) > limits.aggregated_api_errors:
+    metrics = parse_metrics(require_success(ctx.client.send([request])[request]).text)
+    total = metrics.count("apiserver_request_total")
+    errors = metrics.count("apiserver_request_total", _SERVER_ERROR)
+    terminated = metrics.count("apiserver_request_terminations_total")
+    for code, counts, message, limit in (
+        (
+            "H35.errors",
+            (errors, total),
+            "of its API server's responses were 5xx errors",
+            limits.api_error_percent,
+        ),
+        (
+            "H35.terminated",
+            (terminated, total + terminated),
+            "of its API requests were terminated",
+            limits.api_terminated_percent,
+        ),
+    ):
+        if percent := _measure_bad_share(ctx, f"{code} {name}", metrics, counts, limit):
+            yield _warn(code, name, f"{percent:.1f} % {message}, expected at most {limit:g} %")
+    yield from _check_client(ctx, "H35.client-errors", name, metrics)
+    outages = int(metrics.count("aggregator_unavailable_apiservice_total"))
+    growth = measure_process_growth(ctx, f"aggregated {name}", outages, metrics.start_time)
+    if growth > limits.aggregated_api_errors:
         message = f"aggregated APIs were unavailable {growth} times in 24 hours"
         yield _warn("H35.aggregated", name, message, ("H22.unavailable",))
 
 
-def _check_client(ctx: HealthContext, code: str, name: str, series: _Series) -> Iterator[Finding]:
+def _check_client(ctx: HealthContext, code: str, name: str, metrics: Metrics) -> Iterator[Finding]:
     """Warn if too many of a component's own API requests got 5xx errors."""
     metric = "rest_client_requests_total"
-    counts = _sum(series, metric, _SERVER_ERROR), _sum(series, metric)
-    message = "of its requests as an API client got 5xx errors"
-    return _check_share(ctx, code, name, counts, message, limit=ctx.limits.api_error_percent)
+    counts = metrics.count(metric, _SERVER_ERROR), metrics.count(metric)
+    limit = ctx.limits.api_error_percent
+    if percent := _measure_bad_share(ctx, f"{code} {name}", metrics, counts, limit):
+        observed = f"{percent:.1f} % of its requests as an API client got 5xx errors"
+        yield _warn(code, name, f"{observed}, expected at most {limit:g} %")
 
 
-def _check_share(
-    ctx: HealthContext,
-    code: str,
-    name: str,
-    counts: tuple[float, float],
-    message: str,
-    *,
-    limit: float,
-) -> Iterator[Finding]:
-    """Warn if more than `limit` percent of the last day's events were bad.
+def _measure_bad_share(
+    ctx: HealthContext, name: str, metrics: Metrics, counts: tuple[float, float], limit: float
+) -> float | None:
+    """Return the percentage of the last day's requests that were bad, if it is above the limit.
 
-    `counts` holds two counters: the bad events and all events.
+    `counts` holds two counters: the bad requests and all requests.
     """
-    if (baseline := ctx.exchange_sample(f"{code} {name}", counts)) is None:
-        return
-    bad, total = (now - before for now, before in zip(counts, baseline.values, strict=True))
-    if bad < 0 or total < 0:
-        # The process has restarted since, so its counters cover less than the whole day.
-        bad, total = counts
-    if total and (percent := 100 * bad / total) > limit:
-        yield _warn(code, name, f"{percent:.1f} % {message}, expected at most {limit:g} %")
-
-
-def _parse_metrics(text: str) -> _Series:
-    """Parse Prometheus metrics into tuples of name, labels and value."""
-    series = [(name, labels, float(value)) for name, labels, value in _SAMPLE.findall(text)]
-    if not series:
-        raise ParseError("the response has no metrics")
-    return series
-
-
-def _sum(series: _Series, metric: str, labels: str = "") -> float:
-    """Return the sum of a metric. Counters with labels are absent until they first increase."""
-    return sum(value for name, text, value in series if name == metric and re.search(labels, text))
-
-
-def _count_slower(series: _Series, metric: str, seconds: float) -> tuple[float, float]:
-    """Return how many observations took longer than that, and how many there are.
-
-    If no bucket is that large, the largest one decides.
-    """
-    buckets: dict[float, float] = {}
-    for _, labels, count in (sample for sample in series if sample[0] == metric):
-        bound = float(re.findall(r'\ble="([^"]+)"', labels)[0])
-        buckets[bound] = buckets.get(bound, 0) + count
-    total = buckets.pop(float("inf"), 0)
-    bound = min((bound for bound in buckets if bound >= seconds), default=max(buckets, default=0))
-    return total - buckets.get(bound, total), total
+    bad, total = measure_share(ctx, name, metrics.start_time, counts)
+    if not ctx.history.find_baseline(name, ctx.now):
+        return None
+    # A process that has just started has made few requests, some of them before its peers were up.
+    is_too_high = 100 * bad / max(total, ctx.limits.api_min_requests, 1) > limit
+    return 100 * bad / total if is_too_high else None
 
 
 def _warn(code: str, name: str, message: str, symptom_of: tuple[str, ...] = ()) -> Finding:

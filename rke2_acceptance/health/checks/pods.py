@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import is_recent, needs_api, workload_cause
+from rke2_acceptance.health.checks.resources import measure_growth_since_boot
 from rke2_acceptance.inventory.text import format_age, format_count
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level
@@ -49,7 +50,7 @@ def _check_kernel(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Warn if the node's kernel has OOM-killed a process in the last 24 hours."""
     request = _request_oom_kills(ctx.cluster, node)
     _, total = require_success(ctx.client.send([request])[request]).text.split()
-    kills = ctx.measure_growth(node.name, int(total))
+    kills = measure_growth_since_boot(ctx, node, node.name, int(total))
     ctx.record(Measurement("kernel_oom_kills", kills, subject=node.name, maximum=0))
     if kills:
         yield Finding(

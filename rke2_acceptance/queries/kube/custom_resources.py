@@ -45,6 +45,13 @@ class SnapshotFile(Object, frozen=True):
     status: _SnapshotStatus = _SnapshotStatus()
 
 
+class DrainOptions(Struct, frozen=True):
+    """How a Plan drains a node. The defaults are also those of `kubectl drain`."""
+
+    force: bool = False
+    disable_eviction: bool = False
+
+
 class _PlanSpec(Struct, frozen=True):
     version: str = ""
     channel: str = ""
@@ -52,7 +59,7 @@ class _PlanSpec(Struct, frozen=True):
     node_selector: Selector | None = None
     tolerations: tuple[Toleration, ...] | None = None
     upgrade: ContainerSpec | None = None
-    drain: Struct | None = None
+    drain: DrainOptions | None = None
 
 
 class _PlanStatus(Status, frozen=True):

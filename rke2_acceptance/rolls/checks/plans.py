@@ -10,12 +10,13 @@ from urllib.parse import quote
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.custom_resources import UpgradePlan
+from rke2_acceptance.queries.kube.custom_resources import DrainOptions, UpgradePlan
 from rke2_acceptance.queries.kube.model import Expression, parse_list
 from rke2_acceptance.queries.kube.nodes import Nodes, parse_node, parse_nodes
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import HttpResponse, KubeChange
 from rke2_acceptance.rolls.checks.baseline import format_taint
+from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 
 if TYPE_CHECKING:
@@ -185,15 +186,20 @@ def check_plan_is_valid(plan: Plan) -> tuple[Finding, ...]:
     return ()
 
 
-def find_drained_nodes(roll: RollContext) -> Query[frozenset[str]]:
-    """Return the nodes of the roll that a Plan will drain."""
+def find_drained_nodes(roll: RollContext) -> Query[dict[str, DrainOptions]]:
+    """Return how each node of the roll is drained, because of `--drain` or by its Plan."""
+    if roll.state.drains:
+        return dict.fromkeys(roll.state.nodes, DrainOptions())
+    if roll.state.kind is not RollKind.UPGRADE:
+        return {}
     plans, nodes = yield from _read_plans_and_nodes(roll)
-    draining = [plan for plan in plans if plan.spec.drain is not None]
-    return frozenset(
-        node.name
+    return {
+        node.name: plan.spec.drain
+        for plan in plans
+        if plan.spec.drain is not None
         for node in nodes.nodes
-        if node.name in roll.state.nodes and any(plan.covers(node) for plan in draining)
-    )
+        if node.name in roll.state.nodes and plan.covers(node)
+    }
 
 
 def check_one_plan_upgrades_node(roll: RollContext) -> Query[Findings]:
@@ -245,7 +251,9 @@ def _check_settings(roll: RollContext, plan: Plan, nodes: NodeList) -> Iterator[
     if plan.spec.channel:
         problem = f"follows the channel {plan.spec.channel}, which can change at any time"
         yield plan.describe(problem, "remove `channel`, and set `version`")
-    covered = [node for node in nodes.nodes if plan.covers(node)]
+    # A skipped node is never released, so only a Plan that needs no label can start it.
+    ignored = roll.state.skipped if plan.roll_ids else ()
+    covered = [node for node in nodes.nodes if plan.covers(node) and node.name not in ignored]
     servers = {node.name for node in roll.cluster.control_planes}
     if plan.spec.concurrency > 1 and any(node.name in servers for node in covered):
         problem = f"has concurrency {plan.spec.concurrency} and selects servers"

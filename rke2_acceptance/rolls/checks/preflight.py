@@ -18,6 +18,7 @@ from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import Unknown, parse_stdout, require_executed, require_success
 from rke2_acceptance.rolls.checks.baseline import read_nodes, read_pods
 from rke2_acceptance.rolls.checks.next_node import explain_outage
+from rke2_acceptance.rolls.checks.plans import find_drained_nodes
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.transport import routes
@@ -170,18 +171,22 @@ def check_budgets(roll: RollContext) -> Query[Findings]:
     In a rolling step, this concerns the node that is about to go, and otherwise all of the roll's.
     """
     current = roll.current_node.name if roll.current_node else None
-    budgets, pods = yield roll.query(Budgets).all_budgets.subquery(), read_pods(roll, current)
+    budgets, pods, drains = yield (
+        roll.query(Budgets).all_budgets.subquery(),
+        read_pods(roll, current),
+        find_drained_nodes(roll),
+    )
+    pods = [pod for pod in pods if pod.is_evicted_by_drain and pod.spec.node_name in drains]
     blocked: dict[tuple[Budget, str], set[str]] = {}
     for pod in pods:
         # The API evicts a pending pod without consulting any budget.
-        is_subject = pod.is_evicted_by_drain and pod.status.phase != "Pending"
-        if is_subject and pod.spec.node_name in roll.state.nodes:
+        if pod.status.phase != "Pending" and not drains[pod.spec.node_name].disable_eviction:
             for reason in _explain_blocked_eviction(pod, budgets):
                 blocked.setdefault(reason, set()).add(pod.spec.node_name)
     unmanaged = [
         _describe_unmanaged_pod(pod)
         for pod in pods
-        if pod.is_evicted_by_drain and not pod.controller and pod.spec.node_name in roll.state.nodes
+        if not pod.controller and not drains[pod.spec.node_name].force
     ]
     forbidding = [
         Finding(
@@ -230,9 +235,9 @@ def _explain_blocked_eviction(
 
 def check_room(roll: RollContext) -> Query[Findings]:
     """Return a finding for each node of the roll whose pods would not fit on the other nodes."""
-    nodes, pods = yield read_nodes(roll), read_pods(roll)
+    nodes, pods, drains = yield read_nodes(roll), read_pods(roll), find_drained_nodes(roll)
     free = compute_free_resources(nodes, pods)
-    moving: dict[str, list[PodObject]] = {name: [] for name in roll.state.nodes}
+    moving: dict[str, list[PodObject]] = {name: [] for name in drains}
     for pod in pods:
         name = pod.spec.node_name
         # Nothing recreates a pod without an owner, and the pods of a dead node are already down.

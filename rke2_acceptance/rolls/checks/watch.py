@@ -21,7 +21,7 @@ from rke2_acceptance.transport.errors import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Container, Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
@@ -85,7 +85,7 @@ class ProgressTracker:
             if event.type is EventType.VIOLATION
             for name in event.data.get("agents", ())
         }
-        suspects = self.changed - servers - reported if late else set()
+        suspects = self.changed - servers - reported - state.skipped.keys() if late else set()
         # The last server's status may reach the API just after the first agent's.
         if (confirmed := suspects & self._suspects) and not self.early_agents:
             self.early_agents, self.late_servers = sorted(confirmed), late
@@ -147,11 +147,13 @@ class ServerMonitor:
 
     Attributes:
         overlap: The state of each server that was down when several first were, by name.
+        skipped: The servers that the roll leaves out, which may be down all the time.
         rounds: How many times the state of all servers was observed.
     """
 
     def __init__(self, cluster: Cluster, transport: BastionTransport) -> None:
         self.overlap: dict[str, str] = {}
+        self.skipped: Container[str] = ()
         self.rounds = 0
         self._limits, self._transport = cluster.limits, transport
         self._targets = [
@@ -216,7 +218,9 @@ class ServerMonitor:
         return {
             node.name: f"port {port}: {state}"
             for (node, port), state in reversed(results)
-            if state != _OPEN and (origin, port) in self._reachable
+            if state != _OPEN
+            and (origin, port) in self._reachable
+            and node.name not in self.skipped
         }
 
     def _probe(self, target: tuple[Node, int]) -> str:

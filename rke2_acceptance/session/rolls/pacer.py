@@ -157,7 +157,7 @@ class Pacer:
         """Look at the Jobs of the other released nodes, while a gate waits for one node."""
         context = self._runner.create_context(self._runner.roll, None)
         client = RefreshingClient(context.client)
-        for name in [name for name in self._releases if name != self._awaited]:
+        for name in sorted(self._releases.keys() - {self._awaited, *context.state.skipped}):
             node_context = replace(context, client=client, current_node=context.cluster.node(name))
             with suppress(InconclusiveError):
                 run_query(client, self._check_job(node_context))
@@ -283,6 +283,10 @@ class Pacer:
     def _finish(self, name: str) -> bool:
         """Wait for the node's Job, run its gates, withdraw it, and return whether it has passed."""
         self._awaited = name
+        if name in self._runner.roll.skipped:
+            # The run that has skipped it has also withdrawn it.
+            self._releases.pop(name, None)
+            return True
         if name not in self._releases:
             return bool(steps.run_node(self._runner, name))
         has_passed = self._wait_for_job(name) and bool(steps.run_node(self._runner, name))

@@ -229,6 +229,7 @@ class Watch:
     def _poll(self, roll: Roll, *, is_in_step: bool = False) -> None:
         """Look at the nodes once, and stop the roll at once if a rule has been broken."""
         self.sampler.start()
+        self.servers.skipped = frozenset(roll.skipped)
         servers = {node.name for node in self._runner.run.cluster.control_planes}
         # During a step only the order matters, which cannot go wrong once the servers have passed.
         if not is_in_step or servers.intersection(list_remaining(roll)):

@@ -9,7 +9,7 @@ import yaml
 
 from rke2_acceptance.lab.api.objects import apply_merge_patch
 from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.rolls.checks import plans
+from rke2_acceptance.rolls.checks import plans, preflight
 from rke2_acceptance.rolls.checks.withdrawal import Withdrawal
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import RELEASE_LABEL
@@ -193,3 +193,28 @@ def test_a_malformed_list_raises_only_parse_errors():
         except ParseError:
             outcomes.add("refused")
     assert outcomes == {"parsed", "refused"}
+
+
+@pytest.mark.parametrize(
+    ("plan", "drain", "is_blocked"),
+    [
+        ("rke2-servers", {}, True),
+        ("rke2-servers", {"disableEviction": True}, False),
+        ("rke2-agents", {}, False),
+    ],
+)
+def test_a_budget_counts_only_on_the_nodes_from_which_a_plan_evicts(lab, plan, drain, is_blocked):
+    apply_example(lab)
+    patch = {"spec": {"drain": drain}}
+    # The budget covers CoreDNS, which runs only on servers here.
+    lab.apply(fault("drain-forbidden"))
+    lab.apply(lambda world: world.objects.merge("Plan", "system-upgrade", plan, patch))
+    findings = lab.build_context("before.budgets").evaluate(preflight.check_budgets)
+    assert any("allows zero disruptions" in finding for finding in findings) is is_blocked
+
+
+def test_a_plan_need_not_tolerate_the_taints_of_skipped_nodes(lab):
+    apply_example(lab, {"spec": {"tolerations": None}})
+    assert "does not tolerate" in check_release(lab, AGENT)
+    lab.roll.skip_nodes({node.name: "away" for node in lab.cluster.control_planes})
+    assert not check_release(lab, AGENT)

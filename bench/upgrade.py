@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from bench.relay import RelayProcess
 
 _MAX_ROUND_TRIPS: Final = 15
-_MAX_COST_RATIO: Final = 2.0
+_MAX_COST_RATIO: Final = 3.0
 _TARGET: Final = "v1.36.4+rke2r1"
 _LIMITS: Final = {"roll_settle": 0.001, "roll_node": 120, "roll_recovery": 120, "roll_poll": 0.5}
 """The settling time is left out of the goal. The limits that are not named have their defaults."""

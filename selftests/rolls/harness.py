@@ -39,6 +39,7 @@ from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.health.harness import load_example
 
 TARGET = "v1.36.4+rke2r1"
+_SLOW_FILES = {"test_before", "test_between_nodes"}
 _LIMITS = {
     "roll_node": 0.0,
     "roll_recovery": 0.0,
@@ -142,7 +143,7 @@ class RollLab:
         Args:
             step: Its name.
             node: The name of the node of a rolling step.
-            gates: The ids of the gates to run. By default, all but those in test_before.py are run.
+            gates: The ids of the gates to run. By default, all but those in `_SLOW_FILES` are run.
             limits: Limits that differ for this step.
             options: The command's options, such as `resume=True`.
         """
@@ -151,7 +152,7 @@ class RollLab:
         stopped = set()
         for task, declared in expanded.tasks:
             gate = declared.gate
-            if declared.location[0] == "test_before" if gates is None else gate.id not in gates:
+            if declared.location[0] in _SLOW_FILES if gates is None else gate.id not in gates:
                 continue
             verdict = "BLOCKED"
             if not (stopped if declared.last else stopped.intersection(gate.depends_on)):

@@ -7,7 +7,7 @@ from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls import health
-from rke2_acceptance.session.rolls.procedure import after, before, next_node, node
+from rke2_acceptance.session.rolls.procedure import after, before, next_node
 
 UPGRADE = [RollKind.UPGRADE]
 SERVERS_CHANGE: Condition = (snapshots.changes_a_server, "this roll changes only agents")
@@ -189,28 +189,8 @@ def test_disk_of_node(roll: RollContext) -> None:
     acceptable=True,
 )
 def test_budgets_for_node(roll: RollContext) -> None:
-    """No PodDisruptionBudget or unmanaged pod blocks this node's drain."""
+    """No budget or unmanaged pod blocks this node's drain."""
     wait_until(roll, f"the budgets allow the drain of {roll.node.name}", preflight.check_budgets)
-
-
-@next_node.gate(
-    "health",
-    stop="These problems are new since `before`, and the next node could spread them.",
-    depends_on=["next.vip", "next.order", "next.workloads", "next.volumes", "next.disk"],
-)
-def test_health_between_nodes(roll: RollContext) -> None:
-    """Health has no new failure."""
-    health.require_healthy_between_nodes(roll)
-
-
-@node.gate(
-    "health",
-    stop="These problems of the node are new since `before`. Change no other node, and repair it.",
-    depends_on=["node.schedulable"],
-)
-def test_health_of_node(roll: RollContext) -> None:
-    """The node's host has no new health failure."""
-    health.require_healthy_node(roll)
 
 
 @after.gate(

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Level
 from rke2_acceptance.rolls.checks.baseline import CNI_AGENT, format_kubectl
+from rke2_acceptance.rolls.checks.context import find_acceptance
 from rke2_acceptance.rolls.checks.next_node import list_nodes_that_may_be_down
 from rke2_acceptance.rolls.checks.workload_states import (
     WorkloadRecord,
@@ -168,8 +169,7 @@ class _Comparison:
         record = self.records.get(key)
         if record is None:
             # A new chart must work, but a user's new workload has nothing to lose.
-            is_new_add_on = state.controller is not None and _is_system_workload(key)
-            had = state.desired if is_new_add_on else 0
+            had = state.desired if _is_system_workload(key) else 0
             wanted = state.desired
         else:
             had = record.available
@@ -203,7 +203,12 @@ class _Comparison:
         observed = f"{_describe(key)} {change}"
         successors = self._list_successors(key, record)
         available = [name for name in successors if self.states[name].is_complete]
-        if available:
+        # A removal that was accepted before a node need not be accepted again in `after`.
+        by_name = {entry: why for entry, why in self.roll.state.accepted.items() if "=" in entry}
+        gate_ids = ["next.addons", "next.workloads"]
+        if reason := find_acceptance(by_name, gate_ids, [key.partition(" ")[2]]):
+            yield Finding(f"accepted ({reason}): {observed}", level=Level.WARN)
+        elif available:
             expected = f"and {available[0]} has taken its role"
             yield Finding(observed, expected=expected, level=Level.WARN)
         else:

@@ -66,6 +66,18 @@ def test_labels_that_change_by_design_are_ignored(lab):
     assert_passed(lab.run_step("after", gates=["after.labels"]))
 
 
+def test_a_label_may_move_to_another_node_but_not_vanish(lab):
+    def label(name, value):
+        return merge("Node", {"metadata": {"labels": {"example.com/egress": value}}}, name=name)
+
+    lab.apply(label(AGENT, "active"))
+    lab.open_roll()
+    lab.apply(label(AGENT, None))
+    assert_stopped(lab.run_step("after", gates=["after.labels"]), "after.labels", "egress=active")
+    lab.apply(label(SECOND, "active"))
+    assert_passed(lab.run_step("after", gates=["after.labels"]))
+
+
 def test_the_baseline_is_small_and_is_kept_when_the_roll_is_resumed(lab):
     lab.open_roll()
     recorded = json.dumps(lab.baseline)

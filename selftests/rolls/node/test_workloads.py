@@ -119,6 +119,11 @@ DAMAGE = {
         "has 1 of 2",
     ),
     "a new chart crashes": ([], app("kube-system/new", pods=(CRASHING,)), "has 0 of 1"),
+    "a new pod of the platform crashes": (
+        [],
+        app("kube-system/new", pods=(CRASHING,), owner="Agent"),
+        "has 0 of 1",
+    ),
     "a chart's workload is deleted": (app("calico-system/typha"), [], "no longer exists"),
     "a chart's workload is scaled to 0": (
         app("kube-system/metrics"),
@@ -204,6 +209,8 @@ def test_a_workload_that_was_scaled_down_need_not_get_its_old_size_back():
 def test_a_deleted_workload_of_a_platform_namespace_needs_an_acceptance():
     steps = Steps(app(), replace(CLUSTER, platform_namespaces=("sh*",)))
     assert "shop/web no longer exists" in steps.check([])
+    steps.roll.accepted["next.workloads=shop/web"] = "it was retired"
+    assert steps.check([]) == ""
 
 
 def test_only_the_pods_of_a_reserved_node_are_excused():

@@ -17,7 +17,12 @@ from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.pods import services
 from rke2_acceptance.lab.components.pods.faults import inject_blocking_pdb, inject_pods_crash_loop
 from rke2_acceptance.lab.components.rolls import charts, control, installer, operator, persistence
-from rke2_acceptance.lab.components.rolls.registry import after_change, finish_change
+from rke2_acceptance.lab.components.rolls.registry import (
+    StepRequest,
+    after_change,
+    finish_change,
+    step_hook,
+)
 from rke2_acceptance.lab.contents.charts import SYSTEM_NAMESPACE, list_bundled_charts
 from rke2_acceptance.lab.faults.registry import (
     FaultError,
@@ -29,9 +34,11 @@ from rke2_acceptance.lab.faults.registry import (
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.versions import get_bundled_etcd_version, parse_version
 from rke2_acceptance.lab.model.world import World
+from rke2_acceptance.rolls.state import Roll
 
 __all__ = ["control"]
 
+_INGRESS = "rke2-traefik"
 _DNS_LABEL = "k8s-app=kube-dns"
 _WORKLOAD_LABEL = "app.kubernetes.io/name=rke2-snapshot-controller"
 
@@ -300,3 +307,31 @@ def inject_longhorn_volume(
     volume = objects.build_object("Volume", "longhorn-system", name, created, uid)
     status = {"robustness": robustness, "state": "attached"}
     world.objects.put(volume | {"spec": {"numberOfReplicas": 3}, "status": status})
+
+
+@fault("add-on-rollout-takes", "during `next`, Traefik replaces its pods over this many seconds")
+def inject_slow_rollout(world: World, seconds: float) -> None:
+    """Make the ingress controller's DaemonSet roll out when the next node is asked for."""
+    if not world.objects.peek("DaemonSet", SYSTEM_NAMESPACE, _INGRESS):
+        raise FaultError(f"the cluster has no DaemonSet {_INGRESS}")
+    world.rolls.rollout_seconds = float(seconds)
+
+
+@step_hook("next")
+async def _start_slow_rollout(world: World, _roll: Roll, _request: StepRequest) -> None:
+    """Report one more updated pod at even intervals, if a fault asks for a slow rollout."""
+    seconds = world.rolls.rollout_seconds
+    if seconds is None:
+        return
+    pods = len(world.layout.nodes)
+    _report_outdated_pods(world, pods)
+    for step in range(1, pods + 1):
+        schedule_action(world, seconds * step / pods, _report_outdated_pods, pods - step)
+
+
+def _report_outdated_pods(world: World, outdated: int) -> None:
+    """Set how many of Traefik's pods still have its earlier template."""
+    if daemon_set := world.objects.get("DaemonSet", SYSTEM_NAMESPACE, _INGRESS):
+        status = daemon_set["status"]
+        status["updatedNumberScheduled"] = max(0, status["desiredNumberScheduled"] - outdated)
+        world.objects.put(daemon_set)

@@ -46,6 +46,7 @@ class RollState:
     agent_goes_first: bool = False
     # For how long the bastion is down while a node is checked, or None if it stays up.
     bastion_reboot_seconds: float | None = None
+    rollout_seconds: float | None = None
 
 
 @dataclass(slots=True)

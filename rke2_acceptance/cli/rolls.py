@@ -23,7 +23,12 @@ _INTRODUCTIONS: Final = {
         f"KIND is one of {', '.join(MAINTENANCE_KINDS)}."
     ),
 }
-_ARGUMENTS: Final = {"next": "[NAME]", "node": "NAME", "abandon": "--reason=TEXT"}
+_ARGUMENTS: Final = {
+    "check": "[--to=VERSION]",
+    "next": "[NAME]",
+    "node": "NAME",
+    "abandon": "--reason=TEXT",
+}
 _BEFORE_ARGUMENTS: Final = {"upgrade": "--to=VERSION", "maintenance": "KIND [NODE…]"}
 _COMMON_OPTIONS: Final = (
     *("--inventory", "--reports", "--operator", "--plan"),
@@ -90,14 +95,16 @@ def _print_help(command: str, action: str | None) -> int:
     """Print the help of one step or of all steps, and return the exit status 0."""
     arguments = _ARGUMENTS | {"before": _BEFORE_ARGUMENTS[command]}
     steps = {name: f"{name} {arguments.get(name, '')}".strip() for name in ACTIONS}
-    actions = [action] if action else list(ACTIONS)
+    offered = [name for name in ACTIONS if name != "check" or command == "upgrade"]
+    actions = [action] if action else offered
     hidden = {"--kind", "--node", *(["--to"] if command == "maintenance" else [])}
     names = [
         name
         for name in ROLL_OPTIONS
         if name not in hidden and set(actions) & set(list_actions_of_option(name))
     ]
-    options = select_options(*names, *_COMMON_OPTIONS)
+    discovery = ("--ssh", "--ssh-config", "--fail-on") if action == "check" else ()
+    options = select_options(*names, *discovery, *_COMMON_OPTIONS)
     if "watch" in actions:
         options["--authorize"] = {
             "metavar": "NAME",

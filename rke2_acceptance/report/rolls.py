@@ -60,6 +60,7 @@ _NODE_CHANGES: Final = {
 }
 
 _STOP_INSTRUCTIONS: Final = {
+    "check": "The cluster is not ready. Nothing was changed.",
     "before": "Do not start any node.",
     "next": "Do not start this node or any other.",
     "after": "The roll stays open.",
@@ -238,7 +239,9 @@ def build_roll_problem_cards(
                 card.rows.setdefault("means", [to_single_line(stop)])
         elif card.status is CardStatus.BLOCKED:
             card.rows.pop("next", None)
-        card.follow_up = {"re-run": [run.command]} if run.command else {}
+        # `check` prints all of its cards in full, so it names the command only once.
+        needs_command = run.command and (run.step != "check" or card is cards[-1])
+        card.follow_up = {"re-run": [run.command]} if needs_command else {}
         card.footer = _STOP_INSTRUCTIONS.get(run.step, "Do not start another node.")
     unauthorized = [record for record in latest.values() if record.verdict is Verdict.UNAUTHORIZED]
     return cards or [_build_paused_card(record) for record in unauthorized]
@@ -258,6 +261,8 @@ def build_roll_success_card(run: RollRun, log: LogState, pass_summary: str) -> C
     roll = logged.build_state() if logged else None
     selection = f"{roll.kind.command if roll else run.procedure} {run.step}"
     card = Card(CardStatus.ALL_PASSED, "", pass_summary, selection=selection)
+    if run.step == "check":
+        card.headline = f"{pass_summary} The cluster is ready."
     if roll is None:
         return card
     outcomes = {
@@ -281,7 +286,7 @@ def build_roll_success_card(run: RollRun, log: LogState, pass_summary: str) -> C
 
 def build_roll_status_cards(log: LogState) -> list[Card]:
     """Return the cards of the latest run of a roll, if it failed and its roll is not closed."""
-    for run in list(log.rolls.runs.values())[-1:]:
+    for run in [run for run in log.rolls.runs.values() if run.step != "check"][-1:]:
         logged = log.rolls.get_roll_of_run(run.id)
         roll = logged.build_state() if logged else None
         if logged and (roll is None or roll.is_open):

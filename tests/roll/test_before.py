@@ -58,7 +58,7 @@ def test_skew(roll: RollContext) -> None:
 
 @before.gate(
     "etcd-version",
-    stop="An upgrade from an earlier etcd to 3.6 can bring back removed members and lose quorum.",
+    stop="etcd supports a new minor version only from a late patch release, and may lose quorum.",
     kinds=UPGRADE,
     requires=[Part.ETCD],
 )

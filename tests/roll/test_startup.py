@@ -15,7 +15,7 @@ UPGRADE = [RollKind.UPGRADE]
 IN_PLACE = [kind for kind in RollKind if kind is not RollKind.REPLACE]
 
 CONFIGURATION_STOP = "RKE2 runs with older settings, and would not come back with those on disk."
-TOKEN_STOP = "The cluster would reject the node at its next start."
+REJOIN_STOP = "The cluster would reject the node at its next start."
 PREREQUISITES_STOP = "RKE2 reads these at every start. Put them back before it restarts."
 TARGET_STOP = "The new version would be installed, and would then not start."
 
@@ -37,7 +37,8 @@ def test_configuration(roll: RollContext) -> None:
     roll.require(check_configuration)
 
 
-@before.gate("token", stop=TOKEN_STOP, kinds=IN_PLACE, acceptable=True)
+# In `--accept=before.token=NODE`, the name of the node would be redacted as a secret.
+@before.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token(roll: RollContext) -> None:
     """Each node has the cluster's token."""
     roll.require(check_tokens)
@@ -61,7 +62,7 @@ def test_configuration_of_node(roll: RollContext) -> None:
     roll.require(check_configuration)
 
 
-@next_node.gate("token", stop=TOKEN_STOP, kinds=IN_PLACE, acceptable=True)
+@next_node.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token_of_node(roll: RollContext) -> None:
     """The node has the cluster's token."""
     roll.require(check_tokens)

@@ -134,7 +134,7 @@ class Startup(Observer):
                 Finding(
                     f"{name} is not valid YAML at line {line}, so RKE2 would not start",
                     where=node.name,
-                    hint=Fix(f"correct the indentation or the quoting at or above line {line}"),
+                    hint=Fix(f"correct the indentation or the quoting in {name}"),
                     cause=f"invalid YAML on {node.name}",
                 )
             )

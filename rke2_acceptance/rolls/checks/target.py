@@ -291,7 +291,9 @@ def parse_api_metrics(text: str) -> ApiMetrics:
 
 def read_api_metrics(cluster: Cluster, node: Node) -> Query[tuple[ApiMetrics, float]]:
     """Return a server's metrics, with the start time on the workstation's clock, and its uptime."""
-    path = f"/metrics | grep -E '^({_DEPRECATED}|{_START_TIME})'"
+    # The metrics are megabytes, which a busy server does not send as fast as its readiness.
+    timeout = f"--max-time {cluster.limits.command:g}"
+    path = f"/metrics {timeout} | grep -E '^({_DEPRECATED}|{_START_TIME})'"
     result, clock = yield (
         build_local_readyz_command(cluster, node.name, path),
         build_clock_request(cluster, node.name),

@@ -64,7 +64,7 @@ def format_inventory_required(config: pytest.Config) -> str:
     elif ssh_config := getattr(option, "ssh_config", None):
         words.append(f"--ssh-config={ssh_config}")
     return (
-        "--ssh works with health, network, ping and init. "
+        "--ssh works with health, network, ping, init and upgrade check. "
         "Gates, drills and plans need an inventory.\n"
         f"To write one: {shlex.join(words)}"
     )

@@ -128,6 +128,7 @@ def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
         or invocation.list_command_options(config)
         or invocation.list_custom_paths(config)
         or any("health" in path for path in config.args)
+        or option.markexpr.strip() == "upgrade_check"
     )
     if not has_selection or any(map(config.getoption, _INVENTORY_OPTIONS)):
         yield invocation.format_inventory_required(config)

@@ -160,6 +160,8 @@ class Screen:
         self._verbose: int = config.getoption("verbose", 0)
         self._expected_counts = Counter(gate.id for gate, _, _ in run.selected)
         self._gate_id_width = min(16, max(map(len, self._expected_counts), default=0))
+        # A run whose purpose is the complete list of problems is not cut to one screen.
+        self._is_unabridged = False
         self._pending_records: dict[str, list[GateRecord]] = {}
         self._runnable_gates = {
             key: gate
@@ -291,7 +293,8 @@ class Screen:
             )
             prefix = f"{nodes}: " if worst_count < len(records) else ""
             lines = [layout.truncate_text(margin + prefix + reason, layout.get_terminal_width())]
-        for warning in layout.limit_rows(as_list(worst.facts.get("remarks")), 3):
+        warnings = as_list(worst.facts.get("remarks"))
+        for warning in warnings if self._is_unabridged else layout.limit_rows(warnings, 3):
             lines += layout.wrap_text("    warning  ", to_single_line(str(warning)))
         self._row_buffer.add_gate_row(worst, lines)
 
@@ -343,13 +346,13 @@ class Screen:
             - run.live.printed_line_count
             - len(before + after)
         )
-        card_lines = layout.format_cards(
-            summary.cards, show_all=self._verbose > 0, max_lines=max_lines - 1
-        )
+        show_all = self._verbose > 0 or self._is_unabridged
+        card_lines = layout.format_cards(summary.cards, show_all=show_all, max_lines=max_lines - 1)
         # Several cards exceed one screen anyway, so the gates that passed keep one line.
         max_rows = max(max_lines - len(card_lines), 1 if summary.cards[1:] else 0)
+        is_abridged = worst.records and not self._is_unabridged
         self._row_buffer.flush_rows(
-            max_rows if worst.records else None, format_verdict_counts(run.verdicts.values())
+            max_rows if is_abridged else None, format_verdict_counts(run.verdicts.values())
         )
         self._write([*before, *card_lines, *after])
 

@@ -37,7 +37,7 @@ from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output_line
-from rke2_acceptance.session.rolls import membership, opening, steps
+from rke2_acceptance.session.rolls import membership, opening, readiness, steps
 from rke2_acceptance.session.rolls.batches import BatchReservation
 from rke2_acceptance.session.rolls.procedure import ROLL, STATE_TITLE
 from rke2_acceptance.session.rolls.runner import RollRunner, RollScreen
@@ -197,7 +197,7 @@ def run_command(session: pytest.Session) -> None:
         state, roll, error = _connect(config, live), None, None
         changes = membership.NodeChanges()
         try:
-            roll = opening.select_roll(request, config.stash[CLUSTER], state.read())
+            roll = _select_roll(config, state)
             changes = _find_node_changes(config, state, roll)
         except InconclusiveError as unreadable:
             error = unreadable
@@ -255,6 +255,15 @@ def _forget_upgraded_nodes(config: pytest.Config, roll: Roll) -> Roll:
     return roll
 
 
+def _select_roll(config: pytest.Config, state: SharedState) -> Roll:
+    """Return the roll of the command. That of `check` is a draft, which is never opened."""
+    request = config.stash[ROLL_REQUEST]
+    cluster = config.stash[CLUSTER]
+    if request.action == "check":
+        return opening.draft_roll(request, cluster, RollKind.UPGRADE)
+    return opening.select_roll(request, cluster, state.read())
+
+
 def _find_node_changes(
     config: pytest.Config, state: SharedState, roll: Roll
 ) -> membership.NodeChanges:
@@ -292,13 +301,16 @@ def _connect(config: pytest.Config, live: LiveLine) -> SharedState:
     """Return the roll's state on the cluster, with the client that the whole run will use."""
     cluster, request = config.stash[CLUSTER], config.stash[ROLL_REQUEST]
     config.hook.rke2_phase_starting(config=config, phase="checks")
-    client = config.stash[CLIENT] = create_client(cluster, live)
-    config.add_cleanup(client.close)
+    # With --ssh, discovery has connected already.
+    if CLIENT not in config.stash:
+        config.stash[CLIENT] = create_client(cluster, live)
+        config.add_cleanup(config.stash[CLIENT].close)
+    client = config.stash[CLIENT]
     replaced = request.node if request.kind is RollKind.REPLACE else None
     # The node that is being changed may carry the state, or the way to it.
     timeout = cluster.limits.roll_node if request.action in {"node", "watch"} else 0.0
     # Only `before` can do without a server that may keep the roll, by opening a new one.
-    skipped = request.skips if request.action == "before" else ()
+    skipped = request.skips if request.action in {"check", "before"} else ()
     store = RollStore(cluster, client, replaced, request.format_command, skipped)
     return SharedState(store, live, timeout)
 
@@ -316,7 +328,9 @@ def _start_run(
     config, request = session.config, session.config.stash[ROLL_REQUEST]
     ledger, client = target.open_ledger(config), config.stash[CLIENT]
     procedure, instance = (roll.kind.value, roll.id) if roll else (request.command, None)
-    ledger.label_lines(procedure=procedure, instance=instance)
+    ledger.label_lines(
+        procedure=procedure, instance=None if request.action == "check" else instance
+    )
     arguments = [
         request.command,
         request.action,
@@ -348,8 +362,9 @@ def _run_action(runner: RollRunner, roll: Roll) -> bool:
     """Run the step or the other action, and return whether the caller may go on."""
     config, request = runner.config, runner.request
     match request.action:
-        case "before":
-            return bool(steps.run_before(runner, roll))
+        case "check" | "before":
+            run_step = readiness.run_check if request.action == "check" else steps.run_before
+            return bool(run_step(runner, roll))
         case "next":
             return _run_next(runner, roll)
         case "node":

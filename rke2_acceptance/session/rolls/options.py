@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 
 COMMANDS: Final = ("upgrade", "maintenance")
 ACTIONS: Final = {
+    "check": "report whether the cluster is ready for an upgrade, and open no roll",
     "before": "check that the roll may start, and open or resume it",
     "next": "check that a node may go now, and reserve it",
     "node": "wait until a changed node has recovered",
@@ -54,7 +55,10 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
 The help of each option of a roll starts with the actions that take it.
 """
 ROLL_OPTIONS: Final[dict[str, dict[str, Any]]] = {
-    "--to": {"metavar": "VERSION", "help": "before: the RKE2 version, such as v1.36.4+rke2r1"},
+    "--to": {
+        "metavar": "VERSION",
+        "help": "before, check: the RKE2 version, such as v1.36.4+rke2r1",
+    },
     "--kind": {
         "metavar": "KIND",
         "help": "before, next, node, after, status, abandon, watch: the kind of maintenance",
@@ -63,17 +67,17 @@ ROLL_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "--drain": {
         "action": "store_true",
         "default": None,
-        "help": "before: each node will be drained, so check budgets and spare capacity",
+        "help": "before, check: each node will be drained, so check budgets and spare capacity",
     },
     "--accept": {
         "action": "append",
         "metavar": "'NAME: reason'",
-        "help": "before, next, node, after, watch: accept a known failure for this roll",
+        "help": "before, next, node, after, watch, check: accept a known failure for this roll",
     },
     "--skip": {
         "action": "append",
         "metavar": "'NODE: reason'",
-        "help": "before, next, node, after, watch: leave a dead or absent node out of this roll",
+        "help": "before, next, node, after, watch, check: leave out a dead or absent node",
     },
     "--reason": {"metavar": "TEXT", "help": "abandon: why the roll is closed"},
     "--json": {"action": "store_true", "default": None, "help": "status: print JSON"},

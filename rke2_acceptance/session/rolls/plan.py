@@ -19,12 +19,13 @@ from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.encryption_key import find_rotated_server
 from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
+from rke2_acceptance.rolls.checks.target import describe_versions
 from rke2_acceptance.rolls.checks.withdrawal import plan_withdrawal
 from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
 from rke2_acceptance.rolls.store import RollStore
 from rke2_acceptance.session.commands import plan
 from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_anchor
-from rke2_acceptance.session.rolls import procedure, steps
+from rke2_acceptance.session.rolls import procedure, readiness, steps
 from rke2_acceptance.session.rolls.opening import draft_roll
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
 from rke2_acceptance.transport.adaptation import add_path_lookups
@@ -136,8 +137,9 @@ class _Planner:
             plan_watch(self.cluster, self.client, self.rolls[0], authorized=self.is_authorized)
             yield self._flush("follow the roll")
         names = list(self.rolls[0].nodes) if action == "watch" else list(self.rolls[0].nodes)[:1]
+        step_name = "before" if action == "check" else action
         for step, node in procedure.ROLL.list_runs(list(map(self.cluster.node, names))):
-            if step.name == action or (action == "watch" and step is not procedure.before):
+            if step.name == step_name or (action == "watch" and step is not procedure.before):
                 yield from self._plan_step(step, node)
         if plan_log_anchor(self.cluster, self.client):
             yield self._flush("at the end")
@@ -149,6 +151,9 @@ class _Planner:
         if self.request.skips:
             for server in self.cluster.etcd_nodes[:1]:
                 EtcdMembers(self.cluster, self.client).seen_by.refresh(server)
+            if self.request.action == "check":
+                yield self._flush("check that the skipped nodes can be spared")
+                return
             plan_withdrawal(self.cluster, self.client, list(self.request.skips))
             yield self._flush("check that the skipped nodes can be spared, and withdraw them")
             yield self._plan_event("record the skipped nodes", opens=False)
@@ -156,7 +161,7 @@ class _Planner:
     def _imagine_roll(self, kind: RollKind) -> Roll:
         """Return a roll as this command would find it, with placeholders for what it keeps."""
         roll = replace(draft_roll(self.request, self.cluster, kind), id=make_placeholder("roll"))
-        if self.request.action == "before":
+        if self.request.action in {"check", "before"}:
             return roll
         opened = RollEvent(EventType.OPENED, roll.id, datetime.now(UTC), "", RUN_PLACEHOLDER)
         target = make_placeholder("target") if kind is RollKind.UPGRADE else None
@@ -176,13 +181,23 @@ class _Planner:
             baseline = replace(first, baseline_sha256=make_placeholder("digest"))
             run_query(client, self.store.read_baseline_query(baseline))
         run_query(client, steps.build_first_query(self.cluster, client, first, name))
-        yield self._flush(f"{step.name}.state  check the roll's state and identify the cluster")
+        is_check = self.request.action == "check"
+        prefix = "check" if is_check else step.name
+        yield self._flush(f"{prefix}.state  check the roll's state and identify the cluster")
+        if is_check:
+            context = RollContext(self.cluster, client, "check.versions", state=first)
+            run_query(client, describe_versions(context))
+            entries = [_add_lookups(self.cluster, entry) for entry in client.pop_entries()]
+            yield PlanSection(None, "check.versions  read the running versions", entries=entries)
         planned: set[str] = set()
         for roll in self.rolls:
             cluster = adapt_cluster(
                 self.cluster, roll.kind, [name] if name else list(roll.nodes)[:1]
             )
-            expanded = step.expand(roll, cluster, node)
+            if is_check:
+                expanded = readiness.list_tasks(roll, cluster)
+            else:
+                expanded = step.expand(roll, cluster, node)
             for task, declared in expanded.tasks:
                 if task.key not in planned:
                     planned.add(task.key)
@@ -192,7 +207,8 @@ class _Planner:
             for gate_id in sorted(expanded.left_out.keys() - planned):
                 planned.add(gate_id)
                 yield PlanSection(None, f"left out: {gate_id}: {expanded.left_out[gate_id]}")
-        yield self._plan_event(f"record the decision of `{step.name}`")
+        if not is_check:
+            yield self._plan_event(f"record the decision of `{step.name}`")
 
     def _dry_run(
         self, declared: DeclaredGate, cluster: Cluster, roll: Roll, node: Node | None

@@ -56,7 +56,7 @@ class RollRequest:
 
     Attributes:
         command: `upgrade` or `maintenance`.
-        action: A step, or `status`, `abandon` or `watch`.
+        action: A step, or `check`, `status`, `abandon` or `watch`.
         kind: The kind of the roll, unless only the open roll can tell.
         nodes: The names of the nodes that were given.
         acceptances: The values of `--accept`, as they were typed.
@@ -146,7 +146,7 @@ def _check_selection(config: pytest.Config, action: str) -> Iterator[str]:
         yield f"{name} does not apply to a roll"
     if config.option.authorize is not None and action != "watch":
         yield "it needs no --authorize; only `watch` takes one"
-    if config.option.ssh is not None:
+    if config.option.ssh is not None and action != "check":
         yield (
             "a roll needs an inventory, so that every step expects the same nodes.\n"
             f"To write one: {COMMAND_NAME} init {shlex.quote(f'--ssh={config.option.ssh}')}"
@@ -191,6 +191,8 @@ def _check_parallel(text: str, kind: str) -> Iterator[str]:
 
 def _check_subject(given: Mapping[str, Any], command: str, action: str) -> Iterator[str]:
     """Yield a message for each mistake in the target of an upgrade or the kind of maintenance."""
+    if action == "check" and command == "maintenance":
+        yield f"`{COMMAND_NAME} upgrade check` without --to checks that RKE2 will start again"
     if action == "before" and command == "upgrade":
         if "--to" not in given:
             yield "name the target version, such as --to=v1.36.4+rke2r1"

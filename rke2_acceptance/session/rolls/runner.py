@@ -59,11 +59,13 @@ class RollScreen(Screen):
         super().__init__(config, run)
         self._request, self._subject = config.stash[ROLL_REQUEST], subject
         self._expected_counts = Counter()
+        self._is_unabridged = self._request.action == "check"
+        action = "before" if self._request.action == "check" else self._request.action
         self._gate_id_width = max(
             (
                 len(declared.gate.id)
                 for step in ROLL.steps
-                if self._request.action in {step.name, "watch"}
+                if action in {step.name, "watch"}
                 for declared in step.list_gates()
             ),
             default=0,

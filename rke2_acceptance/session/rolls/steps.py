@@ -58,7 +58,7 @@ def build_first_query(
     return Identity(cluster, client).cluster_id.subquery(list_witnesses(cluster, roll, node)[0])
 
 
-def _require_same_cluster(
+def require_same_cluster(
     runner: RollRunner, roll: Roll, node: str | None, *, must_be_known: bool
 ) -> None:
     """Identify the cluster, and fail if it is not the roll's.
@@ -268,7 +268,7 @@ class _Step:
         def confirm_and_record() -> None:
             # Gates can take minutes, and the API may have been down when they began.
             if runner.run.identity is None and not self.repairs_outage:
-                _require_same_cluster(runner, self.roll, self.node, must_be_known=True)
+                require_same_cluster(runner, self.roll, self.node, must_be_known=True)
             if self.obeys_flags:
                 require_no_flags(runner, self.roll)
             record_pass(self.context)
@@ -309,7 +309,7 @@ class _Step:
                 client, build_first_query(run.cluster, client, roll, self.node)
             ),
         )
-        _require_same_cluster(runner, roll, self.node, must_be_known=False)
+        require_same_cluster(runner, roll, self.node, must_be_known=False)
 
     def _leave_out_gates_that_need_the_api(self) -> None:
         """Keep only the gates that can pass before the node has been repaired."""

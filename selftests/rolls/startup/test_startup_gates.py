@@ -13,7 +13,7 @@ from rke2_acceptance.rolls.events import RollKind
 from selftests.health.harness import ROOT, fault, merge
 from selftests.rolls.harness import serve_roll
 
-NAMES = ("configuration", "token", "prerequisites", "target-settings")
+NAMES = ("configuration", "rejoin", "prerequisites", "target-settings")
 SERVERS = ("server-1", "server-2", "server-3")
 CONFIG = "/etc/rancher/rke2/config.yaml"
 JOIN = "server: https://k8s.example.com:9345\n"
@@ -109,11 +109,11 @@ BROKEN = {
     "role": ([drop_in("disable-etcd: true")], "configuration", "another role"),
     "API port": ([drop_in("server: https://k8s.example.com:6443")], "configuration", ":9345"),
     "names replaced": ([drop_in("tls-san: [old.example.com]")], "configuration", "k8s.example.com"),
-    "wrong token": ([drop_in("token: not-the-right-one")], "token", "not the cluster's"),
-    "wrong token as a flag": ([flags("--token not-the-right-one")], "token", "not the cluster's"),
-    "no token": ([without("token")], "token", "no token"),
-    "no token file": ([drop_in("token-file: /etc/token")], "token", "/etc/token"),
-    "one agent token": ([drop_in("agent-token: not-the-right-one")], "token", "agent-token"),
+    "wrong token": ([drop_in("token: not-the-right-one")], "rejoin", "not the cluster's"),
+    "wrong token as a flag": ([flags("--token not-the-right-one")], "rejoin", "not the cluster's"),
+    "no token": ([without("token")], "rejoin", "no token"),
+    "no token file": ([drop_in("token-file: /etc/token")], "rejoin", "/etc/token"),
+    "one agent token": ([drop_in("agent-token: not-the-right-one")], "rejoin", "agent-token"),
     "audit policy": ([drop_in("audit-policy-file: /etc/a.yaml")], "prerequisites", "logs nothing"),
     "admission file": (
         [drop_in("kube-apiserver-arg: [--admission-control-config-file=/etc/a.yaml]")],
@@ -219,9 +219,9 @@ def test_a_healthy_server_may_go(lab, case):
         ),
         (f"{JOIN}token: for-the-agents", None),
         (f"{JOIN}token: abcdef.0123456789abcdef", None),
-        (f"{JOIN}token: wrong", "token"),
-        (f"{JOIN}token: K10{'0' * 64}::server:SECRET", "token"),
-        (JOIN, "token"),
+        (f"{JOIN}token: wrong", "rejoin"),
+        (f"{JOIN}token: K10{'0' * 64}::server:SECRET", "rejoin"),
+        (JOIN, "rejoin"),
         ("token: SECRET", "configuration"),
     ],
 )
@@ -241,6 +241,13 @@ def test_a_syntax_error_is_shown_only_by_file_and_line(lab):
     assert "PASS" not in result.verdicts.values()
     assert "50-local.yaml is not valid YAML at line 2" in result.failures["before.configuration"]
     assert "hunter2" not in str(result.failures)
+
+
+def test_a_file_that_cannot_be_checked_is_accepted_only_by_its_nodes_name(lab):
+    lab.apply(drop_in("a: &shared {debug: true}\n<<: *shared\n"))
+    for name, verdict in ("before.rejoin", "UNKNOWN"), ("before.rejoin=server-2", "PASS"):
+        lab.create_roll(accepted={name: "it was read by hand"})
+        assert run_next(lab).verdicts["next.rejoin"] == verdict
 
 
 def test_pending_changes_are_shown_without_the_values_of_arguments(lab):

@@ -1,9 +1,10 @@
-"""Runs a check on the nodes that have yet to restart, and reads what they were started with."""
+"""Runs a check on the nodes that are to restart, and reads what they were started with."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import collect_findings
 from rke2_acceptance.queries.findings import Finding, Level, split_into_findings
@@ -23,13 +24,15 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
 
+_MAX_NAMES: Final = 5
+
 
 def list_nodes_to_restart(roll: RollContext) -> list[Node]:
-    """Return the node of a rolling step, or else all nodes that have not started."""
+    """Return the node of a rolling step, or else all nodes that are not being changed."""
     if roll.current_node:
         return [roll.current_node]
-    pending = set(roll.state.list_nodes(NodeStatus.PENDING))
-    return [node for node in roll.cluster.nodes if node.name in pending]
+    names = set(roll.state.list_nodes(NodeStatus.PENDING, NodeStatus.PASSED))
+    return [node for node in roll.cluster.nodes if node.name in names]
 
 
 def check_nodes_to_restart(
@@ -45,10 +48,25 @@ def check_nodes_to_restart(
     names_by_finding: dict[Finding, list[str]] = {}
     for name, result in results.items():
         for finding in _list_findings(result):
-            names_by_finding.setdefault(finding, []).append(name)
-    return tuple(
-        Finding(finding, where=finding.where or ", ".join(dict.fromkeys(names)))
-        for finding, names in names_by_finding.items()
+            if finding.level is not Level.UNKNOWN or not _is_accepted(roll, name, finding):
+                names_by_finding.setdefault(finding, []).append(name)
+    return tuple(_locate(finding, names) for finding, names in names_by_finding.items())
+
+
+def _locate(finding: Finding, names: list[str]) -> Finding:
+    """Return the finding about these nodes. Its advice names them, as it may stand among others."""
+    names = list(dict.fromkeys(names))
+    located = Finding(finding, where=finding.where or ", ".join(names))
+    if not finding.hint or finding.level is Level.UNKNOWN:
+        return located
+    hint = f"on {format_first_names(names, _MAX_NAMES)}: {finding.hint}"
+    return located.copy_with(hint=type(finding.hint)(hint))
+
+
+def _is_accepted(roll: RollContext, name: str, unknown: Finding) -> bool:
+    """Return whether the operator has named this node, and so accepts that it cannot be checked."""
+    return not roll.drop_accepted(
+        [Finding(unknown, where=name, level=Level.FAIL)], by_name_only=True
     )
 
 

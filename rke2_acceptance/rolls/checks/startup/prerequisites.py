@@ -68,7 +68,7 @@ def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
     unit = get_rke2_unit_name(node)
     if not startup.unit.program:
         observed = f"{unit} is missing or masked, or has no ExecStart"
-        yield Finding(observed, hint=Diagnose(f"on that node: systemctl cat {unit}"))
+        yield Finding(observed, hint=Diagnose(f"systemctl cat {unit}"))
     yield from _check_files(roll, node, startup)
     profile = get_value(settings, "profile")
     if profile == "cis" or is_enabled(settings, "protect-kernel-defaults"):
@@ -168,7 +168,7 @@ def _check_etcd_account(roll: RollContext, node: Node, profile: str) -> Generato
         commands.append("sudo useradd -r -M -s /sbin/nologin -g etcd etcd")
     yield Finding(
         f"it lacks the user or the group etcd, which `profile: {profile}` requires",
-        hint=Fix(f"on that node: {' && '.join(commands)}"),
+        hint=Fix(" && ".join(commands)),
     )
 
 

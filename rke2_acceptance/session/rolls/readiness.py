@@ -1,0 +1,117 @@
+"""`upgrade check`: runs the read-only gates of `before`, and opens no roll."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.inventory.text import format_first_names, sanitize
+from rke2_acceptance.procedure.repeatable import StepTasks
+from rke2_acceptance.queries.query import run_query
+from rke2_acceptance.report.rolls import format_roll_title
+from rke2_acceptance.rolls.checks.target import describe_versions
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.session.rolls import procedure, steps
+
+if TYPE_CHECKING:
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.rolls.checks.context import RollContext
+    from rke2_acceptance.rolls.state import Roll
+    from rke2_acceptance.session.rolls.runner import RollRunner
+
+# The gates are named, so that one which creates objects or runs a user's code never joins them.
+GENERAL_GATES: Final = frozenset(
+    f"before.{name}"
+    for name in (
+        *("health", "skew", "disk", "budgets", "room", "access"),
+        *("configuration", "rejoin", "prerequisites"),
+    )
+)
+TARGET_GATES: Final = frozenset(
+    f"before.{name}"
+    for name in (
+        *("target", "known-release", "etcd-version", "removed-apis", "target-settings"),
+        *("plans", "plan-selector", "release-label"),
+    )
+)
+_MAX_NAMES: Final = 8
+_MAX_TEXT_LENGTH: Final = 120
+
+
+def list_tasks(roll: Roll, cluster: Cluster) -> StepTasks:
+    """Return the tasks of `before` that need no snapshot and keep nothing for a roll."""
+    expanded = procedure.before.expand(roll, cluster)
+    selected = GENERAL_GATES | TARGET_GATES
+    left_out = {gate: reason for gate, reason in expanded.left_out.items() if gate in selected}
+    tasks = []
+    for task, declared in expanded.tasks:
+        if task.gate.id in TARGET_GATES and roll.target is None:
+            left_out[task.gate.id] = "no target was named with --to"
+        elif task.gate.id in selected:
+            tasks.append((task, declared))
+    return StepTasks(tasks, left_out)
+
+
+def run_check(runner: RollRunner, draft: Roll) -> bool:
+    """Run every gate, whatever the others find, and return whether the cluster is ready."""
+    is_free = runner.run_check(
+        "check.state", "Nothing forbids a roll", "", lambda: _check_state(runner, draft)
+    )
+    roll = _combine(draft, runner.state.roll)
+    context = runner.create_context(roll, None)
+    expanded = list_tasks(roll, context.cluster)
+    runner.send_batch(
+        [declared for _, declared in expanded.tasks],
+        context,
+        lambda client: run_query(client, describe_versions(replace(context, client=client))),
+    )
+    has_versions = runner.run_check(
+        "check.versions", "The running versions are known", "", lambda: _show(runner, context)
+    )
+    runner.screen.print_left_out(expanded.left_out)
+    failures = runner.run_gates(expanded.tasks, context)
+    return is_free and has_versions and not failures
+
+
+def _check_state(runner: RollRunner, draft: Roll) -> None:
+    """Name the open roll, if there is one, and fail for whatever would refuse every `before`."""
+    latest = runner.state.read()
+    roll = latest if latest and latest.is_open else draft
+    if roll.events:
+        title = sanitize(f"{roll.id}, {format_roll_title(roll)}", _MAX_TEXT_LENGTH)
+        runner.run.add_note(f"A roll is open: {title}.")
+    if changing := [sanitize(name, _MAX_TEXT_LENGTH) for name in list_nodes_in_transition(roll)]:
+        names = format_first_names(changing, _MAX_NAMES)
+        runner.run.add_note(f"The files of {names} are not checked until that change has passed.")
+    steps.require_same_cluster(runner, roll, None, must_be_known=False)
+    steps.require_no_flags(runner, roll)
+
+
+def _combine(draft: Roll, latest: Roll | None) -> Roll:
+    """Return the upgrade to check, with the progress of the open roll, which explains findings."""
+    if latest is None or not latest.is_open:
+        return draft
+    is_same = latest.kind is RollKind.UPGRADE and draft.target in {None, latest.target}
+    skipped = latest.skipped | draft.skipped
+    return replace(
+        latest,
+        kind=RollKind.UPGRADE,
+        target=latest.target if is_same else draft.target,
+        nodes={
+            name: latest.nodes.get(name, progress)
+            for name, progress in draft.nodes.items()
+            if name not in skipped
+        },
+        skipped=skipped,
+        drains=draft.drains or (is_same and latest.drains),
+        accepted=latest.accepted if is_same else {},
+    )
+
+
+def _show(runner: RollRunner, context: RollContext) -> None:
+    """Show and log the current versions, and the path to the target."""
+    sentences = run_query(context.client, describe_versions(context))
+    for sentence in sentences:
+        runner.run.add_note(sentence)
+    runner.run.record_fact("notes", sentences)

@@ -32,6 +32,7 @@ CAUSES = {
     "old-apiserver": "kube-apiserver has a new manifest",
     "old-etcd": "expected 3.5.26 or later",
     "old-snapshot": "3 hours old",
+    "plan-drains": "kube-system/coredns allows zero disruptions",
     "plan-has-wrong-version": "has the version v1.37.0+rke2r1",
     "plan-without-selector": "as soon as its version is edited",
     "plan-without-tolerations": "does not tolerate the taint",

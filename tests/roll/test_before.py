@@ -15,11 +15,11 @@ SNAPSHOT_IS_DUE: Condition = (
     lambda roll, cluster: snapshots.changes_a_server(roll, cluster) and roll.may_be_unchanged,
     "a snapshot is required only at the start of a roll that changes a server",
 )
-DRAINS: Condition = (lambda roll, _: roll.drains, "this roll does not drain the nodes")
+DRAINS: Condition = (lambda roll, _: roll.drains, "neither --drain nor a Plan drains this node")
 # A drained node uses up budgets and room, which must not keep the roll from being resumed.
 DRAINS_ARE_AHEAD: Condition = (
     lambda roll, _: roll.drains and not roll.has_started,
-    "this is checked only at the start of a roll with --drain",
+    "this is checked only at the start of a roll in which --drain or a Plan drains",
 )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import Enum, auto
@@ -17,6 +18,7 @@ from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks.outage import GATES_WITHOUT_API, is_outage_repair
+from rke2_acceptance.rolls.checks.plans import find_drained_nodes
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.session.rolls import optional_gates, procedure
@@ -310,6 +312,19 @@ class _Step:
             ),
         )
         require_same_cluster(runner, roll, self.node, must_be_known=False)
+        is_ahead_of_change = self.step in {procedure.before, procedure.next_node}
+        if is_ahead_of_change and not roll.drains and not self.repairs_outage:
+            self._add_gates_for_drain()
+
+    def _add_gates_for_drain(self) -> None:
+        """Add the gates that `--drain` would, if a Plan drains one of the step's nodes."""
+        # The batch has the Plans. If they cannot be read, the gate about the Plans says so.
+        with suppress(InconclusiveError):
+            drained = run_query(self.context.client, find_drained_nodes(self.context))
+            if drained and (self.node is None or self.node in drained):
+                draining = replace(self.roll, drains=True)
+                cluster = self.runner.run.cluster
+                self.expanded = self.step.expand(draining, cluster, self.context.current_node)
 
     def _leave_out_gates_that_need_the_api(self) -> None:
         """Keep only the gates that can pass before the node has been repaired."""

@@ -50,6 +50,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'health under real faults' $(python) -m machines acceptance --fault health
 	@.ci/step 'the upgrade playbook' $(python) -m machines acceptance --fault upgrade
 	@.ci/step 'health on broken pods' $(python) -m machines acceptance --fault pod-health
+	@.ci/step 'the network test under real faults' $(python) -m machines acceptance --fault pod-network
 	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal
 

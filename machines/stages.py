@@ -27,6 +27,7 @@ class Stage(StrEnum):
         UPGRADE: The manual's upgrade playbook, run by Ansible.
         PODS: On real pods, the overlay and a healthy cluster.
         POD_HEALTH: On real pods, the health command with five broken workloads.
+        POD_NETWORK: On real pods, the network command under real faults.
         ALL_FAULTS: The runbook's stages, PLANS and FIRST_SEAL, with every fault of the runbook.
     """
 
@@ -42,6 +43,7 @@ class Stage(StrEnum):
     UPGRADE = "upgrade"
     PODS = "pods"
     POD_HEALTH = "pod-health"
+    POD_NETWORK = "pod-network"
     ALL_FAULTS = "all-faults"
 
 

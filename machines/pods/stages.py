@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from machines import dirs
-from machines.pods import health, overlay, stage
+from machines.pods import health, network, overlay, stage
 from machines.stages import Stage
 
 if TYPE_CHECKING:
@@ -18,11 +18,13 @@ def _verify_basics(directory: Path, step: stage.Step) -> None:
     with step("real pods: blocking the VXLAN port stops the traffic between two pods"):
         overlay.verify_overlay()
     health.verify_health_is_green(directory, step)
+    network.verify_basics(directory, step)
 
 
 POD_STAGES: Final[dict[Stage, Callable[[Path, stage.Step], None]]] = {
     Stage.PODS: _verify_basics,
     Stage.POD_HEALTH: health.verify_broken_pods,
+    Stage.POD_NETWORK: network.verify_all,
 }
 
 

@@ -15,7 +15,8 @@ from rke2_acceptance.network import ownership, pods, sampling, targets
 from rke2_acceptance.network.busybox import DnsQuestion
 from rke2_acceptance.network.diagnosis import diagnose
 from rke2_acceptance.network.evidence import gather_evidence
-from rke2_acceptance.network.findings import build_findings
+from rke2_acceptance.network.findings import build_findings, describe_restored_forwarding
+from rke2_acceptance.network.hosts import HostNetworks
 from rke2_acceptance.network.matrix import build_matrix
 from rke2_acceptance.network.pods import NetworkObjects, ProbePod
 from rke2_acceptance.network.prober import Prober, is_self_test
@@ -100,6 +101,7 @@ class _NetworkTest:
     Attributes:
         nodes: The Linux nodes that take part or should.
         untested: The finding for each of them that has no working test pod.
+        without_forwarding: The nodes that did not forward packets before their pods started.
     """
 
     ctx: Context
@@ -108,6 +110,7 @@ class _NetworkTest:
     exclude: Collection[str]
     nodes: list[str] = field(default_factory=list)
     untested: dict[str, Finding] = field(default_factory=dict)
+    without_forwarding: list[str] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
 
     @property
@@ -133,6 +136,16 @@ class _NetworkTest:
         }
         if explanations := diagnose(results):
             self.findings += build_findings(explanations, gather_evidence(prober, explanations))
+        self.findings += map(describe_restored_forwarding, self._list_restored_forwarding())
+
+    def _list_restored_forwarding(self) -> list[str]:
+        """Return the nodes that did not forward before the test, and do now."""
+        reported = {
+            finding.where for finding in self.findings if finding.code == "network.forwarding"
+        }
+        nodes = [node for node in self.without_forwarding if node not in reported]
+        still_off = self.ctx.query(HostNetworks).list_without_forwarding.refresh(nodes)
+        return [node for node in nodes if node not in still_off]
 
     def _is_reported(self, node: str) -> bool:
         """Return whether it matters that a node was not tested. One peer is enough for a focus."""
@@ -172,6 +185,11 @@ class _NetworkTest:
         """Start a pod on each node that is Ready, and return those that run."""
         if not (nodes := self._choose_nodes()):
             return {}
+        # Most plugins turn forwarding on when they create a pod, which would hide the fault.
+        hosts = [node.name for node in self.ctx.cluster.nodes if node.name in nodes]
+        self.without_forwarding = self.ctx.query(HostNetworks).list_without_forwarding.refresh(
+            hosts
+        )
         created = pods.create_pods(self.sandbox, nodes)
         try:
             if expired := ownership.remove_expired_namespaces(self.sandbox):

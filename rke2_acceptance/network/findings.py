@@ -36,6 +36,8 @@ _PROBE_NAMES: Final = {
     Kind.DNS: "queries to a DNS pod",
     Kind.RESOLVER: "the pods' name server",
 }
+_FORWARDING_CAUSE: Final = f"{SUSPECTED}a sysctl file or a hardening tool turned it off"
+_FIND_SYSCTL_COMMAND: Final = "grep -rsE 'ip_forward|forwarding' /etc/sysctl.conf /etc/sysctl.d"
 _FIREWALL_COMMAND: Final = "sudo iptables-save -c | grep -E 'DROP|REJECT'"
 
 
@@ -163,10 +165,25 @@ def _build_forwarding_finding(
         details=[
             *(f"{setting} is 0 on {node}" for setting in settings),
             *(line for item in explanations for line in _summarize_probes(item, evidence)),
-            f"{SUSPECTED}a sysctl file or a hardening tool turned it off after RKE2 had started",
+            _FORWARDING_CAUSE,
         ],
-        diagnose=[f"on {node}: grep -rsE 'ip_forward|forwarding' /etc/sysctl.conf /etc/sysctl.d"],
+        diagnose=[f"on {node}: {_FIND_SYSCTL_COMMAND}"],
         fix=[f"on {node}: sudo sysctl -w {setting}=1" for setting in settings],
+    )
+
+
+def describe_restored_forwarding(node: str) -> Finding:
+    """Return the finding for a node whose forwarding was off until its test pod started."""
+    return Finding(
+        f"{node} did not forward packets, so its pods were cut off until the test began",
+        where=node,
+        code="network.forwarding",
+        details=[
+            f"{FORWARDING_SETTINGS[4]} was 0 on {node} before the test pod started, and is 1 now",
+            f"{_FORWARDING_CAUSE}, and will again; the network plugin turns it on for each new pod",
+        ],
+        diagnose=[f"on {node}: {_FIND_SYSCTL_COMMAND}"],
+        fix=["remove the setting that turns it off"],
     )
 
 

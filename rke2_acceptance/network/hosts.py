@@ -20,6 +20,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Result
 
 FORWARDING_SETTINGS: Final = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
+_READ_FORWARDING: Final = {
+    family: f"cat /proc/sys/{setting.replace('.', '/')}"
+    for family, setting in FORWARDING_SETTINGS.items()
+}
 _UNITS: Final = ("firewalld", "NetworkManager")
 _CNI_INTERFACE: Final = re.compile(
     r"flannel|cali|vxlan.*\.calico|cilium_|lxc|cni\d|tunl0|.*\.cali$"
@@ -110,16 +114,19 @@ class HostNetworks(Observer):
         settings: dict[str, HostNetwork] = yield {node.name: self._inspect(node) for node in nodes}
         return settings
 
+    @query
+    def list_without_forwarding(self, nodes: Sequence[str]) -> Query[list[str]]:
+        """Return those of the nodes that report that they do not forward IPv4 packets."""
+        results = yield {node: self.command_on(node, _READ_FORWARDING[4]) for node in nodes}
+        return [node for node in nodes if _get_output(results[node]) == "0"]
+
     def _inspect(self, node: Node) -> Query[HostNetwork]:
         """Return the settings of one node."""
-        files = [
-            f"/proc/sys/{setting.replace('.', '/')}" for setting in FORWARDING_SETTINGS.values()
-        ]
         commands = [
             "ip -d -j link show",
             "ip -j addr show",
             f"systemctl is-active {' '.join(_UNITS)}",
-            *(f"cat {path}" for path in files),
+            *_READ_FORWARDING.values(),
         ]
         results = yield [self.command_on(node.name, command) for command in commands]
         links, addresses, units, *forwarding = map(_get_output, results)

@@ -32,6 +32,7 @@ def plan_network_test(sandbox: DryRunSandbox, focus: Collection[str] = ()) -> No
     if focus:
         nodes = [*focus, make_placeholder("peer")]
     planner.add_note(f"the pods run {pods.get_image(cluster)}; only Ready Linux nodes get one")
+    HostNetworks(cluster, planner).list_without_forwarding(list(focus) or nodes)
     created = pods.create_pods(sandbox, nodes)
     ownership.remove_expired_namespaces(sandbox)
     with planner.only_if("a dead run has left its namespace, or another run's has expired"):

@@ -208,6 +208,17 @@ class RemoteClient:
         self.bastion.extend(cluster)
         self._kube.extend(cluster)
 
+    @contextlib.contextmanager
+    def allow_parallel_requests(self, count: int) -> Iterator[None]:
+        """Allow this many concurrent commands, and as many API requests, during the block."""
+        try:
+            self.bastion.set_parallel_commands(count)
+            self._kube.set_parallel_requests(count)
+            yield
+        finally:
+            self.bastion.set_parallel_commands(self.cluster.limits.parallel_commands)
+            self._kube.set_parallel_requests(self.cluster.limits.parallel_commands)
+
     def move_tunnels_from(self, node_name: str) -> str:
         """Make API requests and probes independent of a node, and return the tunnels' origin.
 

@@ -32,8 +32,9 @@ def open_sandbox(run: Run, wait: Wait) -> AbstractContextManager[Sandbox]:
     return _remove_on_exit(run, sandbox, sandbox.clean_up)
 
 
-def open_network_sandbox(run: Run, wait: Wait) -> AbstractContextManager[Sandbox]:
-    """Return a context manager for the sandbox of one network test, which removes its objects.
+@contextmanager
+def open_network_sandbox(run: Run, wait: Wait) -> Iterator[Sandbox]:
+    """Provide the sandbox of one network test, and remove its objects afterwards.
 
     The namespaces that dead runs in this log have left are removed first.
     """
@@ -46,7 +47,12 @@ def open_network_sandbox(run: Run, wait: Wait) -> AbstractContextManager[Sandbox
     name = NETWORK_CHECK if number == 1 else f"{NETWORK_CHECK}-{number}"
     sandbox = _create_sandbox(run, wait, name)
     sandbox.accepts_empty_namespace = True
-    return _remove_on_exit(run, sandbox, sandbox.clean_up)
+    # Each of the test's requests is for another node, and most of them only wait for a probe.
+    with (
+        run.client.allow_parallel_requests(run.cluster.limits.network_parallel),
+        _remove_on_exit(run, sandbox, sandbox.clean_up),
+    ):
+        yield sandbox
 
 
 def open_test_volume(run: Run, wait: Wait) -> AbstractContextManager[VolumeLifecycle]:

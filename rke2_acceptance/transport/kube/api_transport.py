@@ -218,6 +218,10 @@ class KubeTransport:
                 return result
             time.sleep(min(1.0, request.limit / 10))
 
+    def set_parallel_requests(self, count: int) -> None:
+        """Change how many requests may be in progress at once."""
+        self._slots = threading.Semaphore(count)
+
     def reset_connections(self) -> None:
         """Close idle connections, as the endpoint may have moved, and clear failed credentials."""
         self.rke2_yaml.invalidate_if_failed()

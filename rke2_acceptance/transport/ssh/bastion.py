@@ -257,6 +257,10 @@ class BastionTransport:
         for connector in reversed(self._list_connectors()):
             connector.close()
 
+    def set_parallel_commands(self, count: int) -> None:
+        """Change how many commands may run at once. The limit for each host stays."""
+        self._slots = threading.Semaphore(count)
+
     @contextlib.contextmanager
     def acquire_command_slot(
         self, sessions: threading.Semaphore, deadline: Deadline, interruptions: int

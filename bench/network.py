@@ -6,11 +6,23 @@ import argparse
 from functools import partial
 from typing import Final
 
+import yaml
+
 from bench.command import run_suite
 from bench.figures import format_markdown_table, report_goals
 from bench.lab_testbed import start_bench_lab
 
 _MAX_RATIO: Final = 3.0
+# The relay holds back every response until the lab has worked through all requests of a round.
+_TIMEOUTS: Final = (
+    "connect",
+    "command",
+    "kubectl",
+    "network_pod_ready",
+    "network_accept",
+    "trial_removal",
+)
+_TIMEOUT_SECONDS: Final = 300
 
 
 def main() -> int:
@@ -30,6 +42,9 @@ def main() -> int:
 def _count_round_trips(nodes: int, rounds: int) -> int:
     """Return the round trips of a run that passes, with its logins and its cleanup."""
     with start_bench_lab(nodes, 0.0, "g") as (lab, relay):
+        inventory = yaml.safe_load(lab.inventory.read_text("utf-8"))
+        inventory["limits"] |= dict.fromkeys(_TIMEOUTS, _TIMEOUT_SECONDS)
+        lab.inventory.write_text(yaml.safe_dump(inventory), "utf-8")
         arguments = [
             "network",
             f"--inventory={lab.inventory}",

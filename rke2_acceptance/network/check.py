@@ -9,7 +9,6 @@ import msgspec
 
 from rke2_acceptance.applylog.network import MATRIX, SUSPECTED
 from rke2_acceptance.components.pods.dns import get_kubernetes_service_name
-from rke2_acceptance.inventory.text import format_count, join_abbreviated
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.network import ownership, pods, sampling, targets
 from rke2_acceptance.network.busybox import DnsQuestion
@@ -62,7 +61,11 @@ def check_network(
     except InconclusiveError as error:
         test.findings += [
             Finding(
-                reason, where=reason.where or "cluster", code="network.unknown", level=Level.UNKNOWN
+                reason,
+                where=reason.where or "cluster",
+                code="network.unknown",
+                cause=reason.cause or "network.unknown",
+                level=Level.UNKNOWN,
             )
             for reason in split_into_findings(error)
         ]
@@ -201,11 +204,7 @@ class _NetworkTest:
             ]
         running, findings = pods.wait_for_pods(self.sandbox, created)
         self.untested |= {finding.where: finding for finding in findings}
-        owners: dict[str, str] = {}
-        for node, pod in running.items():
-            for address in pod.addresses.values():
-                if owners.setdefault(address, node) != node:
-                    self.findings.append(_describe_shared_address(address, owners[address], node))
+        self.findings += _check_addresses(running.values())
         return running
 
     def _probe(self, prober: Prober) -> None:
@@ -228,8 +227,12 @@ class _NetworkTest:
             f"{get_kubernetes_service_name(self.ctx.cluster)}.", {4: "a", 6: "aaaa"}[family]
         )
         self.ctx.facts["dns_pods"] = len({endpoint.pod for endpoint in endpoints})
-        # The pod on a node that is not Ready says nothing about DNS.
-        endpoints = [endpoint for endpoint in endpoints if not self._is_down(endpoint.node)]
+        # A DNS pod on a node that is down, or may be, says nothing about DNS.
+        endpoints = [
+            endpoint
+            for endpoint in endpoints
+            if endpoint.node in running or (endpoint.ready and not self._is_down(endpoint.node))
+        ]
         pairs = sampling.choose_pairs(names, self.ctx.limits.network_full_mesh)
         prober.run(
             [
@@ -361,14 +364,26 @@ def _describe_missing_login(node: str) -> Finding:
     )
 
 
-def _describe_shared_address(address: str, *nodes: str) -> Finding:
-    """Return the finding for pods that have the same address, which no probe would reveal."""
-    return Finding(
-        f"the test pods on {join_abbreviated(nodes)} both have the address {address}",
-        where=", ".join(nodes),
-        code="network.address",
-        details=[f"{SUSPECTED}these {format_count(len(nodes), 'node')} use the same pod range"],
-        hint=Diagnose(
-            "kubectl get nodes -o custom-columns=NAME:.metadata.name,CIDR:.spec.podCIDRs"
-        ),
-    )
+def _check_addresses(running: Collection[ProbePod]) -> Iterator[Finding]:
+    """Yield a finding for each pod that shares or lacks an address. No probe would reveal that."""
+    hint = Diagnose("kubectl get nodes -o custom-columns=NAME:.metadata.name,CIDR:.spec.podCIDRs")
+    families = {family for pod in running for family in pod.addresses}
+    owners: dict[str, str] = {}
+    for pod in running:
+        for family in families.difference(pod.addresses):
+            yield Finding(
+                f"the test pod on {pod.node} has no IPv{family} address, although others have",
+                where=pod.node,
+                code="network.address",
+                details=[f"{SUSPECTED}the node has no IPv{family} pod range"],
+                hint=hint,
+            )
+        for address in pod.addresses.values():
+            if (owner := owners.setdefault(address, pod.node)) != pod.node:
+                yield Finding(
+                    f"the test pods on {owner} and {pod.node} both have the address {address}",
+                    where=f"{owner}, {pod.node}",
+                    code="network.address",
+                    details=[f"{SUSPECTED}these nodes use the same pod range"],
+                    hint=hint,
+                )

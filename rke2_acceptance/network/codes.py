@@ -14,7 +14,7 @@ FINDING_CODES: Final = {
     "network.api": "Only the Service of the Kubernetes API fails.",
     "network.dns-pod": "A DNS pod answers no query.",
     "network.dns": "Lookups fail from a node, although the DNS pods work.",
-    "network.address": "Two test pods have the same address.",
+    "network.address": "Two test pods have the same address, or one lacks an IP version.",
     "network.policy": "Traffic fails, and a cluster-wide policy may deny it.",
     "network.node": "A node was not tested, because it is not Ready.",
     "network.pod": "A node was not tested, because its test pod did not start or has stopped.",

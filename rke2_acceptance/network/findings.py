@@ -435,7 +435,7 @@ def _describe_services(explanation: Explanation, _evidence: Evidence) -> _Draft:
 def _describe_api(explanation: Explanation, _evidence: Evidence) -> _Draft:
     """Describe nodes from which the API's Service does not work."""
     return _Draft(
-        f"the API's Service does not answer pods on {_format_sources(explanation)} every time",
+        f"the API's Service fails from pods on {_format_sources(explanation)}",
         "an API server is down, or a firewall on the servers blocks port 6443 for pods",
         diagnose=["kubectl -n default get endpointslices kubernetes"],
     )

@@ -57,6 +57,7 @@ class DnsEndpoint:
     node: str
     address: str
     port: int
+    ready: bool = True
 
 
 def index_by_family(addresses: Iterable[str]) -> dict[int, str]:
@@ -137,7 +138,7 @@ def _list_dns_endpoints(endpoint_slice: EndpointSlice, port: int) -> Iterator[Dn
             continue
         for address in index_by_family(endpoint.addresses).values():
             pod = endpoint.target_ref.name if endpoint.target_ref else address
-            yield DnsEndpoint(pod, endpoint.node_name, address, port)
+            yield DnsEndpoint(pod, endpoint.node_name, address, port, endpoint.ready)
 
 
 def get_image(cluster: Cluster) -> str:

@@ -23,11 +23,21 @@ LOOPBACK: Final = "127.0.0.1"
 REJECTED: Final = "rejected by a firewall"
 # How often a pod or a host is asked before its probes count as inconclusive.
 _MAX_INCONCLUSIVE_ATTEMPTS: Final = 2
+# A probe is up to three processes, and all of them must fit into the memory limit of the pod.
+_MAX_CONCURRENT_PROBES: Final = 100
 
 
 def is_self_test(probe: Probe) -> bool:
     """Return whether the probe stays in its pod, and so only shows that the image can run it."""
     return probe.address == LOOPBACK
+
+
+def _limit_per_source(probes: Iterable[Probe]) -> list[Probe]:
+    """Return as many of each node's probes as it can run at once."""
+    by_source: dict[str, list[Probe]] = {}
+    for probe in probes:
+        by_source.setdefault(probe.source, []).append(probe)
+    return [probe for group in by_source.values() for probe in group[:_MAX_CONCURRENT_PROBES]]
 
 
 @dataclass
@@ -54,7 +64,8 @@ class Prober:
         started_at = time.monotonic()
 
         def attempt() -> bool:
-            self._record(pending, self.send(pending))
+            batch = _limit_per_source(pending)
+            self._record(batch, self.send(batch))
             elapsed = time.monotonic() - started_at
             pending[:] = [probe for probe in pending if self._needs_attempt(probe, elapsed)]
             return not pending
@@ -66,6 +77,8 @@ class Prober:
                 within=self.sandbox.cluster.limits.trial_lives,
                 description="every probe has passed or has been repeated",
             )
+        for probe in pending:
+            self.inconclusive.setdefault(probe, []).append("the test pods' lifetime ran out first")
 
     def _needs_attempt(self, probe: Probe, elapsed: float) -> bool:
         """Return whether the probe has to run again."""

@@ -28,7 +28,7 @@ def choose_further_pairs(nodes: Sequence[str], results: Results) -> set[Pair]:
 
     Each node with a failed probe gets six more peers. If the nodes fall into groups without a
     working path between them, the groups are tested against each other, because the sample may
-    just have missed such a path.
+    just have missed such a path. If no path works at all, there is no suspect.
     """
     paths = [probe for probe in results if probe.kind in PATH_KINDS]
     failed = [probe for probe, result in results.items() if result.status is not Status.PASSED]
@@ -39,6 +39,8 @@ def choose_further_pairs(nodes: Sequence[str], results: Results) -> set[Pair]:
     # A Service or a DNS pod may only seem to fail, because the path to its node does.
     pairs |= _in_both_directions(probe.pair for probe in failed if probe.target in nodes)
     working = tested - _in_both_directions(broken)
+    if not working:
+        return set()
     leaders = [group[0] for group in find_connected_groups(nodes, working)]
     pairs |= _in_both_directions(pairwise(leaders))
     pairs |= _in_both_directions(

@@ -1,14 +1,20 @@
 """The network test on clusters of every shape, and with nodes and pods that do not cooperate."""
 
+from collections import Counter
+from contextlib import nullcontext
+
 import pytest
 
+from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.network import pods
 from rke2_acceptance.queries.requests import KubeChange, KubeExec, KubeGet
+from rke2_acceptance.sandbox.removal import NamespaceToRemove
 from selftests.health.harness import fault, merge, reply
 from selftests.network.harness import connect, create_sandbox, run_network, run_on
 
 pytestmark = pytest.mark.sampled
 NODE = "rke-platform02"
+DISCOVERY_FAILED = "Discovery failed for some groups, 1 failing: metrics.k8s.io/v1beta1"
 TEST_LABELS = {
     "app.kubernetes.io/managed-by": "rke2-acceptance",
     "rke2-acceptance/run": "elsewhere",
@@ -159,3 +165,53 @@ def test_a_concurrent_run_is_neither_disturbed_nor_removed(tmp_path):
         assert outcome.findings == []
         assert outcome.namespaces == [other.namespace]
         assert list(pods.wait_for_pods(other, targets)[0]) == [NODE]
+
+
+def test_forwarding_that_the_test_pod_turns_on_again_is_reported(tmp_path):
+    outcome = run_network(tmp_path, reply(NODE, "ipv4/ip_forward", "0\n", times=1))
+    assert outcome.summary == [f"FAIL network.forwarding {NODE}"]
+    assert "was 0" in outcome.findings[0]
+
+
+def test_a_firewall_that_rejects_udp_does_not_pass_for_the_pod(tmp_path):
+    class Uncounted(Counter):
+        """Loses the datagrams of the pod on one node, as if a firewall had answered for it."""
+
+        def __init__(self, world):
+            super().__init__()
+            self.world = world
+
+        def __getitem__(self, key):
+            pods = self.world.objects.select("Pod", node_name=NODE)
+            is_rejected = any(pod["metadata"]["uid"] == key[0] for pod in pods)
+            return min(super().__getitem__(key), 1) if is_rejected else super().__getitem__(key)
+
+    def reject(world):
+        world.pod_network.datagrams = Uncounted(world)
+
+    outcome = run_network(tmp_path, reject)
+    assert outcome.summary == [f"FAIL network.udp {NODE}"]
+    assert "rejected by a firewall" in outcome.findings[0]
+
+
+@pytest.mark.parametrize(
+    ("blocker", "is_removed"), [(DISCOVERY_FAILED, True), ("pods remain", False)]
+)
+def test_an_empty_namespace_that_waits_for_an_aggregated_api_counts_as_removed(
+    tmp_path, blocker, is_removed
+):
+    stuck = {
+        "metadata": {
+            "uid": "stuck",
+            "deletionTimestamp": "now-1m",
+            "finalizers": ["example.com/a"],
+        },
+        "status": {"conditions": [{"type": "Blocked", "status": "True", "message": blocker}]},
+    }
+    with connect(
+        tmp_path, merge("Namespace", stuck, name="stuck"), limits={"trial_removal": 0.1}
+    ) as client:
+        sandbox = create_sandbox(client)
+        sandbox.accepts_empty_namespace = True
+        with nullcontext() if is_removed else pytest.raises(InconclusiveError, match=blocker):
+            sandbox.create_remover().remove([NamespaceToRemove("stuck", "run-1", "stuck")])

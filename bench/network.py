@@ -21,6 +21,7 @@ _TIMEOUTS: Final = (
     "network_pod_ready",
     "network_accept",
     "trial_removal",
+    "trial_lives",
 )
 _TIMEOUT_SECONDS: Final = 300
 

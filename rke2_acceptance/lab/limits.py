@@ -39,10 +39,10 @@ _DEADLINES_WITH_FAULTS: _Table = (
     (3.0, ("roll_node",)),
     (4.0, ("reboot",)),
     (5.0, ("dns_pod_ready", "dns_utils_ready", "api_port_open", "snapshot_save")),
-    (5.0, ("peer_rejoin", "pod_ready", "hubble", "network_pod_ready", "network_accept")),
+    (5.0, ("peer_rejoin", "pod_ready", "hubble")),
     (6.0, ("roll_idle",)),
     (10.0, ("trial_removal", "snapshot_copy")),
-    (15.0, ("connectivity_test",)),
+    (15.0, ("connectivity_test", "network_pod_ready", "network_accept")),
     (20.0, ("undo_failover", "undo_outage", "undo_drain")),
 )
 # Without a fault, all of them grow by this factor. That keeps their order, so an undo timer still

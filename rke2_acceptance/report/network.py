@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -84,16 +85,11 @@ def build_view(record: GateRecord) -> MatrixView | None:
     if matrix is None or not matrix.nodes:
         return None
     problems = [cell for cell in (*matrix.paths, *matrix.services) if cell.status != "passed"]
-    weights = dict.fromkeys(matrix.nodes, 0)
-    for node in (
-        *matrix.untested,
-        *(end for cell in problems for end in (cell.source, cell.target)),
-    ):
-        if node in weights:
-            weights[node] += 1
+    weights = Counter(node for cell in problems for node in (cell.source, cell.target))
+    weights.update(dict.fromkeys(matrix.untested, len(matrix.nodes)))
     shown = set(matrix.nodes)
     if len(shown) > _MAX_TABLE_NODES:
-        affected = sorted(filter(weights.get, weights), key=lambda node: -weights[node])
+        affected = sorted(filter(weights.get, matrix.nodes), key=lambda node: -weights[node])
         shown = set(affected[:_MAX_TABLE_NODES])
     return MatrixView(
         matrix,

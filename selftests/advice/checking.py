@@ -46,7 +46,10 @@ def _check_command(command, reports, screen):
     assert options.lab or options.inventory, screen
     assert options.reports == str(reports), screen
     other_work = (
-        options.clear_latch or options.release_lock or options.ping or options.marker == "health"
+        options.clear_latch
+        or options.release_lock
+        or options.ping
+        or options.marker in {"health", "network"}
     )
     assert selected or other_work or options.node_ids, screen
     assert all("::" in node_id for node_id in options.node_ids), screen

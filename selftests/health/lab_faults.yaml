@@ -136,6 +136,13 @@ exceptions:
 # Faults that do not break a running cluster.
 not_breaking:
   - reason: >-
+      Health only reads, so it sends no traffic over the pod network. The network test reports
+      these, and its own selftests cover them.
+    faults:
+      [overlay-blocked, overlay-blocked-one-way, underlay-mtu, forwarding-off, service-rules-missing,
+       coredns-pod-silent, pod-protocol-dropped, pod-packet-loss, cluster-policy-denies,
+       network-breaks-after-change]
+  - reason: >-
       The operator's access is broken, not the cluster. A check that cannot run is UNKNOWN, which
       the tests of each check cover.
     faults:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 _LOOPBACK = "127.0.0.1"
 _API_SERVICE_PORT = 443
 _DNS_PORT = 53
+_DNS_LABELS = {"k8s-app": "kube-dns"}
 # IPv6, and TCP with timestamps.
 _MAX_HEADER_BYTES = 72
 
@@ -170,13 +171,27 @@ def send_datagram_from_pod(
         return PodConnectionOutcome.DROPPED
     if network.loses_round_trip(node, pod["spec"].get("nodeName", ""), f"udp/{address}/{port}"):
         return PodConnectionOutcome.DROPPED
-    if port == _DNS_PORT and has_labels(pod, {"k8s-app": "kube-dns"}) and is_pod_ready(pod):
-        is_silent = pod["metadata"]["name"] in network.silent_dns_pods
-        is_answered = not is_silent and _is_delivered(world, pod, source, "udp")
+    if port == _DNS_PORT and has_labels(pod, _DNS_LABELS) and is_pod_ready(pod):
+        is_answered = not _is_silent_dns_pod(world, pod) and _is_delivered(
+            world, pod, source, "udp"
+        )
         return PodConnectionOutcome.SERVED if is_answered else PodConnectionOutcome.DROPPED
     network.datagrams[pod["metadata"]["uid"], 6 if ":" in address else 4] += 1
     is_answered = is_local or _is_delivered(world, pod, source, "icmp")
     return PodConnectionOutcome.REFUSED if is_answered else PodConnectionOutcome.DROPPED
+
+
+def _is_silent_dns_pod(world: World, pod: KubeObject) -> bool:
+    """Return whether a fault keeps this CoreDNS pod from answering."""
+    for node in world.pod_network.silent_dns_nodes:
+        names = (
+            other["metadata"]["name"]
+            for other in world.objects.iterate("Pod", "kube-system")
+            if has_labels(other, _DNS_LABELS) and node in {"", other["spec"].get("nodeName")}
+        )
+        if min(names, default="") == pod["metadata"]["name"]:
+            return True
+    return False
 
 
 def _connect_to_pod(

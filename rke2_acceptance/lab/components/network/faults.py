@@ -66,16 +66,8 @@ def inject_service_rules_missing(world: World, node: str = _DEFAULT_NODE) -> Non
 
 @fault("coredns-pod-silent", "one CoreDNS pod is Ready, but answers no query")
 def inject_coredns_pod_silent(world: World, node: str = "") -> None:
-    """Silence the CoreDNS pod on the node, or else the first one."""
-    names = sorted(
-        pod["metadata"]["name"]
-        for pod in world.objects.iterate("Pod", "kube-system")
-        if pod["metadata"].get("labels", {}).get("k8s-app") == "kube-dns"
-        and node in {"", pod["spec"].get("nodeName")}
-    )
-    if not names:
-        raise FaultError(f"no CoreDNS pod runs on {node or 'any node'}")
-    world.pod_network.silent_dns_pods.add(names[0])
+    """Silence the first CoreDNS pod on the node, or without a node the first of all."""
+    world.pod_network.silent_dns_nodes.add(node and require_host(world, node).name)
 
 
 @fault(

@@ -24,6 +24,8 @@ class PodNetwork:
         blocked_paths: The pairs of nodes between which they are dropped, from first to second.
         mtus: The MTU of each node's interface, unless it is `HOST_MTU`.
         dropped_protocols: The pairs of a node and a protocol that it does not forward.
+        silent_dns_nodes: The nodes whose first CoreDNS pod does not answer. An empty name stands
+            for the whole cluster.
         loss: For each node, every how-manieth round trip of its pods is lost.
         denies_all: Whether a cluster-wide policy denies all traffic between pods.
         web_servers: By pod UID and port, the function that returns the file at a path, or None.
@@ -36,7 +38,7 @@ class PodNetwork:
     nodes_without_forwarding: set[str] = field(default_factory=set)
     nodes_without_service_rules: set[str] = field(default_factory=set)
     dropped_protocols: set[tuple[str, str]] = field(default_factory=set)
-    silent_dns_pods: set[str] = field(default_factory=set)
+    silent_dns_nodes: set[str] = field(default_factory=set)
     loss: dict[str, int] = field(default_factory=dict)
     denies_all: bool = False
     web_servers: dict[tuple[str, int], Callable[[str], bytes | None]] = field(default_factory=dict)

@@ -12,6 +12,7 @@ from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import needs_api
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.health.checks.vip import check_one_holder
+from rke2_acceptance.health.evictions import check_evictions, group_evicted_pods
 from rke2_acceptance.health.rates import MIN_OBSERVATIONS, measure_process_growth, measure_share
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import format_count
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.kube.pods import PodSummary
     from rke2_acceptance.queries.requests import Request, Result
 
 _SERVER_ERROR: Final = r'\bcode="5\d\d"'
@@ -37,7 +39,6 @@ _API_SERIES: Final = (
     f"|{START_TIME_METRIC}"
 )
 _COUNTERS: Final = (
-    ("H34.evictions", "kubelet_evictions", "pod eviction"),
     (
         "H34.client-certificate",
         "kubelet_certificate_manager_client_expiration_renew_errors",
@@ -73,13 +74,16 @@ def _request_metrics(cluster: Cluster, node: Node) -> Request:
 def check_kubelets(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the Ready nodes whose kubelet is unreachable from the API server, or in trouble."""
     reachable = 0
+    evicted = group_evicted_pods(ctx)
     for name, result in query_kubelets(ctx, "metrics", ctx.hosts):
         reachable += isinstance(result, HttpResponse) and result.status == 200
-        yield from ctx.isolate(name, _check_kubelet(ctx, name, result))
+        yield from ctx.isolate(name, _check_kubelet(ctx, name, result, evicted.get(name, [])))
     ctx.record(Measurement("reachable_kubelets", reachable))
 
 
-def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Finding]:
+def _check_kubelet(
+    ctx: HealthContext, name: str, result: Result, evicted: list[PodSummary]
+) -> Iterator[Finding]:
     """Yield a finding if the kubelet is unreachable, and warnings based on its metrics."""
     # The API server has just listed the nodes, so a timeout is the kubelet's or its tunnel's.
     if isinstance(result, NoResponse) or (
@@ -101,6 +105,9 @@ def _check_kubelet(ctx: HealthContext, name: str, result: Result) -> Iterator[Fi
         return
     metrics = objects.parse_response(result, parse_metrics)
     limits = ctx.limits
+    evictions = int(metrics.count("kubelet_evictions"))
+    counted = measure_process_growth(ctx, f"H34.evictions {name}", evictions, metrics.start_time)
+    yield from check_evictions(name, counted, evicted)
     for code, metric, noun in _COUNTERS:
         count = int(metrics.count(metric))
         if growth := measure_process_growth(ctx, f"{code} {name}", count, metrics.start_time):

@@ -92,16 +92,21 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("pods", len(pods)))
     ctx.record(Measurement("unhealthy_pods", len(problems), maximum=0))
     for pod, (code, message) in problems:
-        states = [
-            (container.name, container.state.waiting)
-            for container in pod.containers
-            if container.state.waiting
-        ]
-        details = [f"{name}: {state.reason} {state.message}".strip() for name, state in states]
+        details = [_describe_container(container) for container in pod.containers]
         fields: dict[str, Any] = {"details": tuple(filter(None, (pod.reason, *details)))}
         if outside := find_outside_causes(pod, nodes, ctx.skipped):
             fields |= {"symptom_of": outside, "namespace": ""}
         yield _build_finding(code, pod, f"pod {pod.name} {message}", **fields)
+
+
+def _describe_container(container: ContainerStatus) -> str:
+    """Return why a container is waiting or else how it last failed, or an empty string."""
+    if waiting := container.state.waiting:
+        return f"{container.name}: {waiting.reason} {waiting.message}".strip()
+    end = container.state.terminated or container.last_state.terminated
+    if container.ready or not (end and end.exit_code):
+        return ""
+    return f"{container.name}: last exited with status {end.exit_code} ({end.reason or 'Error'})"
 
 
 def _find_problem(ctx: HealthContext, pod: PodSummary) -> tuple[str, str] | None:

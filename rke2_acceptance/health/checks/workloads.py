@@ -315,6 +315,7 @@ def check_charts(ctx: HealthContext) -> Iterator[Finding]:
                 code="H19.incomplete",
                 where=str(chart.installer),
                 diagnose=(chart.logs_command,),
+                namespace=chart.name.namespace,
                 cause=workload_cause(chart.installer),
             )
 

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.model import Condition
     from rke2_acceptance.queries.kube.pod_model import ContainerStatus
 
+_EVICTED = "Evicted"
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 # Kubernetes allows more than a day, but that is never intended and could overflow a date.
 _MAX_GRACE_PERIOD_SECONDS = 86400
@@ -205,6 +206,11 @@ class PodSummary(Reference, frozen=True, kw_only=True):
         """Return whether it has succeeded or failed, and so will never run again."""
         return self.phase in FINISHED_PHASES
 
+    @property
+    def is_evicted(self) -> bool:
+        """Return whether its kubelet has evicted it."""
+        return self.reason.startswith(_EVICTED)
+
 
 def parse_pod(text: str) -> Pod:
     """Parse a Pod object in JSON."""
@@ -303,7 +309,9 @@ def summarize_pod(pod: PodObject) -> PodSummary:
     created = metadata.created or status.start_time or LONG_AGO
     is_ready = condition is not None and (condition.type, condition.status) == ("Ready", "True")
     reason = "SchedulingGated" if spec.scheduling_gates else status.reason
-    if condition and not reason and condition.type == "PodScheduled":
+    if reason == _EVICTED:
+        reason = ": ".join(filter(None, (reason, status.message.strip())))
+    elif condition and not reason and condition.type == "PodScheduled":
         reason = ": ".join(filter(None, (condition.reason, condition.message)))
     containers = status.init_container_statuses + status.container_statuses
     runs_to_completion = owner.kind == "Job" or spec.restart_policy != "Always"

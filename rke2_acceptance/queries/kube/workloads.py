@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 HELM_JOB_PREFIX: Final = "helm-install-"
+_HELM_CHART_LABEL: Final = "helmcharts.helm.cattle.io/chart"
 """What RKE2's Helm controller puts before a chart's name to name the Job that installs it."""
 
 
@@ -246,8 +247,9 @@ class Job(Object, frozen=True):
 
     @property
     def installs_chart(self) -> bool:
-        """Return whether this is one of RKE2's Helm install Jobs in kube-system."""
-        return str(self).startswith(f"kube-system/{HELM_JOB_PREFIX}")
+        """Return whether this Job installs a HelmChart. It runs in that chart's namespace."""
+        is_managed = self.namespace == "kube-system" or _HELM_CHART_LABEL in self.metadata.labels
+        return is_managed and self.name.startswith(HELM_JOB_PREFIX)
 
 
 class _CronJobStatus(Struct, frozen=True):

@@ -56,6 +56,11 @@ etcd_upgrades:
 # Settings with which a node does not start from some release on. `flag` is a component's flag in
 # that key, and `only_value` is a value that is refused if the key has no other.
 removed_settings:
+  - since: v1.30.0+rke2r1
+    key: profile
+    only_value: cis-1.23
+    advice: set it to `cis`
+    source: https://github.com/rancher/rke2/blob/v1.30.0+rke2r1/pkg/rke2/rke2.go
   - since: v1.33.0+rke2r1
     key: kube-apiserver-arg
     flag: cloud-provider

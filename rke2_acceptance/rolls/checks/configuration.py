@@ -14,6 +14,7 @@ from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     SECRET_KEYS,
 )
+from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Part
@@ -23,6 +24,11 @@ from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.kube.nodes import ARGUMENTS_ANNOTATION, Nodes, parse_node_arguments
 from rke2_acceptance.queries.results import ParseError, excerpt, require_executed
 from rke2_acceptance.rolls.checks.maintenance import build_command, find_peer, format_advice
+from rke2_acceptance.rolls.checks.startup.nodes import get_running_settings
+from rke2_acceptance.rolls.checks.startup.shared_settings import (
+    ServerSettings,
+    check_shared_settings,
+)
 from rke2_acceptance.transport.adaptation import DATA_DIR
 from rke2_acceptance.transport.routes import get_known_names
 
@@ -78,7 +84,23 @@ def check_join_settings(roll: RollContext) -> Query[Findings]:
     findings = list(_check_server_url(roll, "".join(settings.get("server", ()))))
     if roll.node.role is Role.CONTROL_PLANE:
         findings += _check_server_settings(roll, settings)
+    if roll.node.role is Role.CONTROL_PLANE and not findings:
+        findings += yield from _check_fits_other_servers(roll)
     return tuple(findings)
+
+
+def _check_fits_other_servers(roll: RollContext) -> Query[list[Finding]]:
+    """Return a finding for each shared setting that the other servers run with another value of."""
+    node = roll.node
+    startup, registered = yield (
+        roll.query(Startup).settings.subquery(node),
+        roll.query(Nodes).via_api.subquery(),
+    )
+    by_name = {found.name: found for found in registered.nodes}
+    peers = [server for server in roll.cluster.control_planes if server != node]
+    running = {peer: get_running_settings(by_name, peer) for peer in peers}
+    findings = check_shared_settings(node, startup, ServerSettings({}, running))
+    return [Finding(finding, where=node.name) for finding in findings]
 
 
 def _check_server_url(roll: RollContext, url: str) -> Iterator[Finding]:

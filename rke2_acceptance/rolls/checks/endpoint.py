@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 def get_shared_host(cluster: Cluster) -> str | None:
     """Return the name or the address of the shared endpoint, unless it is one server's own."""
     endpoint = cluster.network.endpoint
-    servers = cluster.control_planes
+    servers = cluster.with_skipped_nodes.control_planes
     if endpoint is None or any(endpoint.host in get_known_names(node) for node in servers):
         return None
     return endpoint.host

@@ -100,7 +100,7 @@ BROKEN = {
         "configuration",
         "canal",
     ),
-    "unknown profile": ([drop_in("profile: cis-1.23")], "configuration", "cis, etcd"),
+    "unknown profile": ([drop_in("profile: strict")], "configuration", "cis, etcd"),
     "not a Boolean": ([drop_in("selinux: enforcing")], "configuration", "neither true nor false"),
     "reset left over": ([drop_in("cluster-reset: true")], "configuration", "reset etcd"),
     "data directory": ([drop_in("data-dir: /data/rke2")], "configuration", "without its cert"),
@@ -126,6 +126,11 @@ BROKEN = {
         "/etc/r.crt",
     ),
     "invalid registries": ([file(REGISTRIES, "a: b\n c: d\n")], "prerequisites", "line 2"),
+    "old profile": (
+        [drop_in("profile: cis-1.23"), started_with("--profile", "cis-1.23")],
+        "target-settings",
+        "set it to `cis`",
+    ),
     "no binary": ([remove("/usr/local/bin/rke2")], "prerequisites", "/usr/local/bin/rke2"),
     "no etcd user": ([drop_in("profile: etcd")], "prerequisites", "useradd"),
     "kernel parameter": (
@@ -273,6 +278,14 @@ def test_protected_kernel_parameters_must_survive_a_reboot(lab):
     assert not run_next(lab).failures
     lab.create_roll(RollKind.REBOOT)
     assert "after a reboot" in run_next(lab).failures["next.prerequisites"]
+
+
+def test_a_rebuilt_server_must_have_the_clusters_cni(lab):
+    lab.create_roll(RollKind.REPLACE, nodes=["server-2"])
+    gates = ["next.join-settings"]
+    assert lab.run_step("next", "server-2", gates=gates).verdicts == {gates[0]: "PASS"}
+    lab.apply(drop_in("cni: calico"))
+    assert "runs with `canal`" in lab.run_step("next", "server-2", gates=gates).failures[gates[0]]
 
 
 def test_a_certificate_without_the_endpoints_name_fails_the_node(lab):

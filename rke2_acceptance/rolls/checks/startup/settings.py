@@ -103,11 +103,13 @@ def _check_node(
     except InvalidYamlError as error:
         yield from split_into_findings(error)
         return
-    yield from _check_values(startup)
+    # Whatever value RKE2 has started with is valid for its version.
+    proven = find_running_settings(registered, node) or {}
+    yield from _check_values(startup, proven)
     if node.role is Role.CONTROL_PLANE:
         yield from check_shared_settings(node, startup, servers)
         yield from _check_certificate_names(roll, node, startup)
-    yield from _check_server_url(roll, node, startup)
+    yield from _check_server_url(roll, node, startup, proven)
     try:
         running = get_running_settings(registered, node)
     except InconclusiveError:
@@ -121,7 +123,7 @@ def _check_node(
         yield Finding(f"a restart will change {'; '.join(changes)}", level=Level.WARN)
 
 
-def _check_values(startup: StartupSettings) -> Iterator[Finding]:
+def _check_values(startup: StartupSettings, proven: ConfigValues) -> Iterator[Finding]:
     """Yield a finding for each value with which RKE2 exits at its start."""
     settings = startup.values
 
@@ -131,7 +133,7 @@ def _check_values(startup: StartupSettings) -> Iterator[Finding]:
     for key, choices in _CHOICES.items():
         values = [get_value(settings, key)] if key == "profile" else get_items(settings, key)
         for value in values:
-            if value and value not in choices:
+            if value not in {"", *choices, *get_items(proven, key)}:
                 observed = f"is {excerpt(value)}, which RKE2 refuses"
                 yield refuse(key, observed, f"use one of {', '.join(choices)}")
     for key in filter(_BOOLEAN_KEYS.fullmatch, settings):
@@ -168,7 +170,7 @@ def _check_certificate_names(
 
 
 def _check_server_url(
-    roll: RollContext, node: Node, startup: StartupSettings
+    roll: RollContext, node: Node, startup: StartupSettings, proven: ConfigValues
 ) -> Generator[Any, Any, None]:
     """Yield a finding unless `server` is a supervisor's URL, and a warning if it is unreachable."""
     url = get_value(startup.values, "server")
@@ -188,7 +190,11 @@ def _check_server_url(
         return
     host, port = _split_url(url)
     if not _HOST.fullmatch(host) or port == network.api_port:
-        yield Finding("its `server` is not the https:// URL of a supervisor", hint=hint)
+        observed = "its `server` is not the https:// URL of a supervisor"
+        if url == get_value(proven, "server"):
+            yield Finding(observed, level=Level.WARN)
+        else:
+            yield Finding(observed, hint=hint)
         return
     address = f"{host}/{port}"
     probe = roll.query(Ports).find_closed.subquery(node.name, [address], roll.limits.connect)

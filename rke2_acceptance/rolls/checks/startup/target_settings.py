@@ -72,7 +72,7 @@ def _check_removed_settings(
     for removed in load_releases().removed_settings:
         has_effect = node.runs_api_server or removed.key != "kube-apiserver-arg"
         if has_effect and removed.applies_to(target) and _uses(startup.values, removed):
-            value = f"has {removed.flag}" if removed.flag else f"is only {removed.only_value}"
+            value = f"has {removed.flag}" if removed.flag else f"is just {removed.only_value}"
             since = f"v{removed.since.major}.{removed.since.minor}"
             yield Finding(
                 f"its `{removed.key}` {value}, with which RKE2 does not start from {since} on",

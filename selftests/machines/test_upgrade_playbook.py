@@ -45,9 +45,9 @@ def test_the_page_explains_every_setting_of_the_playbook():
 def test_the_page_lists_every_gate_of_an_upgrade_and_whether_it_can_be_accepted():
     listed = {}
     for row in PAGE.partition("\n## The gates")[2].partition("\n## ")[0].splitlines():
-        if step := re.match(r"\| `(\w+)\.", row):
-            for name, star in re.findall(r"\.([\w-]+)`(\*?)", row.split(" | ")[0]):
-                listed[f"{step[1]}.{name}"] = bool(star)
+        if first_step := re.match(r"\| `(\w+)\.", row):
+            for step, name, star in re.findall(r"`(\w*)\.([\w-]+)`(\*?)", row.split(" | ")[0]):
+                listed[f"{step or first_step[1]}.{name}"] = bool(star)
     assert listed == {
         declared.gate.id: declared.acceptable
         for declared in load_procedure().list_gates(RollKind.UPGRADE)

@@ -14,6 +14,8 @@ class FindingCode(StrEnum):
     """The gate is blocked only because earlier gates have not passed."""
     DEFERRED = "deferred"
     """No further node of a roll can go until the reserved ones have passed."""
+    OUT_OF_TURN = "out-of-turn"
+    """The state of a roll does not allow this step or node, and the hint says what comes first."""
     SIGN_OFF_REQUIRED = "sign-off-required"
     """The gate needs an attestation, and none was given."""
     ATTESTATION_REJECTED = "attestation-rejected"

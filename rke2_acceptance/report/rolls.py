@@ -39,7 +39,7 @@ from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL, STATUS_AFTER_EVENT, NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
     from datetime import datetime
 
     from rke2_acceptance.applylog.record import GateRecord
@@ -64,6 +64,7 @@ _STOP_INSTRUCTIONS: Final = {
     "before": "Do not start any node.",
     "next": "Do not start this node or any other.",
     "after": "The roll stays open.",
+    "abandon": "The roll may still be open.",
 }
 
 _MIN_PAUSE: Final = timedelta(minutes=45)
@@ -144,19 +145,51 @@ def _list_latest_first(roll: Roll, names: Sequence[str]) -> list[str]:
 
 
 def format_roll_lines(
-    roll: Roll | None, now: datetime, target_options: Sequence[str] = ()
+    roll: Roll | None,
+    now: datetime,
+    target_options: Sequence[str] = (),
+    versions: Mapping[str, str] | None = None,
 ) -> Iterator[str]:
-    """Yield the state of the latest roll, followed by the command that continues it."""
+    """Yield the state of the latest roll, followed by the command that continues it.
+
+    `versions` has each node's current version. It is empty if the API did not answer, and None if
+    the API was not asked.
+    """
     if roll is None:
         yield "no upgrade or maintenance has been started on this cluster"
+        yield from _format_version_lines(None, versions)
         return
     headline = f"{format_roll_title(roll)}, roll {roll.id}: {format_progress(roll)}"
     yield from layout.wrap_text("", to_single_line(headline))
+    yield from _format_version_lines(roll, versions)
     for label, text in _list_status_rows(roll, now):
         yield from layout.wrap_text(f"  {label:<10}", to_single_line(text))
     if advice := get_roll_advice(roll, target_options):
         yield from (f"first: {line}" for line in advice.preparation)
         yield f"next: {advice.step}"
+
+
+def _format_version_lines(roll: Roll | None, versions: Mapping[str, str] | None) -> Iterator[str]:
+    """Yield the versions that the nodes run now, or else those with which the roll began."""
+    rows = [("running", text) for text in _group_by_version(versions or {})]
+    if not versions:
+        if versions is not None:
+            rows.append(("running", "unknown, because the Kubernetes API did not list the nodes"))
+        recorded = dict_or_empty(_get_facts(roll.events[0]).get("versions")) if roll else {}
+        rows += [("at first", text) for text in _group_by_version(recorded)]
+    for label, text in rows:
+        yield from layout.wrap_text(f"  {label:<10}", to_single_line(text))
+
+
+def _group_by_version(versions: Mapping[str, object]) -> list[str]:
+    """Return a text such as `v1.36.3+rke2r1 on a, b` for each version."""
+    nodes_by_version: dict[str, list[str]] = {}
+    for name, version in versions.items():
+        nodes_by_version.setdefault(format_value(version), []).append(name)
+    return [
+        f"{version} on {format_first_names(names, _MAX_NAMES)}"
+        for version, names in nodes_by_version.items()
+    ]
 
 
 def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
@@ -185,14 +218,15 @@ def _list_status_rows(roll: Roll, now: datetime) -> Iterator[tuple[str, str]]:
         progress = roll.nodes[name]
         assert progress.latest is not None
         label = "FAILED" if progress.status is NodeStatus.FAILED else "reserved"
-        yield label, f"{name}, {describe(progress.latest)}"
+        closed = "" if roll.is_open else "; it had not passed when the roll was closed"
+        yield label, f"{name}, {describe(progress.latest)}{closed}"
     pauses = {EventType.BEFORE_FAILED, EventType.VIOLATION}
     if roll.is_open and roll.before_passed_at is None:
         for event in [event for event in roll.events if event.type in pauses][-1:]:
             yield "PAUSED", describe(event)
 
 
-def format_roll_json(roll: Roll | None) -> str:
+def format_roll_json(roll: Roll | None, versions: Mapping[str, str] | None = None) -> str:
     """Return the state of the latest roll as a JSON object, for playbooks and pipelines.
 
     A node that has failed its gates is still the reserved one, because no other node may go.
@@ -210,6 +244,7 @@ def format_roll_json(roll: Roll | None) -> str:
         "drains": roll is not None and roll.drains,
         "selector": roll and _format_selector(roll),
         "nodes": nodes,
+        "versions": versions or None,
         "remaining": [name for name, status in nodes.items() if status != NodeStatus.PASSED],
         "skipped": roll.skipped if roll else {},
         "reserved": next(iter(in_progress), None),
@@ -241,10 +276,30 @@ def build_roll_problem_cards(
             card.rows.pop("next", None)
         # `check` prints all of its cards in full, so it names the command only once.
         needs_command = run.command and (run.step != "check" or card is cards[-1])
-        card.follow_up = {"re-run": [run.command]} if needs_command else {}
-        card.footer = _STOP_INSTRUCTIONS.get(run.step, "Do not start another node.")
+        # The same command would be refused again, and the hint has the one whose turn it is.
+        is_out_of_turn = _is_out_of_turn(card.records[0])
+        card.follow_up = {"re-run": [run.command]} if needs_command and not is_out_of_turn else {}
+        card.footer = _format_stop_instruction(run, card.records[0], log)
     unauthorized = [record for record in latest.values() if record.verdict is Verdict.UNAUTHORIZED]
     return cards or [_build_paused_card(record) for record in unauthorized]
+
+
+def _is_out_of_turn(record: GateRecord) -> bool:
+    """Return whether a step was refused only because another step or node has to come first."""
+    return any(finding.code == FindingCode.OUT_OF_TURN for finding in get_record_findings(record))
+
+
+def _format_stop_instruction(run: RollRun, record: GateRecord, log: LogState) -> str:
+    """Return the last line of a run that did not pass, which must not contradict the hints."""
+    if run.step == "next" and _is_out_of_turn(record):
+        return to_single_line(f"This command has released no node. Do not start {record.node}.")
+    instruction = _STOP_INSTRUCTIONS.get(run.step, "Do not start another node.")
+    logged = log.rolls.get_roll_of_run(run.id)
+    # If the decision could not be recorded, another run may have opened a roll, or this one.
+    is_decided = record.gate != "before.record"
+    if run.step == "before" and is_decided and logged and logged.build_state() is None:
+        return f"No roll was opened. {instruction}"
+    return instruction
 
 
 def _build_paused_card(record: GateRecord) -> Card:

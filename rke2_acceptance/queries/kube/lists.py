@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 from urllib.parse import quote
 
+from rke2_acceptance.inventory.ownership import is_network_test_namespace
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.model import ObjectT, decode_page
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
@@ -136,8 +137,8 @@ def _read_once(ctx: Context, kind: type[ObjectT], summarize: Callable[[Iterator[
 
 
 def _summarize_pods(items: Iterator[PodObject]) -> list[PodSummary]:
-    """Return the summary of each pod, and raise ParseError if there is none."""
-    pods = list(map(summarize_pod, items))
+    """Return the summary of each pod but the network test's, and raise ParseError for none."""
+    pods = [summarize_pod(pod) for pod in items if not is_network_test_namespace(pod.namespace)]
     if not pods:
         raise ParseError("the list has no pod, although kube-system always has some")
     return pods

@@ -18,6 +18,7 @@ from urllib.parse import quote
 
 from rke2_acceptance.components.nodes.installation import get_image_version, normalize_version
 from rke2_acceptance.health.checks.versions import StaticPods
+from rke2_acceptance.inventory.ownership import is_network_test_namespace
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.lists import read_pages, request_list
@@ -85,13 +86,17 @@ def read_nodes(roll: RollContext) -> Query[dict[str, RegisteredNode]]:
 
 
 def read_pods(roll: RollContext, node: str | None = None) -> Query[list[PodObject]]:
-    """Return the pods that have not finished, on all nodes or on one."""
+    """Return the pods that have not finished, on all nodes or on one, except for test pods."""
     request = request_list(roll.cluster, PodObject.path)
     if node:
         selector = quote(f"spec.nodeName={node}", safe="")
         request = KubeGet(f"{request.path}&fieldSelector={selector}", request.limit)
     first_page = yield request
-    return [pod for pod in read_pages(roll.client, first_page, PodObject) if not pod.finished]
+    return [
+        pod
+        for pod in read_pages(roll.client, first_page, PodObject)
+        if not pod.finished and not is_network_test_namespace(pod.namespace)
+    ]
 
 
 def format_kubectl(verb: str, kind: str, name: str) -> str:

@@ -35,6 +35,7 @@ RollCheck: TypeAlias = Callable[["RollContext"], Query[Findings]]
 """A check that yields its requests, like a query, and returns its findings."""
 
 _PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})
+_SAME_IN_EVERY_STEP: Final = frozenset({"checks", "network"})
 # Their grace period is for a node that an autoscaler adds, a user's deployment, or a burst of load.
 _KEEPS_GRACE_PERIOD: Final = frozenset({"H16", "H27", "H42"})
 
@@ -57,6 +58,8 @@ class RollContext(Context):
         add_history: Gives the context of a health check what this workstation's log knows.
         list_open_undos: Returns the undos that are still open in this workstation's log.
         require_custom_checks: Runs the operator's own checks, and raises unless they pass.
+        require_working_network: Runs the network test, and raises unless it passes.
+        remove_test_pods: Removes what network tests have left, and raises unless it is gone.
     """
 
     now: datetime = field(default_factory=lambda: datetime.now(UTC))
@@ -71,6 +74,8 @@ class RollContext(Context):
     add_history: Callable[[HealthContext], HealthContext] = lambda context: context
     list_open_undos: Callable[[], Iterable[GateRecord]] = tuple
     require_custom_checks: Callable[[RollContext], None] = end_speculation
+    require_working_network: Callable[[RollContext], None] = end_speculation
+    remove_test_pods: Callable[[RollContext], None] = end_speculation
 
     @property
     def node(self) -> Node:
@@ -143,7 +148,8 @@ class RollContext(Context):
         }
         step, _, name = self.check.partition(".")
         # What was accepted before the first node holds when it is measured again for each node.
-        gate_ids = [self.check, f"before.{name}"] if step == "next" else [self.check]
+        is_repeated = step == "next" or name in _SAME_IN_EVERY_STEP
+        gate_ids = [self.check, f"before.{name}"] if is_repeated else [self.check]
         remaining = []
         for finding in findings:
             parts = Finding(finding)

@@ -63,6 +63,7 @@ _ACCEPTANCE: Final = re.compile(r"([^\s:=]+) ?(?:= ?(\S+?(?= ?: )|[^\s:]+))? ?: 
 
 _MAX_NAMES: Final = 10
 _MAX_NAME_LENGTH: Final = 80
+_MAX_NODE_NAME_LENGTH: Final = 253
 
 
 def parse_acceptances(values: Iterable[str]) -> dict[str, str]:
@@ -238,12 +239,26 @@ def print_status(config: pytest.Config) -> bool:
         opening.require_own_command(request, roll)
     elif roll and roll.skipped:
         roll = _forget_upgraded_nodes(config, roll)
+    versions = _read_versions(config)
     if config.option.rke2_json:
-        live.print_results(rolls.format_roll_json(roll).splitlines())
+        live.print_results(rolls.format_roll_json(roll, versions).splitlines())
     else:
         options = parse_target_options(request.format_command("status"))
-        live.print_results(map(redact, rolls.format_roll_lines(roll, datetime.now(UTC), options)))
+        lines = rolls.format_roll_lines(roll, datetime.now(UTC), options, versions)
+        live.print_results(map(redact, lines))
     return True
+
+
+def _read_versions(config: pytest.Config) -> dict[str, str]:
+    """Return the version of each node's kubelet, or nothing if the API does not answer."""
+    try:
+        nodes = Nodes(config.stash[CLUSTER], config.stash[CLIENT]).via_api().nodes
+    except InconclusiveError:
+        return {}
+    return {
+        sanitize(node.name, _MAX_NODE_NAME_LENGTH): sanitize(node.kubelet, _MAX_NAME_LENGTH)
+        for node in nodes
+    }
 
 
 def _forget_upgraded_nodes(config: pytest.Config, roll: Roll) -> Roll:

@@ -18,17 +18,15 @@ from rke2_acceptance.queries.findings import Finding, Findings, Level, split_int
 from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks.check_files import CheckFiles, read_check_files
-from rke2_acceptance.rolls.checks.context import find_acceptance
-from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.checks import nested
 from rke2_acceptance.session.marks import get_host_name
 from rke2_acceptance.session.outcomes import SkippedError, decide_verdict, format_failure_reason
-from rke2_acceptance.session.state import CLUSTER, NEXT_NODE, ROLL_REQUEST
+from rke2_acceptance.session.rolls.optional_gates import list_absent_nodes
+from rke2_acceptance.session.state import NEXT_NODE, ROLL_REQUEST
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.rolls.checks.context import RollContext
     from rke2_acceptance.session.outcomes import GateAttempt
     from rke2_acceptance.session.run import Run
@@ -68,6 +66,8 @@ class CustomChecks:
         def check(_roll: RollContext) -> Findings:
             roll.facts[WARNINGS] = list(warnings)
             attempts = nested.run_checks(self.run, items)
+            # The checks may have taken long, and later gates must not use their results.
+            self.run.client.clear_cache()
             findings = self._report(roll, dict(zip(items, attempts, strict=True)))
             errors = [error for attempt in attempts for error in attempt.errors.values()]
             if any(isinstance(error, _PERMANENT_ERRORS) for error in errors):
@@ -150,7 +150,7 @@ class CustomChecks:
 
     def _select_items(self, roll: RollContext, items: list[pytest.Item]) -> list[pytest.Item]:
         """Return the checks without those that run on a host which is known to be out of order."""
-        absent = _list_absent_nodes(roll, self.session.config.stash[CLUSTER])
+        absent = list_absent_nodes(roll)
         selected = [item for item in items if get_host_name(item) not in absent]
         for name in sorted(absent.intersection(map(get_host_name, items))):
             roll.warn(f"the checks on {name} were left out, because that node may be down")
@@ -178,7 +178,7 @@ class CustomChecks:
             if attempt.facts:
                 recorded[name] = attempt.facts
             if verdict is not Verdict.PASS:
-                findings += _describe_failure(roll, name, attempt, verdict)
+                findings += _describe_failure(name, attempt, verdict)
                 evidence += attempt.results
         roll.facts["checks"] = [
             f"{text} ({count} times)" if count > 1 else text for text, count in verdicts.items()
@@ -208,30 +208,16 @@ def _resolve(paths: Sequence[object]) -> tuple[Path, ...]:
     return tuple(dict.fromkeys(Path(os.path.realpath(path)) for path in expanded))
 
 
-def _list_absent_nodes(roll: RollContext, inventory: Cluster) -> set[str]:
-    """Return the nodes that need not answer: those that are skipped, in transition or replaced."""
-    absent = {node.name for node in inventory.nodes} - {node.name for node in roll.cluster.nodes}
-    absent.update(rules.list_nodes_in_transition(roll.state))
-    if roll.state.kind is RollKind.REPLACE and not roll.check.startswith("after."):
-        absent.update(roll.state.nodes)
-    return absent
-
-
-def _describe_failure(
-    roll: RollContext, name: str, attempt: GateAttempt, verdict: Verdict
-) -> Iterator[Finding]:
+def _describe_failure(name: str, attempt: GateAttempt, verdict: Verdict) -> Iterator[Finding]:
     """Yield the findings of a check that did not pass, each with the check's name as its place."""
     level = Level.FAIL if verdict is Verdict.FAIL else Level.UNKNOWN
     reason = format_failure_reason(attempt) or f"it ended as {verdict}"
     is_skipped = any(isinstance(error, SkippedError) for error in attempt.errors.values())
-    accepted = find_acceptance(roll.state.accepted, ["before.checks"], [name])
     for cause in split_into_findings(reason):
         observed = Finding(cause.observed, where=cause.where)
         finding = cause.copy_with(observed=str.__str__(observed), where=name, level=level, cause="")
         if is_skipped:
             hint = "a roll needs every check to pass: let this one run, or remove it"
             yield finding.copy_with(hint=hint)
-        elif accepted and level is Level.FAIL:
-            roll.warn(f"accepted ({accepted}): {finding.headline}")
         else:
             yield finding

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.rolls import rules
-from rke2_acceptance.rolls.events import RollSetting
+from rke2_acceptance.rolls.events import RollKind, RollSetting
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.rolls.checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
     from rke2_acceptance.session.rolls.request import RollRequest
+
+OPTIONAL_SETTINGS: Final = (RollSetting.CHECKS, RollSetting.NETWORK)
+"""Each has the name of its option and of its gates."""
 
 
 def choose_settings(request: RollRequest, cluster: Cluster, roll: Roll) -> dict[str, int]:
@@ -21,13 +25,22 @@ def choose_settings(request: RollRequest, cluster: Cluster, roll: Roll) -> dict[
     settings: dict[str, int] = {}
     if (parallel := int(request.options["parallel"] or roll.parallel)) != roll.parallel:
         settings[RollSetting.PARALLEL] = parallel
-    is_in_inventory = "checks" in cluster.controller and not roll.events
-    if request.options["no_checks"]:
-        if roll.settings.get(RollSetting.CHECKS):
-            settings[RollSetting.CHECKS] = False
-    elif request.options["checks"] or is_in_inventory:
-        settings[RollSetting.CHECKS] = True
+    by_inventory = {RollSetting.CHECKS} if "checks" in cluster.controller else set()
+    for setting in OPTIONAL_SETTINGS:
+        if request.options[f"no_{setting}"]:
+            if roll.settings.get(setting):
+                settings[setting] = False
+        elif request.options[setting] or (setting in by_inventory and not roll.events):
+            settings[setting] = True
     return settings
+
+
+def list_absent_nodes(roll: RollContext) -> set[str]:
+    """Return the nodes that need not answer: those that are skipped, in transition or replaced."""
+    absent = {*roll.state.skipped, *rules.list_nodes_in_transition(roll.state)}
+    if roll.state.kind is RollKind.REPLACE and not roll.check.startswith("after."):
+        absent.update(roll.state.nodes)
+    return absent
 
 
 def require_checks_are_used(request: RollRequest, roll: Roll) -> None:

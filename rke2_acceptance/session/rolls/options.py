@@ -49,6 +49,16 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
         "default": None,
         "help": "before: go on without the checks that the roll or the inventory has",
     },
+    "--network": {
+        "action": "store_true",
+        "default": None,
+        "help": "before: test the pod network in before, on each changed node and in after",
+    },
+    "--no-network": {
+        "action": "store_true",
+        "default": None,
+        "help": "before: go on without the network test that the roll has",
+    },
 }
 """The options whose values a gate finds in `roll.options`, such as `snapshot_copy`.
 

@@ -12,8 +12,11 @@ from rke2_acceptance.drills.dry_run import RUN_PLACEHOLDER, DryRunLocks
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.plan import PlanningClient, PlanNote
 from rke2_acceptance.health.registry import list_speculative_checks
+from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.network.plan import plan_network_test
 from rke2_acceptance.queries.context import collect_findings
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.pods import Pods
 from rke2_acceptance.queries.prefetch import list_first_requests, sample_once
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.rolls.checks.context import RollContext
@@ -21,11 +24,12 @@ from rke2_acceptance.rolls.checks.encryption_key import find_rotated_server
 from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
 from rke2_acceptance.rolls.checks.target import describe_versions
 from rke2_acceptance.rolls.checks.withdrawal import plan_withdrawal
-from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
+from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind, RollSetting
 from rke2_acceptance.rolls.store import RollStore
+from rke2_acceptance.sandbox.dry_run import DryRunSandbox
 from rke2_acceptance.session.commands import plan
 from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_anchor
-from rke2_acceptance.session.rolls import procedure, readiness, steps
+from rke2_acceptance.session.rolls import optional_gates, procedure, readiness, steps
 from rke2_acceptance.session.rolls.opening import draft_roll
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
 from rke2_acceptance.transport.adaptation import add_path_lookups
@@ -101,6 +105,23 @@ def _add_lookups(cluster: Cluster, entry: PlanEntry) -> PlanEntry:
     return replace(entry, requests=requests)
 
 
+def _plan_session_work(client: PlanningClient, roll: RollContext) -> None:
+    """Add to the plan what these gates leave to the session, which a dry run does not have."""
+    step, _, name = roll.check.partition(".")
+    sandbox = DryRunSandbox(roll.cluster, client, NETWORK_CHECK)
+    if name in optional_gates.OPTIONAL_SETTINGS and step != "before":
+        client.add_note(f"only if `before` has turned on --{name}")
+    if name == RollSetting.CHECKS:
+        client.add_note("a plan does not run custom checks, so their requests are not listed")
+    elif name == RollSetting.NETWORK:
+        client.add_note("the test is repeated with new pods until it passes or times out")
+        plan_network_test(sandbox, [roll.node.name] if roll.current_node else [])
+    elif name == "test-pods":
+        with client.only_if("a network test has left its namespace"):
+            roll.query(Pods).bound_to.refresh(roll.node)
+            sandbox.remove_placeholder_namespace("leftover")
+
+
 class _Planner:
     """Dry-runs the checks of a command's gates, and the reads and writes around them."""
 
@@ -120,6 +141,8 @@ class _Planner:
         self.store.read()
         yield self._flush("read the state of the roll")
         if action == "status":
+            Nodes(self.cluster, self.client).via_api()
+            yield self._flush("list the versions that the nodes run")
             return
         if action == "abandon":
             yield self._plan_event("close the roll")
@@ -162,7 +185,10 @@ class _Planner:
         """Return a roll as this command would find it, with placeholders for what it keeps."""
         roll = replace(draft_roll(self.request, self.cluster, kind), id=make_placeholder("roll"))
         if self.request.action in {"check", "before"}:
+            if self.request.action == "before":
+                roll.settings |= optional_gates.choose_settings(self.request, self.cluster, roll)
             return roll
+        roll.settings |= dict.fromkeys(optional_gates.OPTIONAL_SETTINGS, True)
         opened = RollEvent(EventType.OPENED, roll.id, datetime.now(UTC), "", RUN_PLACEHOLDER)
         target = make_placeholder("target") if kind is RollKind.UPGRADE else None
         return replace(roll, target=target, drains=True, events=[opened])
@@ -227,6 +253,7 @@ class _Planner:
         # Besides running its checks, a test may use results, which a plan does not have.
         with suppress(Exception):
             declared.test(context)
+        _plan_session_work(client, context)
         is_complete = not context.errors
         if not client.entries and is_complete:
             client.add_note("it needs no request besides those above")

@@ -29,6 +29,7 @@ from rke2_acceptance.session import marks
 from rke2_acceptance.session.outcomes import NotRunError, RunInterruptedError
 from rke2_acceptance.session.output.screen import RowBuffer, Screen
 from rke2_acceptance.session.rolls.custom_checks import CustomChecks
+from rke2_acceptance.session.rolls.network import RollNetworkTest
 from rke2_acceptance.session.rolls.procedure import ROLL, RollPhase
 from rke2_acceptance.session.rolls.shared_state import redact_event_data
 from rke2_acceptance.session.rolls.waits import RollWait
@@ -128,6 +129,7 @@ class RollRunner:
         self.config = self.session.config
         self.request = self.config.stash[ROLL_REQUEST]
         self._custom_checks = CustomChecks(self.session, self.run)
+        self._network_test = RollNetworkTest(self.run, self.request)
         self.state.on_read = self.log_events
 
     @property
@@ -191,6 +193,8 @@ class RollRunner:
             add_history=partial(add_health_history, run, roll),
             list_open_undos=lambda: run.ledger.read().open_undos,
             require_custom_checks=self._custom_checks.require_passing,
+            require_working_network=self._network_test.require_passing,
+            remove_test_pods=self._network_test.remove_test_pods,
         )
 
     def run_check(

@@ -13,6 +13,7 @@ from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.drills.locks import describe_lock_owner
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Finding, format_findings, require_no_findings
 from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
@@ -293,7 +294,8 @@ class _Step:
         runner, run, roll = self.runner, self.runner.run, self.roll
         if self.obeys_flags:
             require_no_flags(runner, roll)
-        require_no_findings((refusal,) if refusal else ())
+        if refusal:
+            require_no_findings((Finding(refusal, code=FindingCode.OUT_OF_TURN),))
         optional_gates.require_checks_are_used(runner.request, roll)
         if runner.request.action != "watch":
             runner.config.hook.rke2_roll_step_starting(

@@ -181,7 +181,7 @@ def _format_version_lines(roll: Roll | None, versions: Mapping[str, str] | None)
         yield from layout.wrap_text(f"  {label:<10}", to_single_line(text))
 
 
-def _group_by_version(versions: Mapping[str, object]) -> list[str]:
+def _group_by_version(versions: Mapping[str, Any]) -> list[str]:
     """Return a text such as `v1.36.3+rke2r1 on a, b` for each version."""
     nodes_by_version: dict[str, list[str]] = {}
     for name, version in versions.items():

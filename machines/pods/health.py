@@ -26,7 +26,7 @@ _FAULT_TIMEOUT_SECONDS: Final = 240.0
 
 
 @dataclass(frozen=True, slots=True)
-class ExpectedFinding:
+class BrokenWorkload:
     """A fault, the text by which a real kubelet shows it, and how health must name it."""
 
     description: str
@@ -53,19 +53,19 @@ class ExpectedFinding:
 
 
 _EXPECTED: Final = (
-    ExpectedFinding("a crash loop", "crashes", "CrashLoopBackOff", "H17.crash-loop", ("crashes",)),
-    ExpectedFinding("an OOM kill", "needs-memory", "OOMKilled", "H14.container", ("needs-memory",)),
-    ExpectedFinding(
+    BrokenWorkload("a crash loop", "crashes", "CrashLoopBackOff", "H17.crash-loop", ("crashes",)),
+    BrokenWorkload("an OOM kill", "needs-memory", "OOMKilled", "H14.container", ("needs-memory",)),
+    BrokenWorkload(
         "a missing image",
         "has-no-image",
         "ImagePullBackOff",
         "H17.not-ready",
         ("has-no-image", "example/missing:1.0"),
     ),
-    ExpectedFinding(
+    BrokenWorkload(
         "a failed chart", "helm-install", "CrashLoopBackOff", "H19.incomplete", ("broken-chart",)
     ),
-    ExpectedFinding(
+    BrokenWorkload(
         "an eviction",
         "writes-too-much",
         "Evicted",
@@ -129,7 +129,7 @@ def _break_workloads(directory: Path) -> Iterator[None]:
         cluster.kubectl("delete", "namespace", _NAMESPACE, timeout=120)
 
 
-def _check_faults_seen(unseen: set[ExpectedFinding]) -> list[str]:
+def _check_faults_seen(unseen: set[BrokenWorkload]) -> list[str]:
     """Remove from `unseen` the faults that the pods show now, and return a message for the rest."""
     pods = list_objects("pods", f"--namespace={_NAMESPACE}")
     unseen -= {expected for expected in unseen if expected.is_visible(pods)}

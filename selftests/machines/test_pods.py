@@ -19,7 +19,7 @@ from machines.faults import FAULTS
 from machines.guest import components
 from machines.guest.config import Config
 from machines.guest.real import manifests, registry
-from machines.pods.health import ExpectedFinding
+from machines.pods.health import BrokenWorkload
 from machines.pods.images import ImageLayer, ImageStore
 from machines.suite import UnexpectedResultError
 from rke2_acceptance.inventory.loader import load_inventory
@@ -105,8 +105,8 @@ def test_the_runbook_and_its_faults_do_not_use_a_lab_with_real_pods(state):
         FAULTS[0].activate()
 
 
-def test_an_expected_finding_needs_its_code_and_texts_in_one_finding():
-    expected = ExpectedFinding("a crash loop", "web", "BackOff", "H17.crash-loop", ("web",))
+def test_a_broken_workload_needs_its_code_and_texts_in_one_finding():
+    expected = BrokenWorkload("a crash loop", "web", "BackOff", "H17.crash-loop", ("web",))
     expected.require_in([{"id": "H17.crash-loop shop/web"}])
     with pytest.raises(UnexpectedResultError):
         expected.require_in([{"id": "H17.crash-loop shop/db"}, {"id": "H17.restarts shop/web"}])

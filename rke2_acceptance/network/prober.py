@@ -7,7 +7,16 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.network import busybox
-from rke2_acceptance.network.probes import PORT, Kind, Pair, Probe, ProbeResult, Results, Status
+from rke2_acceptance.network.probes import (
+    PORT,
+    UDP_KINDS,
+    Kind,
+    Pair,
+    Probe,
+    ProbeResult,
+    Results,
+    Status,
+)
 from rke2_acceptance.queries.host.tcp import Ports, TcpResult
 from rke2_acceptance.queries.kube.pod_exec import read_exec_output
 from rke2_acceptance.queries.query import Query, or_unknown, run_query
@@ -23,6 +32,8 @@ LOOPBACK: Final = "127.0.0.1"
 REJECTED: Final = "rejected by a firewall"
 # How often a pod or a host is asked before its probes count as inconclusive.
 _MAX_INCONCLUSIVE_ATTEMPTS: Final = 2
+# Only UDP shows loss, because TCP sends again. Three passes in a row are common at 25 % loss.
+_UDP_RETRY_FACTOR: Final = 3
 # A probe is up to three processes, and all of them must fit into the memory limit of the pod.
 _MAX_CONCURRENT_PROBES: Final = 100
 
@@ -89,7 +100,9 @@ class Prober:
             return True
         attempts = len(result.errors)
         if result.status is Status.PASSED:
-            return 0 < result.failure_count > attempts - limits.network_retries
+            passes = attempts - result.failure_count
+            factor = _UDP_RETRY_FACTOR if probe.kind in UDP_KINDS else 1
+            return result.failure_count > 0 and passes < factor * limits.network_retries
         is_settling = probe.kind is Kind.SERVICE and elapsed < limits.network_service
         return attempts <= limits.network_retries or (
             is_settling and result.status is Status.FAILED

@@ -160,7 +160,8 @@ not_breaking:
     faults:
       [restart-skipped, wrong-version-installed, restart-takes, old-apiserver-stays, learner-stays,
        ready-is-stale, left-cordoned, flaps-after-restart, roll-snapshot, bastion-reboots,
-       servers-change-together, agent-goes-first, chart-fails, charts-break-dns, workload-stays-down]
+       servers-change-together, agent-goes-first, chart-fails, charts-break-dns, workload-stays-down,
+       add-on-rollout-takes]
   - reason: >-
       This spoils an action of maintenance, whose gates report it. The tests in
       selftests/rolls/maintenance cover that.

@@ -7,6 +7,7 @@ import contextlib
 import json
 import subprocess
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from .. import certificates, containers, journal, unit
@@ -48,6 +49,8 @@ class RealRuntime:
         if not self._is_server:
             certificates.fetch_client_ca(self._config)
         settings.prepare_machine()
+        # ctr waits for a socket that is missing, but fails on one that a killed containerd left.
+        Path(settings.SOCKET).unlink(missing_ok=True)
         self._start("containerd", ["containerd", f"--config={settings.write_containerd_config()}"])
         version = ["ctr", f"--address={settings.SOCKET}", "--connect-timeout=60s", "version"]
         subprocess.run(version, capture_output=True, check=True)

@@ -77,6 +77,13 @@ def test_a_job_has_begun_once_a_container_has_run_even_if_its_pod_is_pending(pod
     assert (jobs.is_active, jobs.is_changing_node) == (True, is_changing)
 
 
+def test_a_job_whose_pod_was_lost_in_the_restart_of_rke2_is_still_changing_its_node():
+    pod = parse("pod-lost-in-restart", PodObject)
+    document = read("job-retrying")
+    document["metadata"]["uid"] = pod.controller.uid
+    assert NodeJobs((parse_object(json.dumps(document), Job),), (pod,)).is_changing_node
+
+
 def test_a_failed_job_and_its_pods_change_nothing_any_more():
     jobs = NodeJobs((parse("job-deadline-exceeded", Job),), (parse("pod-failed", PodObject),))
     assert not jobs.is_active

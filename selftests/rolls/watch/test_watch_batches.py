@@ -53,13 +53,16 @@ def test_a_batch_is_as_large_as_its_plan_allows_and_one_failure_lets_the_others_
     assert [names for names in lab.releases if names][len(batches) :] == [[failing], [last]]
 
 
-def test_watch_follows_a_batch_that_someone_else_performs(lab):
+def test_watch_follows_a_batch_that_someone_else_performs_and_a_skip_that_comes_later(lab):
+    server, first, away, *batch = lab.names
     end = lab.begin("upgrade_watch")
-    for batch in (lab.names[:1], lab.names[1:2], lab.names[2:]):
-        for name in batch:
-            reserved = lab.run("upgrade_next", f"--node={name}", workstation="bob")
+    for names in ([server], [first], batch):
+        for name in names:
+            skip = [f"--skip={away}: away for repair"] if name == first else []
+            reserved = lab.run("upgrade_next", f"--node={name}", *skip, workstation="bob")
             assert reserved.status == 0, reserved.screen
-        for name in reversed(batch):
+        for name in reversed(names):
             lab.upgrade(name)
-        lab.wait_until(lambda batch=batch: set(batch) <= set(lab.list_passed()))
+        lab.wait_until(lambda names=names: set(names) <= set(lab.list_passed()))
+    lab.names.remove(away)
     lab.finish(end)

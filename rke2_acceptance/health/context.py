@@ -282,7 +282,7 @@ class HealthContext(Context):
         findings = [policy.unify_unreachable(finding, self.cluster) for finding in findings]
         findings = [policy.remove_needless_sudo(finding, self.cluster) for finding in findings]
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
-        findings = [excuse_skipped(finding, self.skipped) for finding in findings]
+        findings = [excuse_skipped(finding, self.skipped, self.roll) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         return _prepare_findings(policy.merge_findings(findings), self.history, self.now)

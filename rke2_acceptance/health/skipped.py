@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.health.causes import etcd_member_cause, full_disk_cause
-from rke2_acceptance.health.rolls import REPORTED_BY_PEER, is_excusing
+from rke2_acceptance.health.rolls import REPORTED_BY_PEER, excuse, is_excusing
 from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -24,7 +24,7 @@ _MAX_TEXT_LENGTH: Final = 253
 _NODE_CAUSES: Final = (node_cause(""), etcd_member_cause(""), full_disk_cause(""))
 
 
-def excuse_skipped(finding: Finding, skipped: Collection[str]) -> Finding:
+def excuse_skipped(finding: Finding, skipped: Collection[str], roll: Roll | None = None) -> Finding:
     """Return the finding as a warning if only skipped nodes are behind it.
 
     A problem of the whole cluster, such as lost quorum, is never put down to them.
@@ -42,12 +42,11 @@ def excuse_skipped(finding: Finding, skipped: Collection[str]) -> Finding:
         causes = tuple(cause for cause in finding.symptom_of if cause not in excused)
         return finding.copy_with(symptom_of=causes)
     names = format_first_names(sorted(suspects), _MAX_NAMES)
-    return finding.copy_with(
-        level=Level.WARN,
-        notify=False,
-        waived=False,
-        details=(f"excused, because the open roll skips {names}", *finding.details),
-    )
+    # A roll does not honour waivers, but this finding needs none.
+    finding = finding.copy_with(waived=False)
+    if roll is None:
+        return finding.copy_with(level=Level.WARN)
+    return excuse(finding, roll, f"it skips {names}")
 
 
 def list_excused_nodes(roll: Roll | None, limits: Limits, now: datetime) -> list[str]:

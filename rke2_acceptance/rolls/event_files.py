@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import Result
 
 _LINE: Final = re.compile(r"(\d{8})\.json(?::(.*))?", re.ASCII | re.DOTALL)
+_MARKER: Final = re.compile(r"(?m)^(\d{8})\.stored$", re.ASCII)
 _HOST_TIME: Final = re.compile(r"\d{9,11}(?:\.\d{1,9})?", re.ASCII)
 _PLAIN_WORD: Final = re.compile(r"\w[\w.+-]{0,62}", re.ASCII)
 _MALFORMED: Final = (ArithmeticError, LookupError, RecursionError, TypeError, ValueError)
@@ -80,14 +81,20 @@ def format_file_name(number: int) -> str:
     return f"{number:08}.json"
 
 
+def format_marker_name(number: int) -> str:
+    """Return the name of the empty file that shows that the newest event has been stored."""
+    return f"{number:08}.stored"
+
+
 def format_read_script(directory: str) -> str:
     """Return the script that prints each file's lines, the files' names, and the host's time.
 
     The names reveal the files that are empty or unreadable. They are listed last, so that a file
-    that a new roll has just removed is not among them.
+    that a new roll has just removed is not among them. The markers are found first, so that none is
+    newer than the events.
     """
     return (
-        f"{{ test ! -e {directory} || {{ cd {directory} && set -- *.json && "
+        f"{{ test ! -e {directory} || {{ cd {directory} && set -- *.stored *.json && "
         """{ grep -asH '' "$@"; test $? -le 2; } && { ls -d "$@" 2>/dev/null; true; }; }; } && """
         f"{CLOCK_COMMAND}"
     )
@@ -114,7 +121,11 @@ def parse_host_events(host: str, result: Result) -> HostEvents:
     clock = HostClock(reading, sent, sent + output.seconds)
     contents = _split_files(output.text)
     events: dict[int, RollEvent] = {}
-    problems = []
+    problems = [
+        f"{format_file_name(number)} is missing"
+        for number in map(int, _MARKER.findall(output.text))
+        if number > max(contents, default=0)
+    ]
     # The files before the latest opening belong to a closed roll, and are about to be removed.
     previous = None
     for number in sorted(contents, reverse=True):

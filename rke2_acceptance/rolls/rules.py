@@ -123,6 +123,8 @@ def explain_next_refusal(
         format_command: Formats the commands in the advice.
         resume: Whether the caller continues the node, which may then be in transition already.
     """
+    if name in roll.skipped:
+        return describe_skipped(roll, name, format_command)
     status = roll.nodes[name].status
     if status is NodeStatus.PASSED:
         hint = f"leave it as it is, and go on with: {format_command('next')}"
@@ -175,6 +177,15 @@ def should_record_failure(roll: Roll, name: str) -> bool:
     A node that was never released stays pending, so that asking about it too early blocks nothing.
     """
     return name in roll.nodes and roll.nodes[name].status is not NodeStatus.PENDING
+
+
+def describe_skipped(roll: Roll, name: str, format_command: FormatCommand) -> Finding:
+    """Return the finding that refuses a step for a skipped node."""
+    return Finding(
+        f"{name} is skipped in this roll",
+        details=[sanitize(roll.skipped[name], _MAX_TEXT_LENGTH)],
+        hint=f"leave it for a later roll, and go on with: {format_command('next')}",
+    )
 
 
 def format_skip_option(name: str) -> str:

@@ -27,6 +27,7 @@ from rke2_acceptance.rolls.event_files import (
     HostEvents,
     encode_event,
     format_file_name,
+    format_marker_name,
     format_read_script,
     parse_host_events,
 )
@@ -218,7 +219,11 @@ class RollStore:
     def list_planned_writes(self, *, opens: bool) -> dict[str, HostCommand]:
         """Return the commands that would store an event or open a roll, by what they change."""
         move = f'mv "$new" {self.directory}/<digest>.baseline'
-        event = self._format_write("<random>", "<size>", self._format_link("<number>.json"))
+        event = self._format_write(
+            "<random>",
+            "<size>",
+            self._format_link("<number>.json", "<number>.stored", "<previous>.stored"),
+        )
         scripts = {
             "store the baseline": self._format_write("<random>", "<size>", move) if opens else "",
             "store the event": event,
@@ -287,7 +292,9 @@ class RollStore:
         """Store the event after the ones that were read, and verify that by reading it back."""
         number = max(previous.numbers, default=0) + 1
         content = encode_event(number, event, previous.clock)
-        link = self._format_link(format_file_name(number))
+        link = self._format_link(
+            format_file_name(number), format_marker_name(number), format_marker_name(number - 1)
+        )
         result = self._send(self._build_write(previous.host, content, link))
         stored = self._require_intact(self._parse_events(previous.host, result))
         expected = RollEvent.from_json(json.loads(content)["event"])
@@ -298,11 +305,15 @@ class RollStore:
         self._current = self._by_host[stored.host] = stored
         return roll
 
-    def _format_link(self, file_name: str) -> str:
-        """Return the script that publishes `$new` as an event and prints all events."""
+    def _format_link(self, file_name: str, marker: str, previous_marker: str) -> str:
+        """Return the script that publishes `$new` as an event and prints all events.
+
+        Without the marker, nobody would notice if the newest event were deleted.
+        """
         path = f"{self.directory}/{file_name}"
         return (
             f'{{ ln "$new" {path} || test -e {path}; }} && rm -f "$new" && '
+            f"touch {self.directory}/{marker} && rm -f {self.directory}/{previous_marker} && "
             f"sync {self.directory} && {format_read_script(self.directory)}"
         )
 

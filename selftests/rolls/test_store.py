@@ -147,7 +147,7 @@ def test_a_writer_from_the_previous_roll_changes_nothing(cluster, hosts):
     late = read_store(cluster, hosts)
     first.append(build_event(EventType.ABANDONED, reason="no time"))
     second = open_roll(cluster, hosts, "second")
-    assert len(list(hosts.root.glob("*/*/roll/*"))) == 2
+    assert len(list(hosts.root.glob("*/*/roll/*"))) == 3
     with pytest.raises(RollConflictError):
         late.append(build_event(EventType.RESERVED, cluster.nodes[0].name))
     assert (second.read().id, second.read().has_started) == ("second", False)
@@ -179,7 +179,7 @@ def test_the_node_to_replace_does_not_keep_the_roll(cluster, hosts):
     assert read_store(cluster, hosts).host == cluster.control_planes[1].name
 
 
-@pytest.mark.parametrize("number", [1, 2])
+@pytest.mark.parametrize("number", [1, 2, 3])
 def test_a_missing_event_is_noticed(cluster, hosts, number):
     store, name = open_roll(cluster, hosts), cluster.nodes[0].name
     store.append(build_event(EventType.RESERVED, name))

@@ -57,11 +57,28 @@ def check_clock(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     report = partial(Finding, diagnose=(f"on {node.name}: timedatectl",), cause="clocks")
     if skew.exceeds(limit):
         message = f"the clock differs from this machine's by {skew.ahead:+.0f} s"
-        yield report(
+        finding = report(
             message, code="H12.skew", where=node.name, expected=f"expected at most {limit:g} s"
         )
+        # A colleague's wrong clock must not fail a node of a roll.
+        if ctx.roll and _agrees_with_cluster(ctx, node, skew):
+            details = ("it agrees with the cluster, so this machine's clock is probably wrong",)
+            finding = finding.copy_with(level=Level.WARN, details=details)
+        yield finding
     if not ctx.query(System).is_synchronized(node):
         yield report("the clock is not synchronized", code="H12.unsynchronized", where=node.name)
+
+
+def _agrees_with_cluster(ctx: HealthContext, node: Node, skew: Skew) -> bool:
+    """Return whether the node's clock is synchronized, and is that of another server, if any."""
+    if not ctx.query(System).is_synchronized(node):
+        return False
+    peer = next((server for server in ctx.cluster.control_planes if server != node), None)
+    if peer is None or peer.name in ctx.skipped:
+        return True
+    other = ctx.query(System).skew(peer)
+    difference = clocks.Skew(skew.ahead - other.ahead, skew.within + other.within)
+    return not difference.exceeds(ctx.limits.clock_skew)
 
 
 def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:

@@ -35,7 +35,7 @@ from rke2_acceptance.rolls.checks.waiting import (
     with_acceptances_of,
 )
 from rke2_acceptance.rolls.events import RollKind, RollSetting
-from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.rolls.rules import format_skip_option, list_nodes_in_transition
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
@@ -222,12 +222,20 @@ def check_no_node_in_transition(roll: RollContext) -> Query[Findings]:
             checks += CORE_CHECKS if node.name in passed else (recovery.check_api_ready,)
         # The API still knows that a node is down when SSH can only time out.
         if findings := check_nodes_ready([by_name[node.name]], roll.limits):
-            return findings
+            return tuple(_offer_skip(finding, by_name[node.name]) for finding in findings)
         findings = yield find_first_cause(context, checks)
         return findings or _check_state(roll, by_name[node.name], running.get(node.name, []))
 
     findings: Findings = yield check_each_node(roll, nodes, [check_node])
     return findings
+
+
+def _offer_skip(finding: str, heartbeat: Heartbeat) -> str:
+    """Return the finding with the option that skips its node, if that is down or gone."""
+    if not isinstance(finding, Finding) or (heartbeat.node and heartbeat.node.is_ready):
+        return finding
+    step = f"if it will not come back, add {format_skip_option(heartbeat.name)}"
+    return finding.copy_with(hint=f"{finding.hint}\n{step}".strip())
 
 
 def check_etcd_members(roll: RollContext) -> Query[Findings]:

@@ -259,11 +259,13 @@ def check_snapshot_still_recent(roll: RollContext) -> Query[Findings]:
         roll.note("The first node has been changed or is down, so the roll keeps its snapshot.")
         return ()
     saved, limit = roll.state.facts["snapshot"], roll.limits.roll_start_max_age
-    listed = yield _list_on_node(roll, roll.cluster.node(saved["node"]))
+    is_skipped = saved["node"] in roll.state.skipped
+    listed = [] if is_skipped else (yield _list_on_node(roll, roll.cluster.node(saved["node"])))
     snapshot = next((snapshot for snapshot in listed if snapshot.name == saved["name"]), None)
     if snapshot and snapshot.age <= limit:
         return ()
-    problem = f"is {format_age(snapshot.age)} old" if snapshot else "no longer exists"
+    absence = "is on a skipped server" if is_skipped else "no longer exists"
+    problem = f"is {format_age(snapshot.age)} old" if snapshot else absence
     finding = Finding(
         f"the roll's snapshot {problem}",
         where=saved["node"],

@@ -22,7 +22,7 @@ from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.rolls.checks import skips
 from rke2_acceptance.rolls.checks.withdrawal import Withdrawal
 from rke2_acceptance.rolls.events import EventType, RollKind, RollSetting
-from rke2_acceptance.rolls.rules import format_skip_option, order_nodes
+from rke2_acceptance.rolls.rules import describe_skipped, format_skip_option, order_nodes
 from rke2_acceptance.rolls.state import RELEASE_LABEL
 from rke2_acceptance.session.rolls.procedure import STATE_TITLE
 
@@ -238,10 +238,6 @@ def report_skipped_node(runner: RollRunner, roll: Roll, name: str) -> bool:
     if request.action == "node" and name in request.skips:
         title = f"{name} is skipped, so it is not checked"
         return runner.run_check("node.state", title, "", lambda: None)
-    finding = Finding(
-        f"{name} is skipped in this roll",
-        details=[sanitize(roll.skipped[name], _MAX_NAME_LENGTH)],
-        hint=f"leave it for a later roll, and go on with: {request.format_command('next')}",
-    )
+    finding = describe_skipped(roll, name, request.format_command)
     runner.report_error(f"{request.action}.state", STATE_TITLE, CheckFailedError(finding))
     return False

@@ -167,6 +167,8 @@ def _still_stands(event: RollEvent, decided_on: Roll, current: Roll) -> bool:
     if event.type is EventType.NODES_SKIPPED:
         # A failure needs an acceptance, and any other change may have used up etcd's reserve.
         return all(other.type is EventType.NODE_PASSED for other in added)
+    if event.type is EventType.NODE_PASSED and event.node in current.skipped:
+        return False
     if event.type is EventType.NODE_PASSED and event.node is not None:
         # Someone who has taken the node over is about to change it again.
         return decided_on.nodes[event.node].status is NodeStatus.PENDING or not any(

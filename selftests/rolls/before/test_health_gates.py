@@ -15,7 +15,7 @@ from rke2_acceptance.lab.cluster.nodes import mark_node_unreachable
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.rolls.events import EventType, RollKind
 from rke2_acceptance.session.rolls.health import _find_acceptance, require_no_new_failures
-from selftests.health.harness import fault, merge
+from selftests.health.harness import fault, merge, reply
 from selftests.rolls.harness import TARGET
 
 EVERYTHING = {check.id: "in a hurry" for check in CHECKS}
@@ -114,6 +114,20 @@ def test_a_dead_node_blocks_every_roll_but_its_replacement(lab):
     assert find_problem(lab) == ""
     lab.create_roll(RollKind.REPLACE, nodes=["rke-platform02"])
     assert find_problem(lab) == ""
+
+
+@pytest.mark.thorough
+def test_a_wrong_clock_of_the_workstation_only_warns_but_that_of_a_node_fails(lab):
+    def list_levels():
+        findings = lab.build_context().check_health("H12", excuse_roll=True)
+        return {finding.where: finding.level for finding in findings}
+
+    lab.open_roll()
+    lab.apply(*(fault("clock-skew", host=node.name, seconds=-300) for node in lab.cluster.nodes))
+    lab.apply(*(reply(node.name, "NTPSynchronized", "yes") for node in lab.cluster.nodes))
+    assert set(list_levels().values()) == {"WARN"}
+    lab.apply(fault("clock-skew", host="rke-platform01", seconds=100))
+    assert list_levels()["rke-platform01"] == "FAIL"
 
 
 @pytest.mark.thorough

@@ -254,3 +254,15 @@ def test_an_acceptance_covers_only_its_object_and_stays_visible(operator):
     text = operator.run("maintenance next", first="fail(roll, 'ns/a')")
     assert "accepted (it is like that by design): ns/a: it is broken" in text
     assert "cannot be accepted" in operator.run(RESTART, "--accept=before.second: no", status=4)
+
+
+@pytest.mark.thorough
+def test_a_damaged_state_is_reported_and_the_printed_repair_works(upgrade):
+    upgrade.skip_to("reserved rke-cp01")
+    (upgrade.state / "roll" / "00000002.json").write_text("")
+    text = upgrade.run("upgrade node rke-cp01", status=1)
+    assert "00000002.json is empty" in text
+    assert "abandon --reason='its state was damaged' --inventory" in text
+    upgrade.run("upgrade abandon", "--reason=its state was damaged")
+    upgrade.run(BEFORE)
+    assert upgrade.events == ["opened"]

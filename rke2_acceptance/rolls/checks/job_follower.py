@@ -171,4 +171,6 @@ def _read_log_tail(roll: RollContext, pod: PodObject, container: str) -> Query[l
     if not isinstance(result, HttpResponse) or result.status != 200:
         return None
     lines = result.body.decode(errors="replace").splitlines()[-_LOG_LINES:]
-    return [sanitize(f"log: {line}", _MAX_DETAIL_LENGTH) for line in lines if line.strip()]
+    # The console shows only three details, so the lines share one.
+    text = " | ".join(sanitize(line, _MAX_DETAIL_LENGTH) for line in lines if line.strip())
+    return [f"log: {text}"] if text else []

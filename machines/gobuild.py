@@ -156,7 +156,7 @@ _KWOK_EDITS: Final = (
     ),
 )
 
-COREDNS_MODULE: Final = GoModule("coredns", {"coredns": "github.com/coredns/coredns"})
+COREDNS_MODULE: Final = GoModule("coredns", {"coredns": "rke2-acceptance.invalid/coredns"})
 ETCD_MODULE: Final = GoModule(
     "etcd",
     {

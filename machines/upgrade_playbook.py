@@ -60,9 +60,11 @@ class Workstation:
         """Return the directory for copies of snapshots, which is removed with the lab."""
         return dirs.get_state_dir() / "snapshots"
 
-    def run_playbook(self, name: str, status: int, *options: str) -> str:
+    def run_playbook(
+        self, name: str, status: int, *options: str, version: str = topology.UPGRADE_VERSION
+    ) -> str:
         """Run the playbook as the manual does and return its output, or raise on another status."""
-        variables = (f"rke2_version={topology.UPGRADE_VERSION}", f"rke2_inventory={self.inventory}")
+        variables = (f"rke2_version={version}", f"rke2_inventory={self.inventory}")
         argv = ["ansible-playbook", "-i", "hosts.yml", str(PLAYBOOK), *options]
         with self.start(name, [*argv, *(f"--extra-vars={text}" for text in variables)]) as process:
             return process.require_exit(status)

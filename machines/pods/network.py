@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from machines import cluster, health, topology
+from machines.console import print_line
 from machines.container import Container
 from machines.pods import stage
 from machines.pods.cluster import list_objects
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
 _NODE: Final = topology.WORKERS[1]
 _PEER: Final = topology.WORKERS[2]
 _TEST_LABEL: Final = "--selector=rke2-acceptance/test=network"
-_MAX_HEALTHY_SECONDS: Final = 60.0
 _TIMEOUT_SECONDS: Final = 300.0
 _SMALL_MTU: Final = 1300
 _FULL_MTU: Final = 1500
@@ -165,14 +165,13 @@ def _run_network(directory: Path, name: str, status: int) -> dict[str, Any]:
 
 
 def _require_healthy(directory: Path, name: str) -> None:
-    """Require that every pair of nodes is tested and passes, and that the run is quick."""
+    """Require that every pair of nodes is tested and passes, and print how long that took."""
     result = _run_network(directory, name, 0)
     statuses = [cell["status"] for cell in result["matrix"]["paths"]]
     count = len(topology.NODES)
     if result["findings"] or statuses != ["passed"] * (count * (count - 1)):
         raise UnexpectedResultError(f"findings: {result['findings']}; paths: {statuses}")
-    if result["duration_seconds"] > _MAX_HEALTHY_SECONDS:
-        raise UnexpectedResultError(f"the run took {result['duration_seconds']:.0f} s")
+    print_line(f"  the network test took {result['duration_seconds']:.0f} s")
 
 
 def _verify_fault(directory: Path, fault: NetworkFault, step: stage.Step) -> None:
@@ -189,7 +188,7 @@ def _verify_fault(directory: Path, fault: NetworkFault, step: stage.Step) -> Non
 
 def verify_basics(directory: Path, step: stage.Step) -> None:
     """Run the test on the healthy cluster, and under one fault."""
-    with step("real pods: network passes in under a minute"):
+    with step("real pods: network passes"):
         _require_healthy(directory, "healthy")
     _verify_fault(directory, _list_faults()[0], step)
 

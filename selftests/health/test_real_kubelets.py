@@ -1,8 +1,11 @@
-"""Tests with the statuses that a real kubelet 1.34 and helm-controller gave to broken workloads."""
+"""Tests with the statuses and metrics of a real Kubernetes 1.34 and of helm-controller."""
+
+from datetime import timedelta
 
 import pytest
 
 from selftests.health.cluster_changes import WORKER, container, pod, put
+from selftests.health.harness import reply
 
 EVICTION = 'Usage of EmptyDir volume "data" exceeds the limit "1Mi". '
 CHART_LABEL = {"labels": {"helmcharts.helm.cattle.io/chart": "broken-chart"}}
@@ -20,6 +23,21 @@ def test_a_first_run_names_an_evicted_pod_and_the_reason(lab):
 
 def test_a_pod_that_was_evicted_days_ago_is_no_finding(lab):
     assert lab.run("H34", evicted_pod("now-3d")).codes == set()
+
+
+@pytest.mark.parametrize(("subresource", "codes"), [("/readyz", set()), ("log", {"H35.errors"})])
+def test_the_probes_of_a_starting_api_server_are_no_errors(lab, subresource, codes):
+    def metrics(errors, others):
+        labels = f'code="500",component="",scope="",subresource="{subresource}",verb="GET"'
+        name = "apiserver_request_total"
+        return reply(
+            "rke-cp02",
+            "6443/metrics",
+            f'{name}{{{labels}}} {errors}\n{name}{{code="200"}} {others}\n',
+        )
+
+    lab.run("H35", metrics(0, 1), ago=timedelta(hours=1))
+    assert lab.run("H35", metrics(220, 11042)).codes == codes
 
 
 def test_a_crash_loop_is_explained_between_two_back_offs(lab):

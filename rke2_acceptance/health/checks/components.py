@@ -31,7 +31,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pods import PodSummary
     from rke2_acceptance.queries.requests import Request, Result
 
-_SERVER_ERROR: Final = r'\bcode="5\d\d"'
+# An API server answers every probe with 500 while it starts. H35 checks its readiness separately.
+_SERVER_ERROR: Final = r'^(?!.*\bsubresource="/(?:readyz|livez|healthz)).*\bcode="5\d\d"'
 # An API server has megabytes of metrics, so they are filtered on its node.
 _API_SERIES: Final = (
     "apiserver_request_total|apiserver_request_terminations_total"

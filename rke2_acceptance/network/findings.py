@@ -39,6 +39,18 @@ _PROBE_NAMES: Final = {
 _FORWARDING_CAUSE: Final = f"{SUSPECTED}a sysctl file or a hardening tool turned it off"
 _FIND_SYSCTL_COMMAND: Final = "grep -rsE 'ip_forward|forwarding' /etc/sysctl.conf /etc/sysctl.d"
 _FIREWALL_COMMAND: Final = "sudo iptables-save -c | grep -E 'DROP|REJECT'"
+_FIXES: Final = {
+    Symptom.BLOCKED: "let the pod network's traffic pass between all nodes, in both directions",
+    Symptom.TCP: "remove the rule, or turn off checksum offload on the tunnel's interface",
+    Symptom.UDP: "remove the rule, or turn off checksum offload on the tunnel's interface",
+    Symptom.MTU: "raise that MTU, or lower the pods' MTU in the network plugin's settings",
+    Symptom.HOST: "correct the rule or the route, or turn off checksum offload",
+    Symptom.LOSS: "relieve or replace the link or the node, or enlarge the conntrack table",
+    Symptom.SERVICES: "restart that program on the node, and stop whatever removes its rules",
+    Symptom.API: "repair the API server, or let pods reach its port on every server",
+    Symptom.DNS_POD: "correct its configuration or the rule, or delete the pod to have it replaced",
+    Symptom.DNS: "allow UDP 53, repair the cache, or correct `cluster-dns`",
+}
 
 
 @dataclass(slots=True)
@@ -92,6 +104,7 @@ def _build_finding(explanation: Explanation, evidence: Evidence) -> Finding:
         urgency=Urgency.CLUSTER_DOWN if is_everywhere else Urgency.DEGRADED,
         details=[*observed, *_describe_hosts(explanation, evidence), SUSPECTED + draft.suspected],
         diagnose=draft.diagnose,
+        fix=[f"if that is confirmed, {_FIXES[explanation.symptom]}"],
     )
     return _apply_policies(finding, explanation, evidence, observed)
 

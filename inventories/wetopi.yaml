@@ -251,6 +251,14 @@ limits:
   trial_removal: 120           # [suite] a temporary namespace must be gone within this time
   trial_lives: 900             # [suite] a test pod exits after this time if nothing removes it
 
+  network_pod_ready: 120       # [suite] a pod of the network test must start, with its image pull
+  network_accept: 20           # [suite] a kubelet must accept that pod, or its node counts as dead
+  network_probe: 2             # [suite] one probe of the network test
+  network_retries: 3           # [suite] how often a failed probe is repeated
+  network_service: 20          # [suite] a new Service must work on every node
+  network_parallel: 48         # [suite] the nodes on which the network test works at once
+  network_full_mesh: 20        # [suite] up to this many nodes, every pair is tested
+
   drain: 300                   # [suite] drain, until every evicted pod is gone
   replicas_back: 300           # [suite] then every controller has its replicas again
   undo_drain: 900              # [suite] the drained node is uncordoned by itself (W-1)

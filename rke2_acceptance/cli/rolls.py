@@ -98,6 +98,9 @@ def _print_help(command: str, action: str | None) -> int:
     offered = [name for name in ACTIONS if name != "check" or command == "upgrade"]
     actions = [action] if action else offered
     hidden = {"--kind", "--node", *(["--to"] if command == "maintenance" else [])}
+    if not action:
+        # The overview has to fit on one screen.
+        hidden |= {"--no-checks", "--no-network"}
     names = [
         name
         for name in ROLL_OPTIONS

@@ -96,7 +96,7 @@ def test_a_directory_with_tests_wins_over_a_subcommand(command, tmp_path, name):
         ("gate_c", "`rke2-acceptance run c`"),
         ("c.5", "`rke2-acceptance run C.5`"),
         ("etcd-quota", "`rke2-acceptance health etcd-quota`"),
-        ("zzz", "The commands are health, init, run,"),
+        ("zzz", "The commands are health, network, init, run,"),
         ("run D2.dsn", "Did you mean D2.dns?"),
         ("run c -m drill", "not both"),
         ("ping rke-cp01", "takes only options"),
@@ -105,7 +105,7 @@ def test_a_directory_with_tests_wins_over_a_subcommand(command, tmp_path, name):
         ("adopt b --by=A:B --record=x", "name only"),
         ("explain etcd-qouta", "Did you mean etcd-quota?"),
         ("explain", "needs an id"),
-        ("list everything", "`gates`, `checks` or a phase"),
+        ("list everything", "`gates`, `checks`, `network` or a phase"),
     ],
 )
 def test_mistakes_are_refused_with_advice(command, line, expected):

@@ -32,7 +32,7 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     },
     "--parallel": {
         "metavar": "N",
-        "help": "before: let up to N agents go at once, after the first one has passed alone",
+        "help": "before: let up to N agents go at once, after the first has passed alone",
     },
     "--snapshot-copy": {
         "metavar": "PATH",
@@ -41,8 +41,7 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "--checks": {
         "action": "append",
         "metavar": "PATH",
-        "help": "before, next, node, after, watch: your own pytest checks, which run in before, "
-        "before each node and in after",
+        "help": "before, next, node, after, watch: your own pytest checks between nodes",
     },
     "--no-checks": {
         "action": "store_true",
@@ -77,12 +76,12 @@ ROLL_OPTIONS: Final[dict[str, dict[str, Any]]] = {
     "--drain": {
         "action": "store_true",
         "default": None,
-        "help": "before, check: each node will be drained, so check budgets and spare capacity",
+        "help": "before, check: nodes will be drained, so check budgets and spare room",
     },
     "--accept": {
         "action": "append",
         "metavar": "'NAME: reason'",
-        "help": "before, next, node, after, watch, check: accept a known failure for this roll",
+        "help": "before, next, node, after, watch, check: accept a known failure",
     },
     "--skip": {
         "action": "append",

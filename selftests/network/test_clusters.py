@@ -55,6 +55,7 @@ def test_a_cordoned_node_is_tested(tmp_path):
     assert len(outcome.matrix.paths) == 30
 
 
+@pytest.mark.thorough
 def test_a_windows_node_is_left_out(tmp_path):
     windows = merge("Node", {"metadata": {"labels": {"kubernetes.io/os": "windows"}}}, name=NODE)
     outcome = run_network(tmp_path, windows)
@@ -70,6 +71,7 @@ def test_a_node_that_is_not_ready_gets_no_pod(tmp_path):
     assert not any(NODE in body for body in bodies)
 
 
+@pytest.mark.thorough
 def test_a_node_that_has_just_died_holds_up_neither_the_start_nor_the_removal(tmp_path):
     def stop_kubelet(world):
         world.hosts[NODE].processes.clear()
@@ -96,22 +98,26 @@ def test_a_pod_whose_commands_do_not_work_is_unknown(tmp_path):
     assert "wget: not found" in outcome.findings[0]
 
 
+@pytest.mark.thorough
 def test_a_host_that_cannot_run_its_probes_is_unknown(tmp_path):
     outcome = run_network(tmp_path, reply(NODE, "/dev/tcp", "nonsense"))
     assert outcome.summary == [f"UNKNOWN network.ssh {NODE}"]
 
 
+@pytest.mark.thorough
 def test_loss_is_reported_as_loss(tmp_path):
     outcome = run_network(tmp_path, fault("pod-packet-loss", node=NODE))
     assert outcome.summary == [f"FAIL network.loss {NODE}"]
 
 
+@pytest.mark.thorough
 def test_an_unrelated_policy_does_not_hide_a_broken_node(tmp_path):
     policy = merge("GlobalNetworkPolicy", {"spec": {"selector": "app == 'shop'"}}, name="shop")
     outcome = run_network(tmp_path, policy, fault("overlay-blocked", node=NODE))
     assert outcome.summary == [f"FAIL network.blocked {NODE}"]
 
 
+@pytest.mark.thorough
 def test_firewalld_on_the_blamed_node_is_named(tmp_path):
     firewalld = reply(NODE, "is-active firewalld", "active\nactive\n")
     devices = reply(NODE, "nmcli", "eth0:connected\nflannel.1:disconnected\ncali12:unmanaged\n")
@@ -120,6 +126,7 @@ def test_firewalld_on_the_blamed_node_is_named(tmp_path):
     assert f"NetworkManager manages flannel.1 on {NODE}" in finding
 
 
+@pytest.mark.thorough
 def test_a_large_cluster_is_sampled_and_its_broken_node_is_found(tmp_path):
     outcome = run_network(
         tmp_path, fault("overlay-blocked", node=NODE), nodes=12, limits={"network_full_mesh": 6}
@@ -129,6 +136,7 @@ def test_a_large_cluster_is_sampled_and_its_broken_node_is_found(tmp_path):
     assert sum(cell.target == NODE for cell in outcome.matrix.paths) > 4
 
 
+@pytest.mark.thorough
 def test_a_focus_uses_a_few_peers_and_lists_no_nodes(tmp_path):
     outcome = run_network(
         tmp_path, fault("overlay-blocked", node=NODE), nodes=12, focus=[NODE], exclude=["rke-cp01"]
@@ -173,6 +181,7 @@ def test_forwarding_that_the_test_pod_turns_on_again_is_reported(tmp_path):
     assert "was 0" in outcome.findings[0]
 
 
+@pytest.mark.thorough
 def test_a_firewall_that_rejects_udp_does_not_pass_for_the_pod(tmp_path):
     class Uncounted(Counter):
         """Loses the datagrams of the pod on one node, as if a firewall had answered for it."""

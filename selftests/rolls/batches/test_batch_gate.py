@@ -180,6 +180,7 @@ def test_accepting_a_budget_does_not_let_a_batch_break_it_further(lab, agents, f
     assert (ask_for_agent_3(lab) == "") is fits
 
 
+@pytest.mark.thorough
 def test_only_a_reserved_agent_may_be_down(lab):
     def cordon(name):
         return {

@@ -59,6 +59,7 @@ class _Draft:
 
     Attributes:
         nodes: The blamed nodes, if the evidence narrows down those of the explanation.
+        fix: The repair, if it is not the usual one for the symptom.
     """
 
     headline: str
@@ -66,6 +67,7 @@ class _Draft:
     observed: list[str] = field(default_factory=list)
     diagnose: list[str] = field(default_factory=list)
     nodes: Sequence[str] = ()
+    fix: str = ""
 
 
 def build_findings(explanations: Sequence[Explanation], evidence: Evidence) -> list[Finding]:
@@ -104,7 +106,7 @@ def _build_finding(explanation: Explanation, evidence: Evidence) -> Finding:
         urgency=Urgency.CLUSTER_DOWN if is_everywhere else Urgency.DEGRADED,
         details=[*observed, *_describe_hosts(explanation, evidence), SUSPECTED + draft.suspected],
         diagnose=draft.diagnose,
-        fix=[f"if that is confirmed, {_FIXES[explanation.symptom]}"],
+        fix=[f"if that is confirmed, {draft.fix or _FIXES[explanation.symptom]}"],
     )
     return _apply_policies(finding, explanation, evidence, observed)
 
@@ -288,13 +290,14 @@ def _describe_blocked(explanation: Explanation, evidence: Evidence) -> _Draft:
         if (probe.kind, probe.pair) == (Kind.HOST, (near, far))
         and probe.family in explanation.families
     ]
-    if explanation.direction is not Direction.BOTH:
+    if _has_working_reverse_path(explanation, evidence):
         draft.observed.append("connections in the other direction work")
         draft.suspected = f"a forwarding rule or a host policy {place} drops new connections"
     elif evidence.host_answers.get((far, near)) is False:
         draft.observed.append(f"{far} does not reach the host {near} either")
         draft.suspected = f"{near} is down, or the network between the hosts is broken"
         draft.diagnose = [f"kubectl describe node {near}"]
+        draft.fix = "bring back the node, or its link to the other nodes"
     elif Status.PASSED in host_probes:
         draft.observed.append(
             f"the host {near} itself reaches the pod on {far}, so the route works"
@@ -311,6 +314,15 @@ def _describe_blocked(explanation: Explanation, evidence: Evidence) -> _Draft:
             "its host answers" if explanation.scope is Scope.NODE else "the hosts reach each other"
         )
     return draft
+
+
+def _has_working_reverse_path(explanation: Explanation, evidence: Evidence) -> bool:
+    """Return whether a broken path works the other way. A node that has died was never asked."""
+    reversed_pairs = {probe.pair[::-1] for probe in explanation.probes}
+    return explanation.direction is not Direction.BOTH and any(
+        probe.kind is Kind.TCP and probe.pair in reversed_pairs and result.status is Status.PASSED
+        for probe, result in evidence.results.items()
+    )
 
 
 def _add_direction(draft: _Draft, explanation: Explanation, evidence: Evidence) -> None:
@@ -477,11 +489,20 @@ def _describe_dns_pod(explanation: Explanation, evidence: Evidence) -> _Draft:
     )
 
 
-def _describe_dns(explanation: Explanation, _evidence: Evidence) -> _Draft:
-    """Describe nodes from which names are not resolved, although the DNS pods work."""
+def _describe_dns(explanation: Explanation, evidence: Evidence) -> _Draft:
+    """Describe nodes from which names are not resolved, although no DNS pod has failed."""
     node = explanation.nodes[0]
+    headline = f"DNS lookups fail in pods on {_format_sources(explanation)}"
+    if not any(probe.kind is Kind.DNS for probe in evidence.results):
+        return _Draft(
+            headline,
+            "CoreDNS is scaled to zero, cannot start, or runs only on nodes that are down",
+            ["there was no pod to query behind a Service for UDP 53 in kube-system"],
+            ["kubectl -n kube-system get deployments,pods -o wide -l k8s-app=kube-dns"],
+            fix="bring back the pods of the cluster's DNS",
+        )
     return _Draft(
-        f"DNS lookups fail in pods on {_format_sources(explanation)}",
+        headline,
         "a rule blocks UDP 53, a node-local DNS cache is down, or `cluster-dns` is wrong",
         diagnose=["kubectl -n kube-system get services", f"on {node}: {_FIREWALL_COMMAND}"],
     )

@@ -40,7 +40,7 @@ def test_an_upgrade_follows_the_changes_of_the_inventory_and_the_cluster(run, tm
     assert "completed, 3 of 3 nodes passed, agent-9 skipped" in text
 
 
-def test_status_names_a_skipped_agent_until_it_runs_the_target(run):
+def test_status_names_a_skipped_agent_until_it_runs_the_target(run, tmp_path):
     assert "Did you mean agent-1?" in run(f"{BEFORE} --skip='agent1: repair'", status=4)
     run(f"{BEFORE} --skip='agent-1: repair'")
     run("upgrade watch")
@@ -49,4 +49,5 @@ def test_status_names_a_skipped_agent_until_it_runs_the_target(run):
     assert status["remaining"] == []
     assert status["skipped"] == {"agent-1": "repair"}
     upgraded = [{"node-upgraded": {"node": "agent-1", "version": "v1.36.4+rke2r1"}}]
-    assert "agent-1" not in run("upgrade status", faults=upgraded)
+    assert "skipped" in run("upgrade status")
+    assert "skipped" not in run("upgrade status", faults=upgraded).replace(str(tmp_path), "")

@@ -7,16 +7,18 @@ from rke2_acceptance.lab.cluster import pod_status
 from rke2_acceptance.lab.components.pods.objects import build_pod
 from rke2_acceptance.lab.contents.charts import SYSTEM_NAMESPACE, list_bundled_charts
 from rke2_acceptance.lab.contents.workloads import Workloads
+from rke2_acceptance.lab.model.host import LinkState
 from rke2_acceptance.lab.model.versions import parse_version
 from rke2_acceptance.lab.model.world import World
 
 
 def rerun_chart_jobs(world: World, now: datetime) -> None:
-    """Run each chart's Job again. It fails for as long as an API server is older than the chart."""
+    """Run each chart's Job again. It fails for as long as a live API server is older."""
     newest = max(parse_version(host.rke2.runtime)[:3] for host in world.control_planes)
     has_old_api_server = any(
         parse_version(world.hosts[machine.name].rke2.api_server)[:3] < newest
         for machine in world.layout.api_servers
+        if world.hosts[machine.name].link is not LinkState.DOWN
     )
     for release in list_bundled_charts(world.layout):
         fails = has_old_api_server or release.name in world.rolls.failing_charts

@@ -311,9 +311,7 @@ def inject_longhorn_volume(
 
 @fault("add-on-rollout-takes", "during `next`, Traefik replaces its pods over this many seconds")
 def inject_slow_rollout(world: World, seconds: float) -> None:
-    """Make the ingress controller's DaemonSet roll out when the next node is asked for."""
-    if not world.objects.peek("DaemonSet", SYSTEM_NAMESPACE, _INGRESS):
-        raise FaultError(f"the cluster has no DaemonSet {_INGRESS}")
+    """Make the ingress controller's DaemonSet roll out, if it exists, at the next `next`."""
     world.rolls.rollout_seconds = float(seconds)
 
 

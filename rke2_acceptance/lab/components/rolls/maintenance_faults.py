@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from rke2_acceptance.lab.cluster import nodes
 from rke2_acceptance.lab.components.nodes import layers
-from rke2_acceptance.lab.components.rolls import maintenance, replacement
+from rke2_acceptance.lab.components.rolls import charts, maintenance, replacement
 from rke2_acceptance.lab.components.rolls.registry import HostFunction, after_change
 from rke2_acceptance.lab.components.secrets import encryption
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
@@ -102,6 +102,10 @@ def inject_dead_node(world: World, node: str = "rke-cp01") -> None:
         host.link = LinkState.DOWN
         host.processes.clear()
         nodes.mark_node_unreachable(world, world.objects, host.name)
+        others = {server.rke2.runtime for server in world.control_planes if server is not host}
+        if host in world.control_planes and others and host.rke2.runtime not in others:
+            # This was the last API server on which the new charts' Jobs could fail.
+            charts.rerun_chart_jobs(world, world.now())
         world.timeline.notify_watchers()
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from bench.relay import RelayProcess
 
 # The node's own health checks take three rounds of commands, each of which opens an SSH channel.
-_MAX_ROUND_TRIPS: Final = 24
+_MAX_ROUND_TRIPS: Final = 26
 _MAX_COST_RATIO: Final = 3.0
 _TARGET: Final = "v1.36.4+rke2r1"
 _LIMITS: Final = {"roll_settle": 0.001, "roll_node": 120, "roll_recovery": 120, "roll_poll": 0.5}

@@ -55,6 +55,7 @@ SEND_ERRORS = (EOFError, OSError, paramiko.SSHException)
 _SSH_OPEN_PROHIBITED = 1
 _SSH_OPEN_CONNECT_FAILED = 2
 _WAIT_SLICE_SECONDS = 0.1
+_READER_EXIT_SECONDS = 1.0
 _SESSION_RETRY_SECONDS = 1.0
 _SESSION_RETRY_DELAY_SECONDS = 0.02
 
@@ -216,6 +217,9 @@ class SshConnection(KeepaliveTransport):
         try:
             self._send_user_message(message)
         except SEND_ERRORS:
+            # Until the reading thread has seen the end too, a retry would reuse this connection.
+            if self.is_alive() and threading.current_thread() is not self:
+                self.join(_READER_EXIT_SECONDS)
             raise self.build_lost_error() from None
         # paramiko silently drops messages to a dead peer. If the connection is still active here
         # and dies later, waiting threads are woken.

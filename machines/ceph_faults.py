@@ -9,9 +9,7 @@ from machines.container import Container
 from machines.fault import Fault
 
 _GATEWAY, _MONITOR = Container(topology.GATEWAY), Container(topology.MONITOR)
-_NODES: Final = tuple(
-    Container(machine) for machine in (*topology.CONTROL_PLANES, *topology.WORKERS)
-)
+_NODES: Final = tuple(Container(machine) for machine in topology.NODES)
 _NODE_WITH_OVERLAP: Final = Container(topology.CONTROL_PLANES[2])
 _NODE_WITHOUT_TOOLS: Final = Container(topology.WORKERS[1])
 _NETWORK_SCRIPT: Final = "/usr/local/lib/machines-lab/network"

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from pathlib import Path
 
+    from machines.steps import Step
+
 _SERVERS: Final = tuple(Container(machine) for machine in topology.CONTROL_PLANES)
 _WORKER: Final = Container(topology.WORKERS[0])
 _MOUNT_POINT: Final = f"{cluster.DATA_DIR}/agent/containerd"
@@ -188,9 +190,7 @@ FAULTS: Final = (
 )
 
 
-def verify_health_faults(
-    directory: Path, step: Callable[[str], AbstractContextManager[None]]
-) -> None:
+def verify_health_faults(directory: Path, step: Step) -> None:
     """Check that a healthy lab is green, and then check each fault. `step` counts the results."""
     with step("health: the lab is green before the faults"):
         health.start_lab_for_health_runs()

@@ -17,12 +17,12 @@ from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     import subprocess
-    from collections.abc import Callable, Iterator
-    from contextlib import AbstractContextManager
+    from collections.abc import Iterator
     from ipaddress import IPv4Address
     from pathlib import Path
 
     from machines.operator_login import OperatorLogin
+    from machines.steps import Step
     from machines.topology import Machine
 
 _SSH_OPTION: Final = f"--ssh={SERVER_ALIAS}"
@@ -76,7 +76,7 @@ class _Shell:
         return document
 
 
-def verify_discovery(directory: Path, step: Callable[[str], AbstractContextManager[None]]) -> None:
+def verify_discovery(directory: Path, step: Step) -> None:
     """Compare discovery with the written inventory. `step` counts the results."""
     with step("ssh: the lab is up with its workers"):
         health.start_lab_for_health_runs()

@@ -44,6 +44,13 @@ class SuiteRun:
             )
 
 
+def require_texts(output: str, texts: Iterable[str]) -> None:
+    """Raise unless the output contains each text, wherever its lines are wrapped."""
+    unwrapped = " ".join(output.split())
+    if missing := [text for text in texts if text not in unwrapped]:
+        raise UnexpectedResultError(f"the output lacks {missing}\n{format_tail(output, 60)}")
+
+
 def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: str) -> SuiteRun:
     """Run pytest with the arguments in `selection` and save what it prints to `output`.
 

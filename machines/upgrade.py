@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING, Final
 from machines import cluster, gobuild, health, lab, layer, topology, upgrade_playbook, workers
 from machines.commands import format_tail
 from machines.container import Container
+from machines.steps import run_until_failure
 from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from contextlib import AbstractContextManager
+    from collections.abc import Iterable
     from pathlib import Path
 
+    from machines.steps import Step
     from machines.topology import Machine
     from machines.upgrade_playbook import Workstation
 
-_NODES: Final = (*topology.CONTROL_PLANES, *topology.WORKERS)
 _FIRST, _SECOND, _THIRD = topology.CONTROL_PLANES
 _OLD_RELEASE: Final = layer.RELEASES_DIR / topology.RKE2_VERSION
 _NEW_RELEASE: Final = layer.RELEASES_DIR / topology.UPGRADE_VERSION
@@ -28,21 +28,14 @@ _ANSIBLE_FAILED_STATUS: Final = 2
 _WATCH_EXIT_TIMEOUT_SECONDS: Final = 120.0
 
 
-def verify_upgrade(directory: Path, step: Callable[[str], AbstractContextManager[None]]) -> None:
+def verify_upgrade(directory: Path, step: Step) -> None:
     """Run the steps of the stage in order, and stop at the first one that fails."""
     workstation = None
     with step(f"a cluster with workers, on which {topology.UPGRADE_VERSION} can be installed"):
         _prepare_lab()
         workstation = upgrade_playbook.create_workstation(directory)
-    if workstation is None:
-        return
-    for name, action in _STEPS.items():
-        passed = False
-        with step(name):
-            action(workstation)
-            passed = True
-        if not passed:
-            return
+    if workstation is not None:
+        run_until_failure(step, _STEPS, workstation)
 
 
 def _prepare_lab() -> None:
@@ -54,7 +47,7 @@ def _prepare_lab() -> None:
     dataclasses.replace(lab.LabState.load(), layers="upgraded").save()
     # RKE2's supervisor keeps its certificate in this Secret, and the gates read it.
     cluster.kubectl("-n", "kube-system", "create", "secret", "generic", "rke2-serving")
-    for machine in _NODES:
+    for machine in topology.NODES:
         release = Container(machine).root / _NEW_RELEASE
         release.mkdir()
         shutil.copy(rke2 / "rke2", release)
@@ -65,7 +58,7 @@ def _prepare_lab() -> None:
 
 def _verify_check_mode(workstation: Workstation) -> None:
     """Require that `--check` changes no node, takes no snapshot and opens no roll."""
-    before = _observe_nodes(_NODES)
+    before = _observe_nodes(topology.NODES)
     workstation.run_playbook("check", 0, "--check")
     _require_unchanged(before)
     if workstation.snapshot_directory.exists() or workstation.read_status()["open"]:
@@ -100,7 +93,7 @@ def _verify_repair_and_limit(workstation: Workstation) -> None:
     second.check_output("mv", f"{program}.correct", program)
     second.check_output("systemctl", "restart", "rke2-container@kube-apiserver.service")
     lab.wait_until_healthy()
-    untouched = _observe_nodes(machine for machine in _NODES if machine != _SECOND)
+    untouched = _observe_nodes(machine for machine in topology.NODES if machine != _SECOND)
     workstation.run_playbook("limit", 0, f"--limit={_SECOND.name}")
     _require_statuses(workstation, ["passed", "passed", *["pending"] * 4])
     _require_unchanged(untouched)
@@ -113,7 +106,7 @@ def _verify_play_finishes(workstation: Workstation) -> None:
         workstation.run_playbook("finish", 0)
         watch.require_exit(0, _WATCH_EXIT_TIMEOUT_SECONDS)
     _require_unchanged(untouched)
-    _require_upgraded(_NODES)
+    _require_upgraded(topology.NODES)
     lab.wait_until_healthy()
     if (status := workstation.read_status())["open"]:
         raise UnexpectedResultError(f"the roll is still open: {status}")
@@ -121,7 +114,7 @@ def _verify_play_finishes(workstation: Workstation) -> None:
 
 def _verify_nothing_left(workstation: Workstation) -> None:
     """Require that the play changes nothing once the upgrade is complete."""
-    before = _observe_nodes(_NODES)
+    before = _observe_nodes(topology.NODES)
     workstation.run_playbook("again", 0)
     _require_unchanged(before)
 
@@ -195,7 +188,9 @@ def _require_upgraded(machines: Iterable[Machine]) -> None:
 
 def _require_statuses(workstation: Workstation, statuses: list[str]) -> None:
     """Raise unless the roll is open and its nodes, in order, have these statuses."""
-    expected = {machine.name: status for machine, status in zip(_NODES, statuses, strict=True)}
+    expected = {
+        machine.name: status for machine, status in zip(topology.NODES, statuses, strict=True)
+    }
     status = workstation.read_status()
     if not status["open"] or status["nodes"] != expected:
         raise UnexpectedResultError(f"the roll is {status}, expected an open one with {expected}")

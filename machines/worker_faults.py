@@ -16,9 +16,7 @@ _NODE_TO_UNTAINT: Final = topology.CONTROL_PLANES[1].name
 _NODE_TO_UNLABEL: Final = topology.WORKERS[1].name
 _LABEL_KEY: Final = topology.WORKER_LABEL.partition("=")[0]
 _FORBID_EVICTION_PATCH: Final = json.dumps({"spec": {"minAvailable": "100%"}})
-_ALL_NODES: Final = tuple(
-    Container(machine) for machine in (*topology.CONTROL_PLANES, *topology.WORKERS)
-)
+_ALL_NODES: Final = tuple(Container(machine) for machine in topology.NODES)
 
 
 def _stop_agent() -> None:

@@ -188,7 +188,7 @@ def check_nodes_ready() -> list[str]:
     """Return a message for each node that is missing, not Ready, or has bad taints or labels."""
     nodes = {node["metadata"]["name"]: node for node in _list_nodes()}
     problems = []
-    for machine in (*topology.CONTROL_PLANES, *topology.WORKERS):
+    for machine in topology.NODES:
         node = nodes.get(machine.name)
         if node is None:
             problems.append(f"{machine.name} is not registered")

@@ -24,16 +24,18 @@ from machines.pods.controller_roll import (
     list_job_objects,
     list_released,
     require_nothing_starts,
-    require_texts,
     require_version,
     run_kubectl_advice,
     wait_for,
 )
-from machines.suite import UnexpectedResultError
+from machines.steps import run_until_failure
+from machines.suite import UnexpectedResultError, require_texts
 from machines.upgrade_playbook import Workstation
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from machines.steps import Step
 
 _FIRST, _SECOND, _THIRD = topology.CONTROL_PLANES
 _FIRST_AGENT, *_LAST_AGENTS = topology.WORKERS
@@ -44,7 +46,7 @@ _INTERRUPTED_STATUS: Final = 2
 _METRIC_CODES: Final = ("H34.pod-start", "H34.client-errors", "H35.errors", "H35.client-errors")
 
 
-def verify_controller(directory: Path, step: stage.Step) -> None:
+def verify_controller(directory: Path, step: Step) -> None:
     """Run the steps of the stage in order, and stop at the first one that fails."""
     operator = None
     with step(f"the real controller: six nodes on {topology.POD_LAB_VERSION}"):
@@ -53,15 +55,8 @@ def verify_controller(directory: Path, step: stage.Step) -> None:
         # This run records the counters with which the last step compares.
         health.require_health_passes(directory / "health")
         operator = Operator(Workstation(directory, health.write_health_inventory()))
-    if operator is None:
-        return
-    for name, action in STEPS.items():
-        passed = False
-        with step(f"the real controller: {name}"):
-            action(operator)
-            passed = True
-        if not passed:
-            return
+    if operator is not None:
+        run_until_failure(step, STEPS, operator, "the real controller: ")
 
 
 def _verify_leftover_job(operator: Operator) -> None:

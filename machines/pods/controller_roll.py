@@ -16,7 +16,7 @@ from machines.container import Container
 from machines.errors import LabError
 from machines.pods.cluster import list_objects
 from machines.pods.layer import BUSYBOX_IMAGE
-from machines.suite import UnexpectedResultError
+from machines.suite import UnexpectedResultError, require_texts
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -86,13 +86,6 @@ class Operator:
             yield
         finally:
             health.write_health_inventory()
-
-
-def require_texts(output: str, texts: Iterable[str]) -> None:
-    """Raise unless the output contains each text, wherever its lines are wrapped."""
-    unwrapped = " ".join(output.split())
-    if missing := [text for text in texts if text not in unwrapped]:
-        raise UnexpectedResultError(f"the output lacks {missing}\n{format_tail(output, 60)}")
 
 
 def run_kubectl_advice(output: str) -> str:

@@ -11,12 +11,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from machines import cluster, health, workers
-from machines.pods import layer, stage
+from machines.pods import layer
 from machines.pods.cluster import list_objects
 from machines.suite import UnexpectedResultError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from machines.steps import Step
 
 _NAMESPACE: Final = "broken"
 _CHART_DIR: Final = Path(__file__).parent / "broken-chart"
@@ -75,14 +77,14 @@ _EXPECTED: Final = (
 )
 
 
-def verify_health_is_green(directory: Path, step: stage.Step) -> None:
+def verify_health_is_green(directory: Path, step: Step) -> None:
     """Run health twice, because the second run also judges the metrics of the kubelets."""
     for ordinal in ("first", "second"):
         with step(f"real pods: the {ordinal} health run is green"):
             health.require_health_passes(directory / "health")
 
 
-def verify_broken_pods(directory: Path, step: stage.Step) -> None:
+def verify_broken_pods(directory: Path, step: Step) -> None:
     """Break five workloads at once, and require that health names each and fails nothing else."""
     findings: list[dict[str, Any]] = []
     verify_health_is_green(directory, step)

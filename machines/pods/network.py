@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from pathlib import Path
 
+    from machines.steps import Step
+
 _NODE: Final = topology.WORKERS[1]
 _PEER: Final = topology.WORKERS[2]
 _TEST_LABEL: Final = "--selector=rke2-acceptance/test=network"
@@ -174,7 +176,7 @@ def _require_healthy(directory: Path, name: str) -> None:
     print_line(f"  the network test took {result['duration_seconds']:.0f} s")
 
 
-def _verify_fault(directory: Path, fault: NetworkFault, step: stage.Step) -> None:
+def _verify_fault(directory: Path, fault: NetworkFault, step: Step) -> None:
     """Require that the fault gives exactly its finding."""
     with step(f"real pods: network names {fault.description}"):
         with fault.inject():
@@ -186,14 +188,14 @@ def _verify_fault(directory: Path, fault: NetworkFault, step: stage.Step) -> Non
             raise UnexpectedResultError(f"the finding does not say {missing}: {findings}")
 
 
-def verify_basics(directory: Path, step: stage.Step) -> None:
+def verify_basics(directory: Path, step: Step) -> None:
     """Run the test on the healthy cluster, and under one fault."""
     with step("real pods: network passes"):
         _require_healthy(directory, "healthy")
     _verify_fault(directory, _list_faults()[0], step)
 
 
-def verify_all(directory: Path, step: stage.Step) -> None:
+def verify_all(directory: Path, step: Step) -> None:
     """Run the test under every fault, with a cordoned node, and after a run that was killed."""
     for fault in _list_faults():
         _verify_fault(directory, fault, step)

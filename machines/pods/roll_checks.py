@@ -9,15 +9,15 @@ import json
 from typing import TYPE_CHECKING, Final
 
 from machines import topology, upgrade_playbook
-from machines.commands import format_tail
 from machines.pods import stage
 from machines.pods.cluster import list_objects
-from machines.suite import UnexpectedResultError
+from machines.steps import run_until_failure
+from machines.suite import UnexpectedResultError, require_texts
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
     from pathlib import Path
 
+    from machines.steps import Step
     from machines.upgrade_playbook import Workstation
 
 _FIRST, _SECOND, _ = topology.CONTROL_PLANES
@@ -40,21 +40,14 @@ def test_the_vendor_supports_every_kubelet(kube):
 """
 
 
-def verify_roll_checks(directory: Path, step: stage.Step) -> None:
+def verify_roll_checks(directory: Path, step: Step) -> None:
     """Run the steps of the stage in order, and stop at the first one that fails."""
     workstation = None
     with step(f"checks between nodes: six nodes on {topology.POD_LAB_VERSION}"):
         stage.start_pod_lab(needs_old_version=True)
         workstation = upgrade_playbook.create_workstation(directory)
-    if workstation is None:
-        return
-    for name, action in _STEPS.items():
-        passed = False
-        with step(f"checks between nodes: {name}"):
-            action(workstation)
-            passed = True
-        if not passed:
-            return
+    if workstation is not None:
+        run_until_failure(step, _STEPS, workstation, "checks between nodes: ")
 
 
 def _verify_check_stops_play(workstation: Workstation) -> None:
@@ -65,7 +58,7 @@ def _verify_check_stops_play(workstation: Workstation) -> None:
     option = f"--extra-vars={json.dumps(variables)}"
     output = workstation.run_playbook("check", _ANSIBLE_FAILED_STATUS, option, version=_TARGET)
     texts = ("PASS node.network", "STOP next.checks", f"{_FIRST.name} is not supported")
-    _require_texts(output, texts)
+    require_texts(output, texts)
     _require_only_first_changed(workstation, "passed")
 
 
@@ -73,10 +66,10 @@ def _verify_blocked_overlay_stops_roll(workstation: Workstation) -> None:
     """Block the overlay's port on the upgraded node, and require that no other node may go."""
     with stage.filter_packets(_FIRST, "input", stage.DROP_OVERLAY_RULE):
         output = _run_failing_step(workstation, "node", _FIRST.name)
-    _require_texts(output, ("STOP node.network", _FIRST.name, "8472"))
+    require_texts(output, ("STOP node.network", _FIRST.name, "8472"))
     _require_only_first_changed(workstation, "failed")
     output = _run_failing_step(workstation, "next", _SECOND.name)
-    _require_texts(output, [f"{_FIRST.name} did not pass its gates"])
+    require_texts(output, [f"{_FIRST.name} did not pass its gates"])
 
 
 def _verify_repaired_node_passes(workstation: Workstation) -> None:
@@ -91,13 +84,6 @@ def _run_failing_step(workstation: Workstation, name: str, node: str) -> str:
     command = workstation.build_suite_command("upgrade", name, node)
     with workstation.start(f"blocked-{name}", command) as process:
         return process.require_exit(1)
-
-
-def _require_texts(output: str, texts: Iterable[str]) -> None:
-    """Raise unless the output has all these texts, whatever its spacing."""
-    words = " ".join(output.split())
-    if missing := [text for text in texts if text not in words]:
-        raise UnexpectedResultError(f"the output lacks {missing}\n{format_tail(output, 60)}")
 
 
 def _require_only_first_changed(workstation: Workstation, status: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from machines import health, lab, topology
 from machines.container import Container
@@ -11,13 +11,9 @@ from machines.guest.real import overlay
 from machines.pods.cluster import list_objects
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from contextlib import AbstractContextManager
+    from collections.abc import Iterator
 
     from machines.topology import Machine
-
-Step: TypeAlias = "Callable[[str], AbstractContextManager[None]]"
-"""Counts and prints the result of the enclosed step, which has the given name."""
 
 DROP_OVERLAY_RULE: Final = f"udp dport {overlay.PORT} drop"
 _FAULT_TABLE: Final = "inet machines_lab_fault"

@@ -12,8 +12,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+    from machines.steps import Step
 
-def _verify_basics(directory: Path, step: stage.Step) -> None:
+
+def _verify_basics(directory: Path, step: Step) -> None:
     """Run the steps on real pods that CI has time for."""
     with step("real pods: blocking the VXLAN port stops the traffic between two pods"):
         overlay.verify_overlay()
@@ -21,7 +23,7 @@ def _verify_basics(directory: Path, step: stage.Step) -> None:
     network.verify_basics(directory, step)
 
 
-POD_STAGES: Final[dict[Stage, Callable[[Path, stage.Step], None]]] = {
+POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.PODS: _verify_basics,
     Stage.POD_HEALTH: health.verify_broken_pods,
     Stage.POD_NETWORK: network.verify_all,
@@ -30,7 +32,7 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, stage.Step], None]]] = {
 }
 
 
-def run_pod_stages(selected: frozenset[str], directory: Path, step: stage.Step) -> None:
+def run_pod_stages(selected: frozenset[str], directory: Path, step: Step) -> None:
     """Start the lab with real pods, and run each selected stage in a directory of its own."""
     is_up = False
     with step("real pods: up"):

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from rke2_acceptance.transport.kube.kubeconfig import parse_certificate
+from rke2_acceptance.queries.x509 import parse_certificate
 from selftests.transport.pki import name
 
 KEY = ec.generate_private_key(ec.SECP256R1())
@@ -31,7 +31,7 @@ def to_pem(certificate):
 def test_the_first_certificate_of_a_chain_is_read(year):
     certificate = issue(year, "c" * (year % 64 + 1))
     text = f"# a comment\n{to_pem(certificate)}{to_pem(issue(2001))}".replace("\n", "\r\n")
-    assert parse_certificate(text) == (
+    assert parse_certificate(text)[:3] == (
         certificate.not_valid_before_utc,
         certificate.not_valid_after_utc,
         certificate.fingerprint(hashes.SHA256()).hex(),

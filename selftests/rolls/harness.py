@@ -69,8 +69,8 @@ class RollLab:
     def apply(self, *changes):
         """Apply parts of scenarios, or functions of the `World`, which may be coroutines.
 
-        The lab's random seed decides which etcd member leads, so a change may cause an election.
-        The gates get no time to wait for that, so this method does.
+        A change may move the VIP or, depending on the lab's random seed, cause an election in etcd.
+        The gates get no time to wait for either, so this method does.
         """
 
         async def apply_all():
@@ -81,8 +81,9 @@ class RollLab:
                     self.lab.apply_scenario(scenario.load_scenario(path))
                 elif asyncio.iscoroutine(result := change(self.lab.world)):
                     await result
-            self.lab.world.timeline.notify_watchers()
-            while any(cluster.leaderless for cluster in self.lab.world.etcd):
+            world = self.lab.world
+            world.timeline.notify_watchers()
+            while not world.election.is_settled or any(etcd.leaderless for etcd in world.etcd):
                 await asyncio.sleep(0.01)
 
         asyncio.run_coroutine_threadsafe(apply_all(), self._loop).result()

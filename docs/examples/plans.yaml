@@ -1,6 +1,6 @@
-# Plans for system-upgrade-controller that start a node only when `upgrade watch --authorize`
-# releases it. Run `rke2-acceptance upgrade before --to=VERSION` first. Then replace ROLL_ID with
-# the id that it prints, set both versions, and apply this file.
+# Plans for system-upgrade-controller that start a node only when the suite releases it.
+# Run `rke2-acceptance upgrade before --to=VERSION` first. Then replace ROLL_ID with the id that it
+# prints, set both versions, apply this file, and run `upgrade watch --authorize=NAME`.
 apiVersion: upgrade.cattle.io/v1
 kind: Plan
 metadata:

@@ -1,4 +1,4 @@
-# Upgrades an RKE2 cluster node by node, with the gates of rke2-acceptance between the nodes.
+# An Ansible playbook that upgrades RKE2 node by node, with the suite's gates between the nodes.
 # It needs only ansible-core 2.12 or later, and rke2-acceptance on the workstation. See docs/upgrades.md.
 #
 #   ansible-playbook -i hosts.ini upgrade.yml -e rke2_version=v1.36.4+rke2r1 -e rke2_inventory=cluster.yaml

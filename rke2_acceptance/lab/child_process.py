@@ -15,10 +15,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
-from rke2_acceptance.inventory.installation import PACKAGE_DIR, find_scenario
+from rke2_acceptance.inventory.examples import (
+    UnknownExampleError,
+    find_lab_inventory,
+    find_scenario,
+)
+from rke2_acceptance.inventory.installation import PACKAGE_DIR
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rke2_acceptance.rolls.state import Roll
 
@@ -26,7 +31,11 @@ if TYPE_CHECKING:
 _START_TIMEOUT_SECONDS = 30.0
 _CONTROL_TIMEOUT_SECONDS = 30.0
 _STOP_TIMEOUT_SECONDS = 5.0
-_PATH_OPTIONS = ("--reports", "--scenario", "--lab-inventory")
+_PATH_OPTIONS: dict[str, Callable[[str], Path]] = {
+    "--reports": Path,
+    "--scenario": find_scenario,
+    "--lab-inventory": find_lab_inventory,
+}
 
 
 class LabProcessError(Exception):
@@ -114,8 +123,13 @@ def _make_path_option_absolute(argument: str) -> str:
     """Return the argument with its path made absolute if it is an option that takes one."""
     # The child has a different working directory from the one that the paths are relative to.
     name, mark, value = argument.partition("=")
-    path = find_scenario(value) if name == "--scenario" else Path(value)
-    return f"{name}={path.absolute()}" if mark and name in _PATH_OPTIONS else argument
+    if not mark or name not in _PATH_OPTIONS:
+        return argument
+    try:
+        path = _PATH_OPTIONS[name](value)
+    except UnknownExampleError as error:
+        raise LabProcessError(f"{name}: {error}") from None
+    return f"{name}={path.absolute()}"
 
 
 def _read_message(process: subprocess.Popen[bytes], timeout: float) -> dict[str, Any]:

@@ -9,13 +9,12 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rke2_acceptance.inventory.examples import TEMPLATES
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.monitoring.publish import Publisher
 from selftests.monitoring.results import DISK, refusal, result
-from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, environment
 
-PAGE = (ROOT / "docs" / "monitoring.md").read_text("utf-8")
 RULES = PACKAGE_DIR / "monitoring" / "alerts.yaml"
 LAST_RUN = "last_run_timestamp_seconds"
 FINDING = 'code="H11.disk", subject="rke-cp01", notify="true"'
@@ -38,10 +37,13 @@ def run(*command, **options):
 
 def read_units(tmp_path):
     """Return the manual's units, with this environment and `tmp_path` in their paths."""
-    text = PAGE.replace("/opt/rke2-acceptance", sys.prefix)
-    text = text.replace("/etc/rke2-health/inventory.yaml", WETOPI)
-    text = re.sub(r"/var/lib/(rke2-health|prometheus/node-exporter)", str(tmp_path), text)
-    return dict(re.findall(r"(?s)```ini\n# /etc/systemd/system/(\S+)\n(.+?)```", text))
+    units = {}
+    for path in (TEMPLATES["service"], TEMPLATES["timer"]):
+        text = path.read_text("utf-8").replace("/opt/rke2-acceptance", sys.prefix)
+        text = text.replace("/etc/rke2-health/inventory.yaml", WETOPI)
+        text = re.sub(r"/var/lib/(rke2-health|prometheus/node-exporter)", str(tmp_path), text)
+        units[path.name] = text
+    return units
 
 
 def build_rule_test(alert, series, expected):
@@ -95,7 +97,7 @@ def test_systemd_accepts_the_units(tmp_path):
 @pytest.mark.thorough
 def test_the_service_and_the_ci_job_run_as_printed(tmp_path):
     service = read_units(tmp_path)["rke2-health.service"].replace("\\\n", "")
-    job = yaml.safe_load(re.search(r"(?s)```yaml\n(.+?)```", PAGE)[1])["health"]
+    job = yaml.safe_load(TEMPLATES["gitlab-ci"].read_text("utf-8"))["health"]
     (tmp_path / ".venv").symlink_to(Path(sys.prefix))
     for command in (re.search(r"ExecStart=(.+)", service)[1], *job["script"]):
         outcome = run("sh", "-c", f"{command} --lab etcd-quota", cwd=tmp_path, env=environment())

@@ -1,4 +1,4 @@
-"""Writes docs/api.md from the docstrings of `rke2_acceptance.api`. `make docs` runs it."""
+"""Writes docs/development/api.md from the docstrings of the API. `make docs` runs it."""
 
 import ast
 import inspect
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from rke2_acceptance import api
 
-TARGET = Path(__file__).with_name("api.md")
+TARGET = Path(__file__).parent / "development" / "api.md"
 _PAGE_HEADER = """\
 # API reference
 
@@ -18,7 +18,7 @@ _PAGE_HEADER = """\
 
 Gates, drills and checks import these names from `rke2_acceptance.api`, which stays compatible from
 release to release. **Every other module is internal** and may change; see
-[compatibility](compatibility.md) for the names of releases 0.1 and 0.2.
+[Keeping earlier releases working](old-names.md) for the names of releases 0.1 and 0.2.
 `pytest --lab --fixtures` describes the fixtures.
 """
 SECTIONS = {

@@ -1,4 +1,4 @@
-"""Generates docs/gates.md from the definitions of the gates; run it with `make docs`."""
+"""Generates docs/runbook/gates.md from the tables of gates; run it with `make docs`."""
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -12,17 +12,13 @@ from rke2_acceptance.gates import (
     list_phase_prerequisites,
     select_procedure,
 )
-from rke2_acceptance.procedure.repeatable import RepeatableStep
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.session.rolls.procedure import load_procedure
 
-TARGET = Path(__file__).with_name("gates.md")
+TARGET = Path(__file__).parent / "runbook" / "gates.md"
 _PAGE_HEADER = """\
 # The gates
 
-`make docs` generates this page from `rke2_acceptance/runbook/` and `tests/roll/`. The gates of the
-bring-up runbook come first, and those of [upgrades and maintenance](#upgrades-and-maintenance)
-last. The report of a failed gate quotes its STOP clause.
+`make docs` generates this page from `rke2_acceptance/runbook/`. The report of a failed gate quotes
+its STOP clause. Upgrades and maintenance have [their own gates](../roll-gates.md).
 
 A gate is read-only unless it has one of these marks:
 
@@ -34,16 +30,17 @@ A gate is read-only unless it has one of these marks:
 ## Order
 
 Gates run in the order of this page. A gate is BLOCKED until its prerequisites are satisfied, in
-this run or [in the log](apply-log.md#which-verdicts-count). `--with-prerequisites` adds them to
+this run or [in the log](verdicts.md). `--with-prerequisites` adds them to
 the run, except for drills. Once workers have joined, phase 0 blocks nothing.
 
 `-m destructive` also selects phase F6. Verdicts of P1 to P4 from an earlier run never count.
 Before a server is stopped, P1 and P3 are checked again if they are older than their
-[limits](limits.md).
+[limits](../limits.md).
 
 ## Gates that are left out
 
-A gate needs the [parts](inventory.md) that its phase and its row name. On a cluster without one of
+A gate needs the [parts](../inventory.md#parts) that its phase and its row name.
+On a cluster without one of
 them, the gate is left out: it gets no verdict, and the gates that depend on it wait for its own
 prerequisites instead. The console, `--plan`, the reports, `status`, `log dod` and
 `list --inventory=FILE` give the reason. A run is refused with exit status 4 if none of its gates
@@ -61,39 +58,16 @@ Without the part `runbook-site`, only phases C, D2 and W remain, with titles tha
 - A drill that is not safe on the cluster, such as stopping its only server, is left out too. Naming
   it with `--gate` is refused with the reason.
 """
-_ROLL_HEADER = """
-## Upgrades and maintenance
-
-These gates only read, and run as a
-[whole step](command-line.md#steps-of-an-upgrade-or-of-maintenance).
-`rke2-acceptance explain node.etcd` says what a failure of a gate means. `--accept` can name a gate
-that is marked **acceptable**. A gate without kinds belongs to upgrades and to all maintenance.
-
-Each step begins with the gate `STEP.state`: the roll can be read, it was opened on this cluster,
-and its rules allow the step. `STEP.record` appears only if the decision could not be stored.
-"""
 
 
 def render() -> str:
-    """Return the Markdown text of docs/gates.md for the current table of gates."""
+    """Return the Markdown text of the page for the current table of gates."""
     lines = [_PAGE_HEADER, *(line for phase in Phase for line in _render_phase(phase))]
     lines.append("## Where a gate differs from the runbook\n")
     for deviation in dict.fromkeys(gate.deviation for gate in GATES if gate.deviation):
         ids = [gate.id for gate in GATES if gate.deviation == deviation]
         lines.append(f"- {_format_gate_ids(ids)}: {deviation}.")
-    lines.append(_ROLL_HEADER)
-    lines += (line for step in load_procedure().steps for line in _render_roll_step(step))
-    return "\n".join(lines)
-
-
-def _render_roll_step(step: RepeatableStep) -> Iterator[str]:
-    yield f"### `{step.name}`: {step.title}\n"
-    yield "| gate | claim | kinds | parts |\n|---|---|---|---|"
-    for declared in step.list_gates():
-        gate, mark = declared.gate, " (**acceptable**)" if declared.acceptable else ""
-        kinds = ", ".join(kind for kind in RollKind if kind in declared.kinds)
-        yield f"| {gate.id} | {gate.title}{mark} | {kinds} | {', '.join(sorted(gate.requires))} |"
-    yield ""
+    return "\n".join(lines) + "\n"
 
 
 def _render_phase(phase: Phase) -> Iterator[str]:

@@ -14,7 +14,8 @@ _PAGE_HEADER = """\
 `make docs` generates this page from the limits in `rke2_acceptance/inventory/`.
 
 Times are in seconds. Change a limit in the inventory, as in `limits: {command: 30}`.
-A default is the suite's own choice unless its row names the runbook or its handbook.
+A default is the suite's own choice unless its row names the
+[built-in runbook or its handbook](runbook/README.md).
 
 | limit | default | meaning |
 |---|---|---|

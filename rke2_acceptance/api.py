@@ -1,4 +1,4 @@
-"""The public interface for authors of gates, drills and checks; docs/api.md describes each name.
+"""The public interface for authors of gates, drills and checks; see docs/development/api.md.
 
 These names stay compatible from release to release. Every other module is internal.
 """

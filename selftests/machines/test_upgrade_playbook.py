@@ -12,8 +12,6 @@ import yaml
 
 from machines import dirs
 from machines.upgrade_playbook import PLAYBOOK
-from rke2_acceptance.rolls.events import RollKind
-from rke2_acceptance.session.rolls.procedure import load_procedure
 
 PAGE = (dirs.PROJECT_ROOT / "docs" / "upgrades.md").read_text("utf-8")
 TEXT = PLAYBOOK.read_text("utf-8")
@@ -40,18 +38,6 @@ def test_the_page_explains_every_setting_of_the_playbook():
     internal_groups = {"rke2_remaining", "rke2_alone", "rke2_upgraded"}
     settings = set(re.findall(r"\brke2_[a-z_]+", TEXT)) - internal_groups
     assert settings == set(re.findall(r"\brke2_[a-z_]+", PAGE))
-
-
-def test_the_page_lists_every_gate_of_an_upgrade_and_whether_it_can_be_accepted():
-    listed = {}
-    for row in PAGE.partition("\n## The gates")[2].partition("\n## ")[0].splitlines():
-        if first_step := re.match(r"\| `(\w+)\.", row):
-            for step, name, star in re.findall(r"`(\w*)\.([\w-]+)`(\*?)", row.split(" | ")[0]):
-                listed[f"{step or first_step[1]}.{name}"] = bool(star)
-    assert listed == {
-        declared.gate.id: declared.acceptable
-        for declared in load_procedure().list_gates(RollKind.UPGRADE)
-    }
 
 
 @pytest.mark.external

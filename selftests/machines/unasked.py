@@ -20,9 +20,7 @@ from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.verdicts import Verdict
 
-SUMMARY: Final = (
-    "not run in the machines lab (docs/machines-lab.md); recorded so that later gates can run"
-)
+SUMMARY: Final = "not run in the machines lab; recorded so that later gates can run"
 
 
 def pytest_configure():

@@ -9,7 +9,11 @@ from typing import Final
 
 from selftests.project.tree import ROOT
 
-PAGES: Final = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
+PAGES: Final = (
+    ROOT / "README.md",
+    ROOT / "CONTRIBUTING.md",
+    *sorted((ROOT / "docs").rglob("*.md")),
+)
 PROGRAMS: Final = ("pytest", "python", "rke2-acceptance")
 
 _CODE_BLOCK: Final = re.compile(r"^ *```[a-z]*\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
@@ -49,6 +53,8 @@ def _parse_lines(page, lines):
         if not command_line.startswith(PROGRAMS):
             continue
         argv = shlex.split(command_line, comments=True)
+        if ">" in argv:
+            argv = argv[: argv.index(">")]
         if len(argv) > 1 and argv[0] in PROGRAMS:
             yield Command(page, tuple(argv))
         nested = argv[argv.index("--") + 1 :] if "--" in argv else []

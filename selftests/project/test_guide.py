@@ -28,7 +28,7 @@ from selftests.project.commands import PAGES, find_commands, find_commands_in_bl
 from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite
 
-GUIDE: Final = ROOT / "docs" / "bringing-up.md"
+GUIDE: Final = ROOT / "docs" / "runbook" / "bringing-up.md"
 PLACEHOLDERS: Final = {"<id>": "C.5", "<fsid>": CEPH_FSID, "NAME": "Ada"}
 """The manual's placeholders, and the values that the tests use for them."""
 OPTIONS_WITHOUT_PLAN: Final = ("--ping", "--clear-latch", "--release-lock")
@@ -134,7 +134,7 @@ def test_python_module_accepts_its_arguments(command, tmp_path):
 
 
 def test_the_outline_lists_every_phase_in_order():
-    text = (ROOT / "docs" / "phases.md").read_text("utf-8")
+    text = (ROOT / "docs" / "runbook" / "phases.md").read_text("utf-8")
     assert re.findall(r"(?m)^\| ([A-Z0-9]+) \|", text) == [phase.value for phase in Phase]
 
 

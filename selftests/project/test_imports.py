@@ -9,7 +9,7 @@ import pytest
 
 from selftests.project.tree import ROOT, imports, modules
 
-# A layer may import the layers below it, directly or transitively (docs/architecture.md).
+# A layer may import the layers below it, also transitively (docs/development/architecture.md).
 COMPONENTS = [
     f"components.{name}"
     for name in (

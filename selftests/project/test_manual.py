@@ -5,9 +5,9 @@ import re
 import pytest
 import yaml
 
-from docs import alert_list, api_reference, gate_list, limit_list
+from docs import alert_list, api_reference, gate_list, limit_list, roll_gate_list
 from rke2_acceptance.inventory.health_checks import CHECKS
-from selftests.project.tree import ROOT
+from selftests.project.tree import ROOT, read_inventory_pages
 
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 PAGES = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in FILES}
@@ -41,7 +41,9 @@ def test_mentioned_make_targets_exist():
         assert page != "README.md" or {"rehearse", "check"} <= mentioned
 
 
-@pytest.mark.parametrize("generator", [alert_list, api_reference, gate_list, limit_list])
+@pytest.mark.parametrize(
+    "generator", [alert_list, api_reference, gate_list, limit_list, roll_gate_list]
+)
 def test_generated_page_is_up_to_date(generator):
     assert generator.TARGET.read_text("utf-8") == generator.render(), "run `make docs`"
 
@@ -58,12 +60,12 @@ def test_each_health_check_is_in_the_manual():
 
 
 def test_decision_numbers_are_unique_and_sorted():
-    numbers = re.findall(r"(?m)^## (\d{4}): ", PAGES["docs/adr/README.md"])
+    numbers = re.findall(r"(?m)^## (\d{4}): ", PAGES["docs/development/adr/README.md"])
     assert numbers == sorted(set(numbers)) != []
 
 
 def test_each_trap_names_its_report_and_its_test():
-    rows = PAGES["docs/known-traps.md"].split("---|\n")[1].splitlines()
+    rows = PAGES["docs/development/known-traps.md"].split("---|\n")[1].splitlines()
     assert rows
     for row in rows:
         match = re.fullmatch(r"\| \S+/\S+#\d+.+\| `(\S+)` \|", row)
@@ -73,7 +75,7 @@ def test_each_trap_names_its_report_and_its_test():
 
 def test_each_key_of_the_inventory_is_explained():
     example = yaml.safe_load(EXAMPLE)
-    rows = [row for row in PAGES["docs/inventory.md"].splitlines() if row.startswith("| `")]
+    rows = [row for row in read_inventory_pages().splitlines() if row.startswith("| `")]
     tables = ("bastion", "gateway", "network", "keepalived", "ceph", "tofu")
     keys = {"rehearsal", "hosts_json", "proxmox", "group_vars"}
     keys.update(example, *example["nodes"], *(example[table] for table in tables))

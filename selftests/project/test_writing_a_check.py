@@ -12,7 +12,7 @@ import pytest
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment, suite
 
-GUIDE = (ROOT / "docs" / "writing-a-check.md").read_text("utf-8")
+GUIDE = (ROOT / "docs" / "development" / "writing-a-check.md").read_text("utf-8")
 CHECK, HEALTH_TEST, GATE_ENTRY, GATE_TEST, ROLL_TEST = re.findall(r"(?s)```python\n(.+?)```", GUIDE)
 (SCENARIO,) = re.findall(r"(?s)```yaml\n(.+?)```", GUIDE)
 CLOCK_IS_BEHIND = {"faults": [{"clock-skew": {"host": "rke-cp02", "seconds": -90}}]}

@@ -83,3 +83,9 @@ def _absolute(node, path):
         return node.module or ""
     here = path.parent.relative_to(ROOT).parts
     return ".".join([*here[: len(here) - node.level + 1], *([node.module] if node.module else [])])
+
+
+def read_inventory_pages():
+    """Return the text of the manual's pages that describe the keys of an inventory."""
+    pages = ("inventory.md", "runbook/inventory.md", "runbook/existing-clusters.md")
+    return "\n".join((ROOT / "docs" / page).read_text("utf-8") for page in pages)

@@ -19,6 +19,7 @@ from rke2_acceptance.cli.usage import (
 )
 from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME, SUITE_DIR
 
+_INTERRUPTED_STATUS = 2
 _USAGE_ERROR_STATUS = 4
 
 
@@ -31,6 +32,12 @@ def main() -> int:
     except UsageError as error:
         print(f"ERROR: {error}", file=sys.stderr)
         return _USAGE_ERROR_STATUS
+    except (KeyboardInterrupt, RuntimeError, ImportError) as error:
+        # Python 3.11 and extension modules wrap an interrupt that arrives during an import.
+        if not any(isinstance(cause, KeyboardInterrupt) for cause in (error, error.__context__)):
+            raise
+        print("Interrupted.", file=sys.stderr)
+        return _INTERRUPTED_STATUS
     except BrokenPipeError:
         # The reader has gone, as in `list | head`. Python would flush again at exit, and complain.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import find_similar, quote_argument
 
 if TYPE_CHECKING:
@@ -43,19 +43,19 @@ SUBCOMMANDS: Final = {
     "maintenance": Subcommand("cli.rolls:maintenance", "gate restarts, rotations and rebuilds"),
     "status": Subcommand("cli.tools:status", "show what has passed, what is open and what is next"),
     "list": Subcommand("cli.catalog:list_items", "list the gates and the health checks"),
-    "explain": Subcommand("cli.catalog:explain", "describe one gate or health check"),
+    "explain": Subcommand("cli.catalog:explain", "describe a finding, a health check or a gate"),
+    "examples": Subcommand("cli.examples:main", "list or print the playbook, inventories and more"),
     "log": Subcommand("cli.tools:log", "show, verify or render the apply log"),
     "lab": Subcommand("cli.tools:lab", "start the simulated cluster, or list its faults"),
 }
 _LOG_COMMANDS: Final = ("show", "dod", "verify", "render")
 _EXAMPLES: Final = (
-    ("health --lab", "try it on the simulated cluster"),
+    ("health --lab --lab-inventory=load-balancer", "try a simulated cluster"),
     ("health --ssh my-server", "check a real cluster"),
-    ("init --ssh my-server", "write its inventory to cluster.yaml"),
-    ("upgrade before --to=v1.36.4+rke2r1", "check that an upgrade may start"),
-    ("run 0 --inventory=cluster.yaml", "run the gates of phase 0"),
-    ("plan C.5 --inventory=cluster.yaml", "see what a drill would do"),
-    ("explain etcd-quota", "see what a check means"),
+    ("explain H6.no-copy", "see what a finding means"),
+    ("network --ssh my-server", "test the pod network"),
+    ("init --ssh my-server", "write cluster.yaml"),
+    ("upgrade check --ssh my-server --to=v1.36.4+rke2r1", "see if it can be upgraded"),
 )
 
 
@@ -81,13 +81,9 @@ def format_overview() -> str:
             "  --version   print the version",
             "",
             "examples:",
-            *(f"  {COMMAND_NAME} {example:<35}# {purpose}" for example, purpose in _EXAMPLES),
+            *(f"  {COMMAND_NAME} {example:<51}# {purpose}" for example, purpose in _EXAMPLES),
             "",
-            (
-                "Without a command, the arguments go to pytest, as in `-m gate_c`; see `pytest "
-                "--help`."
-            ),
-            f"Example inventories: {SUITE_DIR / 'inventories'}",
+            "Without a command, the arguments go to pytest, as in `-m health`.",
         ]
     )
 

@@ -8,14 +8,17 @@ import os
 import shlex
 import signal
 import sys
+import textwrap
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NoReturn
 
-from rke2_acceptance.inventory.installation import COMMAND, find_scenario, get_reports_directory
+from rke2_acceptance.inventory.examples import find_lab_inventory, find_scenario
+from rke2_acceptance.inventory.installation import COMMAND, get_reports_directory
 from rke2_acceptance.inventory.loader import InventoryError, load_inventory
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.text import format_count, quote_argument
 from rke2_acceptance.lab.components.rolls.registry import CONTROL_LINES
 from rke2_acceptance.lab.faults.catalog import FAULTS
 from rke2_acceptance.lab.model.layout import Machine
@@ -41,16 +44,21 @@ class _ArgumentParser(argparse.ArgumentParser):
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the requested subcommand and return the exit status."""
-    options = _build_parser().parse_args(arguments)
+    parser = _build_parser()
+    options = parser.parse_args(arguments)
     if options.command == "faults":
-        for name, fault in sorted(FAULTS.items()):
-            print(f"{name}: {fault.parameter_usage}\n    {fault.summary}")
-        return 0
+        return _print_faults(options.word or "")
+    if options.word:
+        parser.error(f"unrecognized arguments: {options.word}")
     try:
         scenarios = tuple(load_scenario(find_scenario(path)) for path in options.scenario)
         phase = Phase.from_name(options.phase) if options.phase else None
         rtt = parse_rtt_seconds(options.rtt)
-        cluster = load_inventory(Path(options.lab_inventory)) if options.lab_inventory else None
+        cluster = (
+            load_inventory(find_lab_inventory(options.lab_inventory))
+            if options.lab_inventory
+            else None
+        )
         nodes = 6 if options.nodes is None else options.nodes
         lab = Lab(LabSettings(Path(options.reports), scenarios, nodes, phase, rtt, cluster))
     except (OSError, ValueError, InventoryError) as error:
@@ -70,6 +78,26 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return 0
 
 
+def _print_faults(word: str) -> int:
+    """Print the faults by group, or only a group or the names with this word. Return the status."""
+    groups: dict[str, list[str]] = {}
+    for name, fault in sorted(FAULTS.items()):
+        entries = groups.setdefault(fault.group, [])
+        if word == fault.group or word in name:
+            entries.append(f"{name}: {fault.parameter_usage}\n    {fault.summary}")
+    index = f"The groups are {', '.join(sorted(groups))}."
+    if not any(groups.values()):
+        print(f"lab: no group or fault matches {quote_argument(word)}. {index}", file=sys.stderr)
+        return USAGE_EXIT_CODE
+    for group, entries in sorted(groups.items()):
+        if entries:
+            print(f"[{group}] {format_count(len(entries), 'fault')}", *entries, "", sep="\n")
+    if not word:
+        print(textwrap.fill(index, 100))
+        print(f"To list one group, add its name, as in `{COMMAND.lab} faults etcd`.")
+    return 0
+
+
 def _build_parser() -> argparse.ArgumentParser:
     """Build the parser for the lab's command-line arguments."""
     parser = _ArgumentParser(prog=COMMAND.lab, description=__doc__)
@@ -81,14 +109,22 @@ def _build_parser() -> argparse.ArgumentParser:
         help="run: run the lab in the foreground; serve: run it as a child process of pytest; "
         "describe: write its inventory without starting it; faults: list the available faults",
     )
+    parser.add_argument("word", nargs="?", help="for faults: a group, or part of a fault's name")
     parser.add_argument(
         "--reports", default=get_reports_directory(), help="reports directory (default: reports)"
     )
-    parser.add_argument("--scenario", action="append", default=[], help="scenario file; repeatable")
+    parser.add_argument(
+        "--scenario",
+        action="append",
+        default=[],
+        help="a scenario file, or an example's name; repeatable",
+    )
     parser.add_argument("--rtt", default="0ms", help="round-trip time to add, as in 10ms")
     shape = parser.add_mutually_exclusive_group()
     shape.add_argument("--nodes", type=int, help="total number of nodes (default: 6)")
-    shape.add_argument("--lab-inventory", metavar="PATH", help="simulate this inventory's cluster")
+    shape.add_argument(
+        "--lab-inventory", metavar="PATH", help="simulate this inventory file or example"
+    )
     parser.add_argument("--phase", help="last runbook phase to apply: 0 b c f6 e d d2 w f g")
     parser.add_argument(
         "--control",

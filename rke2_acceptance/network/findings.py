@@ -14,6 +14,7 @@ from rke2_acceptance.network.evidence import Evidence, get_sample_pair, list_sus
 from rke2_acceptance.network.hosts import FORWARDING_SETTINGS, Backend
 from rke2_acceptance.network.probes import Kind, Status
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.kube.model import Reference
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -476,6 +477,7 @@ def _describe_dns_pod(explanation: Explanation, evidence: Evidence) -> _Draft:
         if pods[1:]
         else f"DNS pod {pods[0]} on {nodes} does"
     )
+    namespace, _, name = pods[0].rpartition("/")
     return _Draft(
         f"{subject} not answer queries",
         "the DNS server hangs or is misconfigured, or a rule or a policy blocks its port",
@@ -483,7 +485,7 @@ def _describe_dns_pod(explanation: Explanation, evidence: Evidence) -> _Draft:
         if others
         else [],
         [
-            f"kubectl -n kube-system {verb} {shlex.quote(pods[0])}"
+            Reference(name, namespace or "kube-system").kubectl(*verb.split())
             for verb in ("describe pod", "logs")
         ],
     )
@@ -497,8 +499,8 @@ def _describe_dns(explanation: Explanation, evidence: Evidence) -> _Draft:
         return _Draft(
             headline,
             "CoreDNS is scaled to zero, cannot start, or runs only on nodes that are down",
-            ["there was no pod to query behind a Service for UDP 53 in kube-system"],
-            ["kubectl -n kube-system get deployments,pods -o wide -l k8s-app=kube-dns"],
+            ["there was no pod to query behind the Service at the cluster's DNS address"],
+            ["kubectl get services,pods -A -o wide | grep -i dns"],
             fix="bring back the pods of the cluster's DNS",
         )
     return _Draft(

@@ -11,11 +11,13 @@ from rke2_acceptance.applylog.health.results import LEFT_OUT
 from rke2_acceptance.applylog.record import dict_or_empty
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
 from rke2_acceptance.inventory.health_checks import find_check
+from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report import layout
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator, Mapping
+    from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.log_state import LogState
@@ -108,6 +110,28 @@ def list_left_out(reasons: Mapping[str, str], records: Iterable[GateRecord]) -> 
         for check_id, portion, reason in rows
         if (check := find_check(check_id))
     ]
+
+
+def summarize_left_out(entries: Sequence[LeftOut], max_width: int) -> list[str]:
+    """Return one line that names the parts the cluster lacks, and one for each other reason.
+
+    A part whose check failed before it was removed has another reason, so it keeps its own line.
+    """
+    reasons = {entry.reason for entry in entries}
+    absent = {
+        reason: part.description
+        for part in Part
+        if (reason := f"this cluster has no {part.description}") in reasons
+    }
+    if len(absent) < 2:
+        return format_left_out(entries)
+    # Products have the shortest names, and they are what a reader looks for.
+    names = sorted(absent.values(), key=lambda name: len(name.split()) > 2)
+    for count in range(len(names), 0, -1):
+        line = f"not present: {format_first_names(names, count)} (see -v)"
+        if len(line) <= max_width:
+            break
+    return [line, *format_left_out(entry for entry in entries if entry.reason not in absent)]
 
 
 def format_left_out(entries: Iterable[LeftOut]) -> list[str]:

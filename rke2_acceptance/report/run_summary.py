@@ -43,8 +43,6 @@ VERDICT_ORDER: Final = tuple(
     map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))
 )
 _HEALTH_SELECTION: Final = "health"
-HEALTH_CHECK_COUNT: Final = len(CHECKS)
-"""A run is reported as a full health run only if it has this many checks."""
 
 
 def split_checks_by_cluster(log: LogState) -> tuple[list[GateRecord], list[GateRecord]]:
@@ -167,7 +165,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
         selection=selection,
     )
     is_complete = (
-        len(verdicts) >= HEALTH_CHECK_COUNT
+        _covers_all_checks(set(verdicts), graph)
         if is_health
         else _covers_entire_phases({record.key for record in records}, graph)
     )
@@ -206,7 +204,10 @@ def _format_pass_summary(
 ) -> str:
     """Return a sentence such as `7 of 8 gates PASS in 3 s, 1 ATTESTED.`."""
     others = format_verdict_counts(verdict for verdict in verdicts if verdict is not Verdict.PASS)
-    seconds = max(1, round(sum(record.seconds for record in records)))
+    # `watch` spends most of its time between gates, so the sum of their times would be too small.
+    start = min((record.started.timestamp() for record in records), default=0)
+    end = max((record.started.timestamp() + record.seconds for record in records), default=0)
+    seconds = max(1, round(end - start))
     total = format_count(len(verdicts), noun)
     summary = f"{verdicts.count(Verdict.PASS)} of {total} PASS in {seconds} s"
     return f"{summary}, {others}." if others else f"{summary}."
@@ -224,6 +225,14 @@ def _list_due_drills(
         and gate.id not in done
         and log.rules.can_still_run(gate, has_workers=log.current.has_workers)
     ]
+
+
+def _covers_all_checks(keys: set[str], graph: TaskGraph) -> bool:
+    """Return whether the keys include every health check that applies to the cluster."""
+    return all(
+        check.id in keys or graph.explain_missing_parts(frozenset(check.requires))
+        for check in CHECKS
+    )
 
 
 def _covers_entire_phases(keys: set[str], graph: TaskGraph) -> bool:

@@ -6,11 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from rke2_acceptance.gates import GATES, Phase
+from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.command import main
 from rke2_acceptance.report.findings import summarize_findings
 from rke2_acceptance.report.layout import wrap_text
-from rke2_acceptance.report.run_summary import HEALTH_CHECK_COUNT, format_api_outage
+from rke2_acceptance.report.run_summary import format_api_outage
 from rke2_acceptance.session.output.screen import RowBuffer
 from selftests.passed import pass_all_before
 from selftests.session.suite import suite
@@ -127,7 +128,7 @@ def test_a_partial_phase_is_not_reported_as_passed(tmp_path, keyword):
 
 def test_a_partial_health_run_is_not_reported_as_healthy(tmp_path):
     assert "\nGREEN  H3  1 of 1" in run(tmp_path, None, "-m", "health", "-k", "authorities").text
-    assert sum(name.startswith("test_") for name in vars(health)) == HEALTH_CHECK_COUNT
+    assert sum(name.startswith("test_") for name in vars(health)) == len(CHECKS)
 
 
 @pytest.mark.thorough

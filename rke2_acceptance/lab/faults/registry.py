@@ -46,6 +46,12 @@ _RUNBOOK_MACHINES = {
     **{f"rke-cp0{index + 1}": ("control_planes", index) for index in range(3)},
     **{f"rke-platform0{index + 1}": ("workers", index) for index in range(3)},
 }
+_GROUPS_BY_ATTRIBUTE = {
+    "ceph_lan": "ceph",
+    "storage": "ceph",
+    "connectivity": "cilium",
+    "flows": "cilium",
+}
 _PARAMETER_TYPES = {
     "str": ((str,), "text"),
     "int": ((int,), "a whole number"),
@@ -94,6 +100,7 @@ class Fault:
     name: str
     summary: str
     function: Callable[..., None]
+    group: str
 
     @property
     def parameter_usage(self) -> str:
@@ -152,7 +159,9 @@ def fault(name: str, summary: str) -> Callable[[Callable[..., None]], Callable[.
     """Register the decorated function as the fault of that name."""
 
     def register(function: Callable[..., None]) -> Callable[..., None]:
-        FAULTS[name] = Fault(name, summary, function)
+        # The group is the component that defines the fault, or its module in this package.
+        module = function.__module__.removeprefix("rke2_acceptance.lab.")
+        FAULTS[name] = Fault(name, summary, function, group=module.split(".")[:2][-1])
         return function
 
     return register
@@ -183,10 +192,12 @@ def parse_cut_location(where: str) -> CutLocation:
 def register_simple_fault(world_attribute: str, name: str, summary: str, **values: object) -> None:
     """Register a parameterless fault that sets `values` on a part of the lab's state."""
 
-    @fault(name, summary)
     def apply(world: World) -> None:
         for key, value in values.items():
             setattr(getattr(world, world_attribute), key, value)
+
+    group = _GROUPS_BY_ATTRIBUTE.get(world_attribute, world_attribute)
+    FAULTS[name] = Fault(name, summary, apply, group)
 
 
 def require_choice(parameter: str, value: str, choices: Collection[str]) -> str:

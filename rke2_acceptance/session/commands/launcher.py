@@ -31,6 +31,14 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
         parser.addini("cache_dir", "not used without the cacheprovider plugin")
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Hold back pytest's banner even if no cluster is named, and so no session plugin is loaded."""
+    from rke2_acceptance.session.output import terminal
+
+    if not config.pluginmanager.is_registered(terminal):
+        config.pluginmanager.register(terminal)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests(early_config: pytest.Config, args: list[str]) -> None:
     """Default to the gates, and look in the suite for a path that does not exist here."""

@@ -8,7 +8,7 @@ import pytest
 
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.inventory.text import find_similar, sanitize
+from rke2_acceptance.inventory.text import sanitize, suggest_names
 from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.state import SELECTED_ITEMS
@@ -40,8 +40,7 @@ def _resolve_check(name: str) -> str:
     """Return the ID of the named health check, or raise a usage error with a suggestion."""
     if check := find_check(name):
         return check.id
-    similar = find_similar(name, (check.name for check in CHECKS))
-    hint = f"Did you mean {similar}? " if similar else ""
+    hint = suggest_names(name, [check.name for check in CHECKS])
     raise pytest.UsageError(
         f"there is no health check `{sanitize(name, 60)}`. {hint}`{COMMAND_NAME} health "
         f"--help` lists them"

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.report import layout
 from rke2_acceptance.report.cards import CardStatus
 from rke2_acceptance.report.health import values
 from rke2_acceptance.report.health.cards import build_health_cards
-from rke2_acceptance.report.left_out import format_left_out, list_left_out
+from rke2_acceptance.report.left_out import format_left_out, list_left_out, summarize_left_out
 from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
 from rke2_acceptance.session.output import run_summary
 from rke2_acceptance.session.output.screen import Screen
@@ -52,7 +53,9 @@ class HealthScreen(Screen):
                 map(_format_row, summary.records) if passed else _format_totals(summary.records)
             )
         left_out = list_left_out(self._config.stash.get(LEFT_OUT_CHECKS, {}), summary.records)
-        for line in format_left_out(left_out):
+        width = layout.get_terminal_width() - len(_LEFT_OUT_LABEL)
+        show_all = self._verbose > 0
+        for line in format_left_out(left_out) if show_all else summarize_left_out(left_out, width):
             self._write(
                 textwrap.wrap(
                     line,
@@ -63,7 +66,6 @@ class HealthScreen(Screen):
                 )
             )
         if warnings and passed:
-            show_all = self._verbose > 0
             self._write(
                 [
                     "",
@@ -82,10 +84,14 @@ class HealthScreen(Screen):
 
 
 def _format_row(record: GateRecord) -> str:
-    """Return the check's status and name, with as many of its values as fit on the line."""
+    """Return the check's status and name, with its first warning or as many values as fit."""
     check = find_check(record.gate)
     name = check.name if check else ""
     margin = f"  {values.get_status(record)}  {record.gate:<4} {name:<{_NAME_WIDTH}}  "
+    if warnings := get_findings(record):
+        more = f" (and {len(warnings) - 1} more)" if warnings[1:] else ""
+        row = margin + to_single_line(warnings[0].headline)
+        return layout.truncate_text(row, layout.get_terminal_width() - len(more)) + more
     readings = [values.format_measurement(group[0]) for group in values.group_measurements(record)]
     while readings[1:] and len(margin + ", ".join(readings)) > layout.get_terminal_width():
         readings.pop()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from contextlib import contextmanager
 from io import StringIO
 from typing import TYPE_CHECKING, Final
@@ -15,7 +16,6 @@ from rke2_acceptance.session.state import (
     CLUSTER,
     COMMAND_FAILED,
     INVENTORY_SOURCE,
-    ROLL_REQUEST,
     SELECTED_ITEMS,
     SUITE_ACTIVE,
 )
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 SCREEN: Final[pytest.StashKey[Screen]] = pytest.StashKey()
 _BUFFERED_OUTPUT: Final[pytest.StashKey[tuple[TextIO, StringIO]]] = pytest.StashKey()
-_PYTEST_OUTPUT_OPTIONS: Final = ("usepdb", "trace", "setupshow", "cov_source")
+_INTERRUPTED: Final[pytest.StashKey[bool]] = pytest.StashKey()
+_PYTEST_OUTPUT_OPTIONS: Final = ("usepdb", "trace", "setupshow", "cov_source", "numprocesses")
 """The options with which a user requests the output of pytest's reporter."""
 
 
@@ -47,7 +48,7 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Buffer pytest's output until it is clear whether the run has gates."""
+    """Buffer pytest's output until it is clear whether the run has gates or is refused."""
     config, option = session.config, session.config.option
     _start_redacting(config)
     wants_pytest_output = (
@@ -55,12 +56,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         or option.durations is not None
     )
     if (
-        CLUSTER in config.stash
-        and (
-            option.htmlpath
-            or invocation.list_command_options(config)
-            or ROLL_REQUEST in config.stash
-        )
+        (SUITE_ACTIVE in config.stash or invocation.is_explicit_suite_run(config))
         and not wants_pytest_output
         and _BUFFERED_OUTPUT not in config.stash
         and config.pluginmanager.hasplugin("terminalreporter")
@@ -124,6 +120,13 @@ def start_screen(session: pytest.Session, run: Run, screen: Screen | None = None
 
 
 @pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> None:
+    """Show pytest's output as soon as a test starts without the suite's screen."""
+    if SCREEN not in item.config.stash:
+        _restore_pytest_output(item.config)
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] | None:
     """Let pytest count a gate's outcome without printing it, because the screen shows it."""
     if not hasattr(report, "rke2_verdict"):
@@ -133,14 +136,33 @@ def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] 
     return report.outcome if report.when == "call" or report.skipped else "error", "", ""
 
 
+class _InterruptObserver:
+    """Tells a signal from `pytest.exit` and errors during collection, which also exit with 2."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._config = config
+
+    def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+        """Remember whether a signal has ended the session."""
+        self._config.stash[_INTERRUPTED] = excinfo.type is KeyboardInterrupt
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Observe interrupts through an object, because their hook is not given the configuration."""
+    config.pluginmanager.register(_InterruptObserver(config))
+
+
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> Generator[None]:
     """Print the run's result after all other output."""
     config = session.config
     refused = exitstatus == pytest.ExitCode.USAGE_ERROR and not session.testsfailed
-    has_result = refused or SCREEN in config.stash or COMMAND_FAILED in config.stash
+    interrupted = config.stash.get(_INTERRUPTED, False)
+    has_result = refused or interrupted or SCREEN in config.stash or COMMAND_FAILED in config.stash
     if not has_result or exitstatus == pytest.ExitCode.INTERNAL_ERROR:
         _restore_pytest_output(config)
     yield
     if SCREEN in config.stash:
         config.stash[SCREEN].print_summary()
+    elif interrupted and _BUFFERED_OUTPUT in config.stash:
+        print("Interrupted.", file=sys.stderr)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import jinja2
+from jinja2.filters import do_forceescape, do_mark_safe
 
 from rke2_acceptance.applylog import anchors, describe
 from rke2_acceptance.applylog.canonical_json import parse_timestamp
@@ -71,6 +72,12 @@ def split_text_and_commands(text: str) -> list[str]:
     return list(match.groups()) if match else text.split("`")
 
 
+def format_inline_code(text: object) -> str:
+    """Return the text as escaped HTML, in which each pair of backticks is a `code` element."""
+    escaped = do_forceescape(escape_invisible(str(text)))
+    return do_mark_safe(re.sub(r"`([^`]+)`", r"<code>\1</code>", str(escaped)))
+
+
 @cache
 def get_jinja_environment() -> jinja2.Environment:
     """Return the Jinja environment, which escapes HTML and spells out invisible characters."""
@@ -110,6 +117,7 @@ def get_jinja_environment() -> jinja2.Environment:
         format_roll_title,
     ):
         environment.globals[helper.__name__.rpartition(".")[2]] = helper
+    environment.filters["inline_code"] = format_inline_code
     environment.globals |= {
         "FAILING_VERDICTS": FAILING_VERDICTS,
         "COMMAND": COMMAND,

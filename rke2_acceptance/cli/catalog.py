@@ -11,6 +11,7 @@ import inspect
 import os
 import sys
 import textwrap
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -20,11 +21,12 @@ from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.gates import GATES, STEPS, Gate, GateScope, build_graph
 from rke2_acceptance.inventory.health_checks import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.inventory.limits import Limits
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.inventory.text import find_similar, quote_argument
-from rke2_acceptance.network.codes import FINDING_CODES
+from rke2_acceptance.inventory.text import quote_argument, suggest_names
 from rke2_acceptance.procedure.procedure import explain_missing_parts
+from rke2_acceptance.queries.finding_catalog import find_entry, list_codes
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, ROLL, STATE_TITLE, load_procedure
 
@@ -55,6 +57,7 @@ _OWN_GATES: Final = {
 }
 
 _NETWORK_TITLE: Final = "Pods reach pods on other nodes, Services and DNS."
+_WAIVER_DURATION: Final = timedelta(days=30)
 _WIDTH: Final = 100
 _LABEL_WIDTH: Final = 14
 _LIST_HELP: Final = f"""\
@@ -67,9 +70,9 @@ With --inventory or $RKE2_INVENTORY, list what applies to that cluster and what 
 _EXPLAIN_HELP: Final = f"""\
 usage: {COMMAND_NAME} explain ID… [--inventory=FILE]
 
-Describe what a gate or a health check verifies, what it needs, and how to run it.
-ID is a gate (C.5 or node.etcd), a check (H7 or etcd-quota), a finding's code (H7.nospace)
-or a phase (c).
+For a finding's code (H6.no-copy), print its meaning, its limit, its repair and a waiver to paste.
+For a check (H7 or etcd-quota), a gate (node.etcd or C.1) or a phase (c), describe what it verifies,
+what it needs, and how to run it.
 With --inventory or $RKE2_INVENTORY, describe it as it applies to that cluster."""
 
 
@@ -205,7 +208,7 @@ def explain(arguments: list[str]) -> int:
         return 0
     words, cluster = _parse_arguments(arguments)
     if not words:
-        raise UsageError(f"explain needs an id, for example: {COMMAND_NAME} explain C.5")
+        raise UsageError(f"explain needs an id, for example: {COMMAND_NAME} explain H6.no-copy")
     print("\n\n".join(_describe(word, cluster) for word in words))
     return 0
 
@@ -216,10 +219,10 @@ def _describe(word: str, cluster: Cluster | None) -> str:
     if gate := find_gate(word.partition("[")[0]):
         gate = graph.get_gate(gate.id)
         return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate, graph))
-    if check := find_check(word.partition(".")[0]):
-        return _format_rows(f"{check.id}: {check.name}", _describe_check(check, cluster))
-    if word.lower().partition(".")[0] == NETWORK_CHECK:
-        return _format_rows(f"{NETWORK_CHECK}: {_NETWORK_TITLE}", _describe_network(word.lower()))
+    prefix, _, kind = word.lower().partition(".")
+    check = find_check(prefix)
+    if check or prefix == NETWORK_CHECK:
+        return _format_finding(check, kind, cluster) if kind else _format_check(check, cluster)
     if phase := find_phase(word):
         return "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
     if description := describe_gate(word.partition("[")[0], cluster):
@@ -227,12 +230,56 @@ def _describe(word: str, cluster: Cluster | None) -> str:
     if _select_kinds(word):
         return _format_roll(word, cluster)
     names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
-    similar = find_similar(word, [*names, *_list_gate_ids(), NETWORK_CHECK])
+    names += [*_list_gate_ids(), NETWORK_CHECK, *(code for c in CHECKS for code in c.codes)]
     raise UsageError(
         f"{quote_argument(word)} is not a gate or a health check. "
-        + (f"Did you mean {similar}? " if similar else "")
+        + suggest_names(word, names)
         + f"`{COMMAND_NAME} list` shows them all."
     )
+
+
+def _format_check(check: Check | None, cluster: Cluster | None) -> str:
+    """Return the description of a health check, or else of the network test."""
+    if check:
+        return _format_rows(f"{check.id}: {check.name}", _describe_check(check, cluster))
+    return _format_rows(f"{NETWORK_CHECK}: {_NETWORK_TITLE}", _describe_network())
+
+
+def _format_finding(check: Check | None, kind: str, cluster: Cluster | None) -> str:
+    """Return the description of a finding of a health check, or else of the network test."""
+    check_id = check.id if check else NETWORK_CHECK
+    code = f"{check_id}.{kind}"
+    entry = find_entry(code)
+    if entry is None:
+        raise UsageError(
+            f"there is no finding with the code {quote_argument(code)}. "
+            f"The codes of {check_id} are {', '.join(list_codes(check_id))}."
+        )
+    command = f"health {check.name}" if check else NETWORK_CHECK
+    is_waivable = check is not None and code in check.codes
+    waiver_help = (
+        "To accept it as a warning, add these lines to the inventory, which `init` writes. Put in "
+        'your name, and replace "*" with the node or object that the finding names. If the '
+        "inventory already has a `health` table, add the entry there."
+    )
+    rows = [
+        ("meaning", entry.meaning),
+        ("limit", entry.format_limit(cluster.limits if cluster else Limits())),
+        ("set with", ", ".join(f"limits.{name}" for name in entry.limit_names)),
+        ("repair", entry.repair),
+        ("re-run", f"{COMMAND_NAME} {command}"),
+        ("waiver", waiver_help if is_waivable else "This finding cannot be waived."),
+    ]
+    source = f"the check {check.name}" if check else "the network test"
+    text = _format_rows(f"{code}: a finding of {source}", rows)
+    return f"{text}\n\n{_format_waiver(code)}" if is_waivable else text
+
+
+def _format_waiver(code: str) -> str:
+    """Return a waiver as YAML. It is not indented, so that it can be appended to an inventory."""
+    until = datetime.now(UTC).date() + _WAIVER_DURATION
+    entry = f'{{check: {code}, object: "*", who: Your Name, until: {until}}}'
+    return f"health:\n  accept:\n    - {entry}"
 
 
 def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
@@ -284,9 +331,8 @@ def _describe_check(check: Check, cluster: Cluster | None) -> Iterator[tuple[str
     yield "leave out", f"{COMMAND_NAME} health --skip-check={check.name}"
 
 
-def _describe_network(word: str) -> Iterator[tuple[str, str]]:
-    """Yield the labelled rows that describe the network test, and the finding's code if given."""
-    yield word.partition(".")[2], FINDING_CODES.get(word, "")
+def _describe_network() -> Iterator[tuple[str, str]]:
+    """Yield the labelled rows that describe the network test."""
     yield (
         "verifies",
         (
@@ -295,7 +341,7 @@ def _describe_network(word: str) -> Iterator[tuple[str, str]]:
         ),
     )
     yield "effect", "It creates a temporary namespace with a pod on each node, and removes it."
-    yield "findings", ", ".join(FINDING_CODES)
+    yield "findings", ", ".join(list_codes(NETWORK_CHECK))
     yield "plan", f"{COMMAND_NAME} network --plan"
     yield "run", f"{COMMAND_NAME} network"
 

@@ -11,6 +11,7 @@ from rke2_acceptance.applylog.health import results
 from rke2_acceptance.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import Finding as CheckFinding
 from rke2_acceptance.queries.findings import Level as FindingLevel
 from rke2_acceptance.report.health.cards import group_by_cause
@@ -170,7 +171,7 @@ def _build_finding(finding: CheckFinding, check: str, cause: str) -> Finding:
         cause=cause.strip(),
         details=list(finding.details),
         diagnose=list(finding.diagnose),
-        fix=list(finding.fix),
+        fix=list(list_repair_steps(finding)),
         since=finding.since or None,
         waived=finding.waived,
         notify=finding.notify,

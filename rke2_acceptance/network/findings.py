@@ -13,6 +13,7 @@ from rke2_acceptance.network.diagnosis import Direction, Explanation, Scope, Sym
 from rke2_acceptance.network.evidence import Evidence, get_sample_pair, list_suspect_hosts
 from rke2_acceptance.network.hosts import FORWARDING_SETTINGS, Backend
 from rke2_acceptance.network.probes import Kind, Status
+from rke2_acceptance.queries.finding_catalog import load_catalog
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.model import Reference
 
@@ -40,18 +41,6 @@ _PROBE_NAMES: Final = {
 _FORWARDING_CAUSE: Final = f"{SUSPECTED}a sysctl file or a hardening tool turned it off"
 _FIND_SYSCTL_COMMAND: Final = "grep -rsE 'ip_forward|forwarding' /etc/sysctl.conf /etc/sysctl.d"
 _FIREWALL_COMMAND: Final = "sudo iptables-save -c | grep -E 'DROP|REJECT'"
-_FIXES: Final = {
-    Symptom.BLOCKED: "let the pod network's traffic pass between all nodes, in both directions",
-    Symptom.TCP: "remove the rule, or turn off checksum offload on the tunnel's interface",
-    Symptom.UDP: "remove the rule, or turn off checksum offload on the tunnel's interface",
-    Symptom.MTU: "raise that MTU, or lower the pods' MTU in the network plugin's settings",
-    Symptom.HOST: "correct the rule or the route, or turn off checksum offload",
-    Symptom.LOSS: "relieve or replace the link or the node, or enlarge the conntrack table",
-    Symptom.SERVICES: "restart that program on the node, and stop whatever removes its rules",
-    Symptom.API: "repair the API server, or let pods reach its port on every server",
-    Symptom.DNS_POD: "correct its configuration or the rule, or delete the pod to have it replaced",
-    Symptom.DNS: "allow UDP 53, repair the cache, or correct `cluster-dns`",
-}
 
 
 @dataclass(slots=True)
@@ -69,6 +58,12 @@ class _Draft:
     diagnose: list[str] = field(default_factory=list)
     nodes: Sequence[str] = ()
     fix: str = ""
+
+
+def _get_usual_fix(symptom: Symptom) -> str:
+    """Return the catalog's repair for the symptom, as a clause that continues a sentence."""
+    repair = load_catalog()[f"network.{symptom}"].repair
+    return repair[0].lower() + repair[1:].removesuffix(".")
 
 
 def build_findings(explanations: Sequence[Explanation], evidence: Evidence) -> list[Finding]:
@@ -107,7 +102,7 @@ def _build_finding(explanation: Explanation, evidence: Evidence) -> Finding:
         urgency=Urgency.CLUSTER_DOWN if is_everywhere else Urgency.DEGRADED,
         details=[*observed, *_describe_hosts(explanation, evidence), SUSPECTED + draft.suspected],
         diagnose=draft.diagnose,
-        fix=[f"if that is confirmed, {draft.fix or _FIXES[explanation.symptom]}"],
+        fix=[f"if that is confirmed, {draft.fix or _get_usual_fix(explanation.symptom)}"],
     )
     return _apply_policies(finding, explanation, evidence, observed)
 

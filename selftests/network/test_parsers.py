@@ -9,11 +9,11 @@ import pytest
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.monitoring.network import build_network_schema
 from rke2_acceptance.network import busybox, hosts
-from rke2_acceptance.network.codes import FINDING_CODES
 from rke2_acceptance.network.diagnosis import Symptom
 from rke2_acceptance.network.hosts import Backend
 from rke2_acceptance.network.pods import index_by_family
 from rke2_acceptance.network.probes import Kind, Probe
+from rke2_acceptance.queries.finding_catalog import list_codes
 from rke2_acceptance.queries.kube.model import decode
 from rke2_acceptance.queries.kube.network_policies import ClusterPolicy
 
@@ -136,9 +136,7 @@ def test_the_published_schema_is_current():
 
 
 def test_explain_and_the_manual_have_every_code():
-    sources = "".join(
-        path.read_text() for path in (PACKAGE_DIR / "network").glob("*.py") if path.stem != "codes"
-    )
+    sources = "".join(path.read_text() for path in (PACKAGE_DIR / "network").glob("*.py"))
     codes = {*re.findall(r'"(network\.[a-z]+)"', sources), *(f"network.{s}" for s in Symptom)}
     manual = (PACKAGE_DIR.parent / "docs" / "network.md").read_text()
-    assert set(FINDING_CODES) == codes == set(re.findall(r"`(network\.[a-z-]+)`", manual))
+    assert set(list_codes("network")) == codes == set(re.findall(r"`(network\.[a-z-]+)`", manual))

@@ -14,6 +14,7 @@ from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.applylog.network import SUSPECTED
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.text import format_count, format_first_names
+from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.advice import add_target_options
@@ -125,6 +126,7 @@ def build_health_cards(records: Sequence[GateRecord], log: LogState) -> list[Car
         for label in ("diagnose", "fix"):
             rows[label] = [add_target_options(row, target) for row in rows[label]]
         if main.level is not Level.WARN:
+            # The codes of custom checks are not in the catalog.
             rows["fix"] = rows["fix"] or [advice.REPAIR_FIRST]
             rows["re-run"] = [format_command(*_select_checks(checks))]
         excuse = "excused: " if main.excused_by else ""
@@ -182,7 +184,7 @@ def _build_rows(problem: Problem, checks: Sequence[str]) -> dict[str, list[str]]
         if since and main.level is not Level.UNKNOWN
         else [],
         "diagnose": [] if main.waived else list(main.diagnose),
-        "fix": [] if main.waived else list(main.fix),
+        "fix": [] if main.waived else list(list_repair_steps(main)),
     }
 
 

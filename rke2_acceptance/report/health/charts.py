@@ -56,11 +56,13 @@ class Chart:
 
 
 def build_charts(records: Sequence[GateRecord], history: HealthHistory) -> Iterator[Chart]:
-    """Yield a chart for each measurement of these rows that has a trend."""
+    """Yield a chart for each measurement of these rows that was read more than once."""
     for record in records:
         for group in values.group_measurements(record):
             if tracked := [measurement for measurement in group if measurement.trend]:
-                yield _build_chart(record, tracked, history.get(record.identity, record.gate))
+                chart = _build_chart(record, tracked, history.get(record.identity, record.gate))
+                if any(len(series.points) > 1 for series in chart.series):
+                    yield chart
 
 
 def _build_chart(record: GateRecord, group: Sequence[Measurement], history: CheckHistory) -> Chart:

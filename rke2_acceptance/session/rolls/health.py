@@ -11,6 +11,7 @@ from rke2_acceptance.health.registry import HOST_CHECKS
 from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.queries.context import WARNINGS, node_cause
+from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -264,7 +265,7 @@ def _describe_problem(problem: Problem, *, is_etcd_broken: bool) -> Finding:
         f"{main.code}: {main.headline}",
         where=main.where,
         details=details,
-        hint="\n".join((*main.diagnose, *main.fix, advice)),
+        hint="\n".join((*main.diagnose, *list_repair_steps(main), advice)),
         cause=main.cause,
         remaining={
             f"{member.where}: {unit}": count

@@ -13,9 +13,9 @@ from selftests.health.core.runs import Runs
 MARKUP = "<script>document.title='changed'</script>" + "x" * 200
 
 
-def render(subject):
+def render(subject, days=range(30)):
     runs = Runs()
-    for day in range(30):
+    for day in days:
 
         def disk(ctx, free=37.0 - day):
             ctx.record(Measurement("disk_free", free, "percent", subject, minimum=10, trend=True))
@@ -43,6 +43,24 @@ def test_it_shows_values_limits_trends_and_when_each_finding_began():
     heights = [float(point.split(",")[1]) for point in points]
     assert len(heights) == 30
     assert heights == sorted(set(heights))
+
+
+def test_a_first_report_has_no_charts_and_later_ones_have_them_below_the_checks():
+    assert "Trends" not in render("rke-cp01", days=[29])
+    page = render("rke-cp01")
+    assert page.index('id="checks"') < page.index('id="trends"')
+
+
+def test_the_first_card_has_its_message_and_not_the_general_claim():
+    page = render("rke-cp01")
+    assert "/ is nearly full</h2>" in page
+    assert "A claim." not in page
+
+
+def test_backticks_become_code_whose_text_is_escaped():
+    body = render("`<i>`").partition("<body>")[2].partition('<div class="detail">')[0]
+    assert "<code>&lt;i&gt;</code>" in body
+    assert "`" not in body
 
 
 def test_text_from_the_cluster_stays_text():

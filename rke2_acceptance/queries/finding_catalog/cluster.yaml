@@ -1,0 +1,514 @@
+# The findings about Kubernetes objects and components.
+
+H15.mixed:
+  meaning: The kubelets run different versions.
+  limit: It fails, except during the first {roll_mixed_versions} s of an open upgrade.
+  repair: Finish the upgrade, one node at a time and servers first.
+
+H15.inventory:
+  meaning: A node or etcd differs from the version or the description in the inventory.
+  repair: >-
+    If the change was intended, update the inventory. Otherwise find out what made it, and do not
+    downgrade a server to match.
+
+H15.binary:
+  meaning: >-
+    The rke2 binary on disk is not the version that is running, so the next restart changes the
+    version.
+  repair: >-
+    Plan that upgrade, or reinstall the running version. Exclude RKE2 from automatic package
+    updates.
+
+H15.static-pod:
+  meaning: A Kubernetes component runs another version than its node's kubelet.
+  repair: Look for an image override in RKE2's configuration, or finish the upgrade.
+
+H15.rollout:
+  meaning: >-
+    Cilium or the Ceph driver has an unfinished rollout, or runs another version than the inventory
+    pins.
+  limit: A rollout that advances may take {transition} s.
+  repair: >-
+    Repair the pod that holds up the rollout. If the new version is intended, update `versions` in
+    the inventory.
+
+H15.roll-overdue:
+  meaning: An upgrade or maintenance has been open for so long that it may have been forgotten.
+  limit: It is reported after {roll_mixed_versions} s.
+  repair: Finish the roll or abandon it. `rke2-acceptance upgrade status` shows its next step.
+
+H15.skipped:
+  meaning: A roll has skipped this node, which is still behind the others.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Give the node the same upgrade or maintenance, or remove it from the cluster and the inventory.
+
+H16.missing:
+  meaning: A node of the inventory is not registered with the cluster.
+  repair: >-
+    Look in RKE2's journal on the node for why it cannot join. If it was removed on purpose, remove
+    it from the inventory.
+
+H16.unlisted:
+  meaning: A registered node is not in the inventory, so it is checked through the API only.
+  limit: There is no threshold, and it only warns.
+  repair: Add the node to the inventory.
+
+H16.not-ready:
+  meaning: A node is NotReady, or still has the taint of a node that is not ready.
+  repair: >-
+    Make sure that the machine is up, that RKE2 and the CNI's pod run on it, and that it reaches the
+    servers on TCP 6443 and 9345.
+
+H16.heartbeat:
+  meaning: A node counts as Ready, but its kubelet has stopped renewing its Lease.
+  limit: It fails if the Lease is older than {lease_age} s.
+  repair: >-
+    Bring back the kubelet or its connection to the API. If the node still stays Ready, check that
+    the controller manager has a leader.
+
+H16.cordoned:
+  meaning: A node is cordoned, so it gets no new pods.
+  repair: Find out who cordoned the node, and uncordon it when their work is done.
+
+H16.condition:
+  meaning: A node has a condition that names a problem, such as DiskPressure.
+  repair: >-
+    Free the resource or repair the component that the condition names. Whatever set the condition
+    then clears it.
+
+H16.flapping:
+  meaning: A node keeps changing between Ready and NotReady.
+  limit: It warns above {node_flaps} recoveries in 24 hours.
+  repair: Look for reboots, a lack of memory, and packet loss between the node and the servers.
+
+H16.taint:
+  meaning: >-
+    A node keeps a taint that should be temporary. Its cloud provider or a driver has not
+    initialized it, an autoscaler has not removed it, or it is marked as shut down.
+  limit: An agent that joins or leaves may have the taint for {transition} s.
+  repair: >-
+    Repair the controller that should remove the taint or the node, such as the cloud controller
+    manager or the autoscaler.
+
+H17.crash-loop:
+  meaning: A container keeps exiting soon after it starts.
+  limit: >-
+    It fails in CrashLoopBackOff, or after more than {pod_restarts} restarts of a container that
+    fails quickly.
+  repair: >-
+    Correct the error in the log of the container's previous run, or roll back the workload's last
+    change.
+
+H17.not-ready:
+  meaning: A pod has not become Ready.
+  limit: It fails after {transition} s.
+  repair: >-
+    Provide what the pod's events say it is waiting for: a node with room, its image, a volume, a
+    network or a passing readiness probe.
+
+H17.terminating:
+  meaning: A deleted pod still exists.
+  limit: It fails {transition} s after the pod's grace period.
+  repair: >-
+    Bring back the pod's node, or the controller that owns its finalizer. Force the deletion only
+    when you know that its containers have stopped.
+
+H17.restarts:
+  meaning: A container has restarted in the last 24 hours.
+  limit: Any restart warns, and more than {pod_restarts} fail.
+  repair: >-
+    Unless its node was restarted, look at how the container last ended, and correct its error,
+    memory limit or liveness probe.
+
+H17.static-pod:
+  meaning: A node lacks a static pod that its role requires, such as kube-apiserver or kube-proxy.
+  repair: >-
+    Correct the error in RKE2's journal or the kubelet's log. RKE2 writes the manifest again when it
+    restarts; restart a server only while the others are healthy.
+
+H17.sandbox:
+  meaning: >-
+    The CNI cannot give the pods on a node a network, because its token is rejected, it has no free
+    address, or its agent has not set up the node.
+  limit: It fails when a pod has waited for {transition} s.
+  repair: >-
+    If the token is rejected, restart the CNI's pod on that node. Otherwise correct the error in
+    that pod's log.
+
+H18.no-leader:
+  meaning: >-
+    The scheduler or the controller manager has no leader, so pods are not scheduled or replaced.
+  limit: It fails if the Lease is older than both {leader_lease_age} s and its own duration.
+  repair: >-
+    Correct the error in the component's log. It needs a valid certificate and an API server that
+    accepts writes.
+
+H19.missing:
+  meaning: The cluster has no HelmChart, although RKE2's bundled charts are not disabled.
+  repair: >-
+    Look in the journal of rke2-server for manifests that it could not apply, and in its
+    server/manifests directory for .skip files.
+
+H19.failed:
+  meaning: The installation of a HelmChart has failed.
+  repair: >-
+    Correct the values in the chart or its HelmChartConfig that the log of its helm-install Job
+    rejects. Do not delete the HelmChart, which uninstalls it.
+
+H19.incomplete:
+  meaning: The Job that installs a chart has failed or is stuck.
+  limit: A running Job may take {transition} s.
+  repair: >-
+    Correct the error in the Job's log. If its pod has not started, make sure that it can be
+    scheduled and can pull its image.
+
+H20.claim:
+  meaning: A PersistentVolumeClaim is still Pending, or has lost its volume.
+  limit: A claim may be Pending for {transition} s.
+  repair: >-
+    For a Pending claim, make sure that its StorageClass exists and its provisioner runs. For a Lost
+    one, restore its PersistentVolume.
+
+H20.volume:
+  meaning: A PersistentVolume has failed or is still Pending.
+  limit: A volume may be Pending for {transition} s.
+  repair: >-
+    Correct the error that the storage driver reports in the volume's events. Check for data that is
+    still needed before deleting it.
+
+H20.released:
+  meaning: A released volume with the reclaim policy Delete has not been deleted.
+  limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
+  repair: >-
+    Correct the error in the provisioner's log, such as missing credentials or a volume that is
+    still attached.
+
+H20.attachment:
+  meaning: A volume cannot be attached to a node or detached from it.
+  repair: >-
+    Repair the CSI driver or its connection to the storage. Do not force a detach while a node may
+    still write to the volume.
+
+H20.driver:
+  meaning: >-
+    Pods of the Ceph CSI driver are missing or not Ready, so Ceph volumes cannot be provisioned or
+    mounted.
+  limit: A pod may take {transition} s to start.
+  repair: >-
+    Correct what the events of the driver's pods report, or install the driver's chart again if it
+    is gone.
+
+H20.monitors:
+  meaning: A node cannot connect to Ceph's monitors.
+  limit: It fails if no monitor answers on a port within {ceph_port} s, and warns if only some do.
+  repair: Check the monitors, and the link, routes and firewall rules for the Ceph network.
+
+H20.ended-pod:
+  meaning: A pod of the Ceph driver has ended but was not removed.
+  limit: There is no threshold, and it only warns.
+  repair: Delete the pod that has ended.
+
+H20.space:
+  meaning: A mounted volume is running out of space.
+  limit: >-
+    It warns below {volume_free_warning_percent} % free, and fails below {volume_free_percent} %.
+  repair: Delete data, or request more storage in the claim.
+
+H20.inodes:
+  meaning: A mounted volume is running out of inodes.
+  limit: >-
+    It warns below {volume_free_warning_percent} % free, and fails below {volume_free_percent} %.
+  repair: Delete small files that are no longer needed, or request more storage in the claim.
+
+H20.replicas:
+  meaning: A Longhorn volume is faulted, or has fewer healthy replicas than it should.
+  limit: A faulted volume fails. A degraded one warns, and fails after {neglected} s.
+  repair: Bring back the node or the disk of the missing replica, or make room for a new one.
+
+H21.no-endpoint:
+  meaning: >-
+    An admission webhook has no ready pod, so the API server rejects every request that it matches.
+  limit: It fails unless the webhook's failurePolicy is Ignore.
+  repair: >-
+    Bring back the pods behind the webhook's Service. Delete the webhook's configuration only if its
+    product was uninstalled.
+
+H21.ca-bundle:
+  meaning: The CA by which the API server trusts a webhook has expired or expires soon.
+  limit: >-
+    It fails with fewer than {webhook_ca_days} days left. A CA that lives under 89 days needs only a
+    tenth of its lifetime. With the failurePolicy Ignore it warns.
+  repair: Renew the webhook's CA and certificate with the tool that installed it.
+
+H22.unavailable:
+  meaning: An aggregated API is unavailable, which also blocks the deletion of namespaces.
+  limit: It fails after {transition} s.
+  repair: >-
+    Bring back the pods behind its Service, and let the servers reach them. Delete the APIService
+    only if its product was uninstalled.
+
+H29.encryption:
+  meaning: A server does not encrypt Secrets as configured, or the servers disagree about the keys.
+  repair: >-
+    Compare the encryption status of all servers, and take a snapshot before any change. Finish an
+    interrupted key rotation instead of starting another.
+
+H29.plaintext:
+  meaning: Encryption is enabled, but etcd stores a sample Secret as plaintext.
+  repair: Take a snapshot, and then rotate the keys, which encrypts all data again.
+
+H30.unavailable:
+  meaning: >-
+    A Deployment, StatefulSet or DaemonSet has fewer available pods than it wants, or a server has
+    no kube-vip pod.
+  limit: It fails after {transition} s without progress, or when its controller reports a failure.
+  repair: >-
+    Repair the pods that are not Ready. If pods are missing, the workload's events name the quota,
+    policy or webhook that rejects them.
+
+H30.generation:
+  meaning: A workload was changed, but its controller has not reacted.
+  limit: It fails after {transition} s.
+  repair: >-
+    Make sure that kube-controller-manager has a leader, and correct the error that it logs for this
+    workload.
+
+H30.rollout:
+  meaning: The rollout of a workload is stuck.
+  limit: It fails after {transition} s without progress, or at the workload's own deadline.
+  repair: Repair the new pods, or roll the workload back to its previous revision.
+
+H30.misscheduled:
+  meaning: A DaemonSet has pods on nodes that should not run them.
+  limit: It warns after {transition} s.
+  repair: Add a toleration or a label if the pods belong on those nodes, and otherwise delete them.
+
+H30.add-on:
+  meaning: >-
+    The workload of a bundled chart, of the CNI or of kube-vip is missing, is scaled to zero or does
+    not cover its nodes.
+  limit: It fails, except for {transition} s after its chart has changed.
+  repair: >-
+    Scale the workload up again, or restore it from its chart or manifest. If you replaced a bundled
+    add-on on purpose, list its chart under `disable` in RKE2's configuration.
+
+H31.no-endpoint:
+  meaning: >-
+    The cluster's DNS Service is missing or has no ready endpoint, so pods cannot resolve names.
+  limit: At least one endpoint must be ready.
+  repair: >-
+    Restore the Service if it is gone, and scale the DNS Deployment up if it has no pods. Otherwise
+    correct what their events and logs report, such as an error in the Corefile or a forwarding
+    loop.
+
+H31.cache:
+  meaning: Pods use a link-local name server, but no DaemonSet runs a DNS cache.
+  limit: There is no threshold, and it only warns.
+  repair: Restore the node-local DNS cache, unless the hosts run one themselves.
+
+H32.failed:
+  meaning: A Job has failed.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Correct the error in the log of its pod, run it again if it is needed, and delete the failed
+    Job.
+
+H32.running:
+  meaning: A Job has been running for unusually long.
+  limit: It warns after the Job's own deadline, or else after {job_duration} s.
+  repair: >-
+    Find out in its log whether it still advances. If it needs this long, give it an
+    `activeDeadlineSeconds`.
+
+H32.cron-job:
+  meaning: All runs of a CronJob since its last success have failed.
+  limit: It warns at once, and fails after {neglected} s.
+  repair: Correct the error in the log of its last Job, or suspend the CronJob if it is not needed.
+
+H33.pods:
+  meaning: A node runs almost as many pods as its kubelet allows.
+  limit: It warns above {node_pods_percent} %.
+  repair: >-
+    Spread the pods over more nodes, or raise the kubelet's `max-pods` within the size of the node's
+    pod range.
+
+H33.overcommit:
+  meaning: The pods' requests for CPU or memory would not fit if the largest node failed.
+  limit: It warns if the requests exceed the capacity of the other nodes.
+  repair: Add a node, or lower the requests that exceed what the pods use.
+
+H33.quota-overcommit:
+  meaning: The ResourceQuotas together promise much more than the cluster has.
+  limit: It warns above {quota_overcommit_percent} % of the CPU or memory.
+  repair: Lower the quotas, or add nodes.
+
+H33.quota:
+  meaning: A namespace has almost used up a ResourceQuota, so new objects may be rejected.
+  limit: It warns above {quota_used_percent} %.
+  repair: Raise the quota, or remove what the namespace no longer needs.
+
+H33.autoscaler:
+  meaning: A HorizontalPodAutoscaler cannot scale, stays at its maximum, or misses its target.
+  limit: It warns after {transition} s.
+  repair: >-
+    Raise `maxReplicas` if it is at its maximum. Otherwise make sure that its target exists, has
+    resource requests and has metrics.
+
+H33.disruption-budget:
+  meaning: A PodDisruptionBudget has fewer healthy pods than it requires, so it blocks drains.
+  limit: It warns after {transition} s.
+  repair: Repair or add pods, or correct a budget that requires more pods than the workload has.
+
+H34.unreachable:
+  meaning: The API server cannot reach a kubelet, so logs and exec fail for its pods.
+  limit: A kubelet must answer within {kubelet_request} s.
+  repair: >-
+    Make sure that the kubelet runs, that the node reaches every server on TCP 9345, and that TCP
+    10250 is open between the nodes.
+
+H34.evictions:
+  meaning: A kubelet has evicted pods in the last 24 hours.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Free the disk space or memory that the eviction names, or correct the pod's requests and limits.
+
+H34.client-certificate:
+  meaning: A kubelet has failed to renew its client certificate in the last 24 hours.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Look for pending or denied CertificateSigningRequests of the node, and for the error in the
+    kubelet's log.
+
+H34.server-certificate:
+  meaning: A kubelet has failed to renew its serving certificate in the last 24 hours.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Verify and approve the node's pending CertificateSigningRequest, or repair the controller that
+    should approve it.
+
+H34.pleg:
+  meaning: A kubelet is slow to list its containers, which can make the node NotReady.
+  limit: It warns if more than {kubelet_slow_percent} % of the listings take over {pleg_relist} s.
+  repair: >-
+    Look for a saturated disk, a hanging mount or errors in containerd's log, and move pods off the
+    node.
+
+H34.pod-start:
+  meaning: A kubelet is slow to start or update pods.
+  limit: It warns if more than {kubelet_slow_percent} % may have taken over {pod_sync} s.
+  repair: Look in the pods' events for slow image pulls, volume mounts or network setup.
+
+H34.client-errors:
+  meaning: A kubelet's requests to the API get server errors.
+  limit: It warns above {api_error_percent} % of a day's requests.
+  repair: >-
+    Find the failing requests in the kubelet's log, and repair the API server or the webhook that
+    answers them.
+
+H35.down:
+  meaning: The Kubernetes API refuses connections or is not ready at the cluster's endpoint.
+  repair: >-
+    If the servers' own API servers are ready, repair the load balancer or the VIP. Otherwise start
+    with etcd, the disks and the journal of rke2-server.
+
+H35.not-ready:
+  meaning: The API server on one server is not ready.
+  repair: >-
+    Repair what its readiness check or RKE2's journal names, which is often the local etcd member.
+    Stop no other server meanwhile.
+
+H35.errors:
+  meaning: An API server answers many requests with 5xx errors.
+  limit: It warns above {api_error_percent} % of a day's requests.
+  repair: >-
+    Look in the API server's log for a failing webhook, an unavailable APIService or timeouts of
+    etcd.
+
+H35.terminated:
+  meaning: An API server terminates requests because it is overloaded.
+  limit: It warns above {api_terminated_percent} % of a day's requests.
+  repair: >-
+    Find and limit the client that sends the most requests, or give the servers more CPU and memory.
+
+H35.client-errors:
+  meaning: An API server's own requests get server errors.
+  limit: It warns above {api_error_percent} % of a day's requests.
+  repair: >-
+    Find the webhook or the aggregated API that fails in the API server's log, and repair its pods.
+
+H35.aggregated:
+  meaning: Aggregated APIs, such as that of metrics-server, were repeatedly unavailable.
+  limit: It warns above {aggregated_api_errors} times in 24 hours.
+  repair: >-
+    Find out why the pods behind the APIService restart, or why this server does not always reach
+    them.
+
+H35.vip:
+  meaning: kube-vip's address is on no server, or on several.
+  limit: Exactly one server must hold it.
+  repair: >-
+    Make sure that kube-vip runs on every server and can renew its Lease. Its log shows which server
+    is the leader; only that one may have the address.
+
+H36.terminating:
+  meaning: A deleted namespace does not disappear.
+  limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
+  repair: >-
+    Repair the APIService or the finalizer's controller that the namespace's conditions name.
+    Removing a finalizer by hand leaves its resources behind.
+
+H37.node-added:
+  meaning: The cluster has a node that the inventory does not list.
+  limit: There is no threshold, and it only warns.
+  repair: If the node is meant to be there, add it to the inventory.
+
+H37.node-gone:
+  meaning: >-
+    A node of the inventory, or one that an earlier run discovered, is no longer in the cluster.
+  repair: >-
+    Join the node again. If it was removed on purpose, update the inventory, or with --ssh run once
+    with --forget=NAME.
+
+H37.role:
+  meaning: A node has another role than the inventory says.
+  repair: Correct the node's role in the inventory, or find out who installed it differently.
+
+H37.address:
+  meaning: A node has another address than the inventory says.
+  repair: Update the inventory, or give the node its address back and fix it with `node-ip`.
+
+H37.cni:
+  meaning: The cluster runs another network plugin than the inventory says.
+  repair: Correct `network.cni` in the inventory, or find out who changed the plugin.
+
+H37.network:
+  meaning: The pod range, the Service range or the cluster's domain differs from the inventory.
+  repair: >-
+    Correct the inventory's `network` table, and check that all servers have the same settings.
+
+H37.endpoint:
+  meaning: The nodes join through an address that the inventory does not name.
+  limit: There is no threshold, and it only warns.
+  repair: Add the address to the inventory as `network.endpoint` or in `network.tls_san`.
+
+H37.profile:
+  meaning: A server's CIS profile differs from the inventory.
+  repair: Make `profile` the same on all servers and in the inventory.
+
+H37.part-added:
+  meaning: A product is installed but not listed in the inventory, so it is not checked.
+  limit: There is no threshold, and it only warns.
+  repair: Add the product to `parts` in the inventory.
+
+H37.part-gone:
+  meaning: >-
+    A product of the inventory, or one that an earlier run discovered, is no longer installed.
+  repair: >-
+    Install it again. If it was removed on purpose, remove it from `parts`, or with --ssh run once
+    with --forget=NAME.
+
+H37.scaled-down:
+  meaning: An agent that an autoscaler may remove is gone.
+  limit: It warns once.
+  repair: If no autoscaler removed the node, find out who did.

@@ -1,0 +1,28 @@
+# The kinds of findings that any health check can report.
+
+unknown:
+  meaning: A part of the check could not run, so nothing is known about it. This is never a pass.
+  limit: >-
+    There is no threshold: the result is UNKNOWN.
+  repair: >-
+    Find the request that failed in the report's evidence, and repair the login, host or service
+    that it needs.
+
+more:
+  meaning: The check has further findings of the same level, which are only counted.
+  limit: A check lists 50 findings of each level.
+  repair: Repair the listed findings, which often share a cause with the others.
+
+tenants:
+  meaning: >-
+    Workloads outside `health.platform_namespaces` have problems, which are summarized in one
+    warning.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Tell the owners of these namespaces. To make their problems fail, add the namespaces to
+    `health.platform_namespaces`.
+
+left-out:
+  meaning: A check failed in an earlier run, and the part that it checks has since been removed.
+  limit: It fails once.
+  repair: Restore the part, or run the checks again if it was removed on purpose.

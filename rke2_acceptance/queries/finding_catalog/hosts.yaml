@@ -1,0 +1,415 @@
+# The findings about certificates, etcd and the nodes' operating systems.
+
+H1.not-yet-valid:
+  meaning: A certificate of the node starts in the future, so its peers reject it.
+  repair: >-
+    Correct the node's clock. If the certificate was issued while the clock was wrong, rotate the
+    node's certificates.
+
+H1.expiry:
+  meaning: A certificate that RKE2 issued to the node has expired or expires soon.
+  limit: >-
+    It warns from {certificate_warn_days} days before expiry, and fails with fewer than
+    {certificate_fail_days} days left.
+  repair: >-
+    Restart RKE2 on the node, which renews it. Restart one node at a time, and not while etcd is
+    full.
+
+H1.probe-expiry:
+  meaning: >-
+    The certificate with which kube-controller-manager or kube-scheduler answers Rancher's probes
+    has expired or expires soon. Rancher then cannot change or upgrade the cluster.
+  limit: >-
+    It warns from {certificate_warn_days} days before expiry, and fails with fewer than
+    {certificate_fail_days} days left.
+  repair: >-
+    Rotate that service's certificates in Rancher. Or, on one server at a time, move its .crt and
+    .key aside and stop its container. Neither a restart of RKE2 nor its own rotation renews it.
+
+H2.expiry:
+  meaning: >-
+    The certificate on port 9345, through which nodes join and reconnect, has expired or expires
+    soon.
+  limit: >-
+    It warns from {certificate_warn_days} days before expiry, and fails with fewer than
+    {certificate_fail_days} days left.
+  repair: Restart rke2-server on one server at a time, and not while etcd is full.
+
+H3.expiry:
+  meaning: >-
+    A certificate authority of the cluster expires soon, and everything that it signed will stop
+    working with it.
+  limit: It fails with fewer than {ca_fail_days} days left.
+  repair: Plan a rotation with `rke2 certificate rotate-ca`. A restart renews no CA.
+
+H4.expiry:
+  meaning: >-
+    The client certificate in the admin host's kubeconfig has expired or expires soon. RKE2 never
+    renews a copy.
+  limit: It fails with fewer than {certificate_fail_days} days left.
+  repair: Copy rke2.yaml from a server again, and set its `server` to the cluster's API endpoint.
+
+H5.older:
+  meaning: A snapshot other than the newest has failed, or its file is gone.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Look for the cause in the journal of rke2-server, and do not plan a restore from that snapshot.
+
+H5.failed:
+  meaning: The newest etcd snapshot of a server has failed.
+  repair: >-
+    Repair what the journal of rke2-server reports, and then take a snapshot with `rke2
+    etcd-snapshot save`.
+
+H5.disabled:
+  meaning: Scheduled etcd snapshots are turned off on a server.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Unless another tool backs up etcd, remove `etcd-disable-snapshots` from RKE2's configuration,
+    and restart one server at a time.
+
+H5.overdue:
+  meaning: A server has no snapshot, or its newest one is older than its schedule allows.
+  limit: It fails {snapshot_grace} s after a snapshot was due. A new server only warns.
+  repair: >-
+    Check `etcd-snapshot-schedule-cron` and the journal of rke2-server, and take a snapshot with
+    `rke2 etcd-snapshot save`.
+
+H5.missing:
+  meaning: The cluster lists a server's newest snapshot, but its file is gone.
+  repair: >-
+    Find out what deletes files from the snapshot directory, and take a snapshot with `rke2
+    etcd-snapshot save`.
+
+H5.corrupt:
+  meaning: >-
+    A server's newest snapshot is truncated or does not match its checksum, so it cannot be
+    restored.
+  repair: >-
+    Check the disk for errors and free space, and take a snapshot with `rke2 etcd-snapshot save`.
+
+H6.upload:
+  meaning: The newest upload of a snapshot to S3 has failed.
+  repair: >-
+    Correct the endpoint, bucket or credentials in the `etcd-s3` settings, and take a snapshot to
+    test the upload.
+
+H6.no-copy:
+  meaning: >-
+    No recent etcd snapshot is known to exist outside the servers, so losing them may lose the
+    cluster.
+  limit: >-
+    It warns if no place for copies is configured. Otherwise it fails if the newest copy is older
+    than both {snapshot_copy_age} s and what the snapshot schedule allows.
+  repair: >-
+    Set `etcd-s3` in RKE2's configuration on the servers. Or copy the snapshots regularly to an
+    admin host that is not a server, and name that directory as `operations.snapshots` in the
+    inventory.
+
+H6.token:
+  meaning: >-
+    Snapshots were made with different server tokens. A restore needs the token of its snapshot.
+  limit: It fails if the servers' newest snapshots differ, and warns about older ones.
+  repair: >-
+    Keep the earlier token until those snapshots are gone, and take a new snapshot on each server.
+
+H7.nospace:
+  meaning: >-
+    etcd has reached its quota and raised the NOSPACE alarm, so the cluster refuses all writes.
+  repair: >-
+    Compact etcd, defragment one member at a time, and then disarm the alarm. Do not restart RKE2
+    first. `rke2-acceptance health etcd-quota` prints the commands for your servers.
+
+H7.quota:
+  meaning: The database of an etcd member is close to its quota, at which all writes stop.
+  limit: It fails at {etcd_quota_percent} % of the quota.
+  repair: Delete the objects that have piled up, compact etcd, and defragment one member at a time.
+
+H7.growth:
+  meaning: etcd will soon reach its quota if it keeps growing at this rate.
+  limit: It warns if that is less than {forecast} s away.
+  repair: >-
+    Find the kind of object whose number is growing, and stop the controller or job that creates it.
+
+H7.fragmented:
+  meaning: Much of an etcd member's file is unused, but still counts towards the quota.
+  limit: >-
+    It warns if less than {etcd_in_use_percent} % of the file is in use, and that is more than
+    {etcd_defragment_bytes} bytes.
+  repair: Defragment one member at a time. A member does not respond while it is being defragmented.
+
+H7.error:
+  meaning: An etcd member reports an error in its own status.
+  repair: >-
+    Read the log of that etcd member. If it has no leader, bring back the other members or its
+    connection to them on TCP 2380.
+
+H7.alarm:
+  meaning: An etcd member's status shows an alarm, so etcd refuses writes.
+  repair: >-
+    For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
+    the member whose data differs before you restart anything or disarm the alarm.
+
+H8.no-leader:
+  meaning: An etcd member has no leader, so it cannot serve the API.
+  repair: >-
+    Start the stopped members, and allow TCP 2380 between the servers. Do not remove a member or
+    reset the cluster.
+
+H8.diverged:
+  meaning: >-
+    etcd members have applied the same entries but have different revisions, so their data differs.
+  repair: >-
+    Change nothing until `etcdctl endpoint hashkv --cluster` has shown which member differs. Then
+    take a snapshot on a good member, and replace the one that differs.
+
+H8.member:
+  meaning: >-
+    An etcd member lags behind, is left over from a removed server, or disagrees with the others
+    about the cluster or its leader.
+  repair: >-
+    Check that member's log, its disk and its connection to the others on TCP 2380. Restart no other
+    server until it has caught up.
+
+H8.alarm:
+  meaning: etcd reported an alarm while its members were being compared.
+  repair: >-
+    For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
+    the member whose data differs before you restart anything or disarm the alarm.
+
+H9.fsync:
+  meaning: etcd's writes to its log are slow, which delays every change and can cause elections.
+  limit: >-
+    It warns if more than {etcd_slow_percent} % take over {etcd_fsync_warn} s, and fails if they
+    take over {etcd_fsync_fail} s.
+  repair: Move other I/O off etcd's disk, or give etcd a dedicated SSD.
+
+H9.commit:
+  meaning: etcd's commits to its database are slow.
+  limit: It fails if more than {etcd_slow_percent} % take over {etcd_commit_fail} s.
+  repair: Find out what competes with etcd for its disk, or move the database to a faster one.
+
+H9.peer-latency:
+  meaning: Round trips between etcd members are slow.
+  limit: It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s.
+  repair: Check the links between the servers for loss and saturation.
+
+H9.slow-requests:
+  meaning: etcd answers or applies requests slowly.
+  limit: >-
+    It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s, or more than
+    {etcd_slow_applies} are applied slowly in 24 hours.
+  repair: Look for clients that list many objects, and for a saturated disk or CPU on the server.
+
+H9.failed-requests:
+  meaning: etcd answers requests with server errors.
+  limit: It warns above {etcd_failed_requests_percent} % of the requests.
+  repair: >-
+    Look in the member's log for timeouts and lost leaders, and relieve the disk or the link that
+    causes them.
+
+H9.elections:
+  meaning: etcd has changed its leader. Writes pause during each election.
+  limit: Any election warns, and more than {etcd_elections} in 24 hours fail.
+  repair: >-
+    Unless servers were restarted, find out what competes with etcd for its disk, CPU or network.
+
+H9.proposals:
+  meaning: etcd could not commit some writes, usually during an election or without quorum.
+  limit: It warns above {etcd_failed_proposals} in 24 hours.
+  repair: Find the member that was slow or unreachable at the time, and repair its disk or its link.
+
+H10.stopped:
+  meaning: etcd is not running on a server that should have a member.
+  repair: >-
+    Repair what the journal of rke2-server reports, and start the unit if it is stopped. Stop no
+    other server until this member is back.
+
+H10.quorum:
+  meaning: Too few etcd members are running to elect a leader, so the API is down.
+  limit: More than half of the members must run.
+  repair: Start the stopped members again. Do not remove a member or reset the cluster.
+
+H10.member:
+  meaning: >-
+    The healthy, voting members of etcd do not match the servers. One is missing, unhealthy, still a
+    learner or left over.
+  limit: Each etcd node must have exactly one.
+  repair: >-
+    Bring back the member's server, or let a learner catch up. Remove a member only if its server is
+    gone for good, after a snapshot and while the others are healthy.
+
+H10.alarm:
+  meaning: etcd reported an alarm when asked about the health of its members.
+  repair: >-
+    For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
+    the member whose data differs before you restart anything or disarm the alarm.
+
+H10.even:
+  meaning: >-
+    etcd has an even number of members, which survives no more failures than one member fewer would.
+  limit: There is no threshold, and it only warns.
+  repair: Add one more server with etcd.
+
+H11.read-only:
+  meaning: A file system that RKE2 writes to is mounted read-only.
+  repair: If the kernel logged disk errors, repair the file system before remounting it.
+
+H11.memory:
+  meaning: A node has little memory available, so its kernel may kill processes.
+  limit: It fails below {memory_available_percent} % available.
+  repair: Move workloads to other nodes, give the largest ones memory limits, or add memory.
+
+H11.disk:
+  meaning: A file system that RKE2 writes to is nearly full, so the kubelet will evict pods.
+  limit: It fails below {disk_free_percent} % free.
+  repair: >-
+    Remove old logs and unused images, or enlarge the file system. Never delete files from etcd's or
+    containerd's directories by hand.
+
+H11.inodes:
+  meaning: A file system that RKE2 writes to has few inodes left, so soon no file can be created.
+  limit: It fails below {disk_free_percent} % free.
+  repair: Find the workload that creates many small files, and remove those that it no longer needs.
+
+H11.disk-filling:
+  meaning: A file system will soon be full if it keeps filling at this rate.
+  limit: >-
+    It warns if less than {disk_forecast_percent} % is free and it will be full within {forecast} s.
+  repair: >-
+    Find the directory that is growing and limit what writes to it, or enlarge the file system.
+
+H11.inodes-filling:
+  meaning: A file system will soon run out of inodes at this rate.
+  limit: >-
+    It warns if less than {disk_forecast_percent} % are free and they will run out within {forecast}
+    s.
+  repair: Find the directory whose number of files is growing, and make its workload clean up.
+
+H12.skew:
+  meaning: >-
+    A node's clock differs from the workstation's. Certificates, tokens and Leases depend on the
+    time.
+  limit: It fails above {clock_skew} s.
+  repair: >-
+    Give the node a time server that it can reach. If all nodes differ by the same amount, check
+    this machine's clock first.
+
+H12.unsynchronized:
+  meaning: The node's kernel reports that its clock is not synchronized.
+  repair: Enable chrony or systemd-timesyncd, and let it reach its time servers on UDP 123.
+
+H13.failed-unit:
+  meaning: A systemd unit other than RKE2 and keepalived has failed.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Repair the unit, or disable it if it is not needed. Then clear its state with `systemctl
+    reset-failed`.
+
+H13.crash-loop:
+  meaning: A systemd unit other than RKE2 and keepalived has exited and waits to be restarted.
+  limit: There is no threshold, and it only warns.
+  repair: Repair the error in the unit's journal, or disable the unit if it is not needed.
+
+H13.stopped:
+  meaning: The unit of RKE2 or keepalived is not running on a node.
+  repair: >-
+    Find out in its journal why it stopped. Unless it was stopped for maintenance or a restore,
+    repair that and start the unit.
+
+H13.disabled:
+  meaning: The unit of RKE2 or keepalived will not start at the next boot.
+  repair: Enable the unit with systemctl, which does not restart it.
+
+H13.restarts:
+  meaning: systemd keeps restarting RKE2 or keepalived.
+  limit: It fails above {service_restarts} restarts in 24 hours.
+  repair: >-
+    Repair the error that the journal shows before each exit. On a server, also check whether etcd
+    is slow or memory is short.
+
+H14.container:
+  meaning: A container was OOM-killed in the last 24 hours.
+  limit: It fails in kube-system, and warns elsewhere.
+  repair: Raise the container's memory limit, or find out why it needs more.
+
+H14.kernel:
+  meaning: A node's kernel has OOM-killed a process in the last 24 hours.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Find the process in the kernel's log. Raise its memory limit, or relieve the node if all of its
+    memory was in use.
+
+H40.pids:
+  meaning: A node is running out of process IDs.
+  limit: >-
+    It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
+    %.
+  repair: >-
+    Find the workload that leaks processes or threads, or raise the sysctls kernel.pid_max and
+    kernel.threads-max.
+
+H40.file-descriptors:
+  meaning: A node is running out of file descriptors.
+  limit: >-
+    It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
+    %.
+  repair: Find the workload that keeps files open, or raise the sysctl fs.file-max.
+
+H40.conntrack:
+  meaning: A node's conntrack table is filling up. When it is full, new connections are dropped.
+  limit: >-
+    It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
+    %.
+  repair: >-
+    Find the workload that opens the connections, or raise the sysctl
+    net.netfilter.nf_conntrack_max.
+
+H41.bond:
+  meaning: A member of a bonded interface has no link.
+  limit: There is no threshold, and it only warns.
+  repair: Check the cable, the transceiver and the switch port of that member.
+
+H41.receive-errors:
+  meaning: An interface receives packets with errors.
+  limit: It warns above {network_errors_percent} % of the packets.
+  repair: >-
+    Check the cable and the transceiver, and that the interface and its switch port have the same
+    MTU.
+
+H41.transmit-errors:
+  meaning: An interface fails to send packets.
+  limit: It warns above {network_errors_percent} % of the packets.
+  repair: Check the link's speed and duplex, and the kernel's log for errors of the driver.
+
+H41.raid-degraded:
+  meaning: A software RAID array lacks a disk.
+  limit: It fails, but only warns while the array is being rebuilt.
+  repair: Replace the missing disk unless a rebuild is already running, and let the rebuild finish.
+
+H41.raid-disk:
+  meaning: A disk in a software RAID array is marked as failed.
+  limit: There is no threshold, and it only warns.
+  repair: Remove the failed disk from the array, and add a new one.
+
+H42.load:
+  meaning: More processes wait on a node than its CPUs and disks can serve.
+  limit: It warns above a 15-minute load average of {load_per_cpu} per CPU.
+  repair: >-
+    Move the busiest workloads to other nodes. If the CPUs are idle, look for a slow disk or a
+    hanging mount.
+
+H42.cpu:
+  meaning: A node's CPUs have no reserve.
+  limit: It warns above a daily average of {cpu_busy_percent} %.
+  repair: Give the busiest pods CPU requests that match their use, or add CPUs or nodes.
+
+H42.page-faults:
+  meaning: A node keeps reading memory pages back from disk.
+  limit: It warns above a daily average of {major_faults_per_second} major faults per second.
+  repair: Add memory, or raise the limit of the container that is short of it.
+
+H42.disk-queue:
+  meaning: A node's disk is saturated.
+  limit: It warns above a daily average of {disk_queue_length} queued requests.
+  repair: Move the workload that causes the I/O to another disk, or use a faster one.

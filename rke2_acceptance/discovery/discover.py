@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.discovery.hosts import (
+    ApiUnavailableError,
     HostFacts,
     LoginServer,
     build_facts_request,
@@ -31,7 +33,14 @@ from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_R
 from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
-from rke2_acceptance.queries.requests import ConnectionRejected, NoResponse
+from rke2_acceptance.queries.requests import (
+    CommandResult,
+    ConnectionRejected,
+    HostCommand,
+    NoResponse,
+)
+from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.transport.adaptation import DATA_DIR
 from rke2_acceptance.transport.errors import AuthenticationError, TransportError
 
 if TYPE_CHECKING:
@@ -52,10 +61,12 @@ class Discovery:
     Attributes:
         cluster: The cluster. Its `discovery_errors` say which detections failed.
         uid: The UID of its namespace kube-system.
+        unverified: The names of the nodes that were unreachable or were rejected.
     """
 
     cluster: Cluster
     uid: str
+    unverified: frozenset[str] = frozenset()
 
 
 def build_seed(host: str, ssh_config: Path | None, *, rehearsal: bool = False) -> Cluster:
@@ -107,7 +118,29 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
         cluster = _query_nodes(replace(cluster, nodes=(*by_name.values(),)), retried, facts, client)
     usable = {node.name for node in cluster.nodes if not node.unreachable_reason}
     facts = {name: host_facts for name, host_facts in facts.items() if name in usable}
-    return Discovery(_detect_parts(cluster, configured_cni, facts, client), server.cluster_uid)
+    unverified = frozenset(node.name for node in cluster.nodes if node.name not in facts)
+    cluster = _detect_parts(cluster, configured_cni, facts, client)
+    return Discovery(cluster, server.cluster_uid, unverified)
+
+
+def describe_login_server(
+    seed: Cluster, error: ApiUnavailableError, client: RemoteClient
+) -> Cluster:
+    """Return a partial cluster that has only the server whose API is down."""
+    server = seed.first_control_plane
+    paths = error.paths
+    with suppress(ParseError):
+        paths = replace(paths, prefix=error.facts.read_prefix("rke2-server") or paths.prefix)
+    # The name becomes part of commands and advice, so it must not have a user or a port.
+    host = server.name.rpartition("@")[2]
+    name = host if detection.NAME_PATTERN.fullmatch(host) else seed.name
+    server = replace(server, name=name, paths=paths)
+    cluster = _use_nodes(replace(seed, entry_node=name, is_partial=True), [server], client)
+    command = f"sudo -n test -d {DATA_DIR}/server/db/etcd/member"
+    request = HostCommand(name, command, seed.limits.command)
+    result = client.send([request])[request]
+    has_etcd = isinstance(result, CommandResult) and result.rc == 0
+    return replace(cluster, nodes=(replace(cluster.node(name), has_etcd=has_etcd),))
 
 
 def _query_nodes(

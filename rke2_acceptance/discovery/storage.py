@@ -153,7 +153,13 @@ def remember(discovery: Discovery, reports: Path, forget: Collection[str]) -> Cl
             for entry in memory.seen
             if entry not in present and entry.partition(" ")[2] not in forget
         ]
-        inventories = {} if cluster.discovery_errors else {_get_login_key(cluster): inventory}
+        key = _get_login_key(cluster)
+        if discovery.unverified and key in memory.inventories:
+            with suppress(InventoryError):
+                inventory = _keep_known_nodes(
+                    cluster, discovery.unverified, memory.inventories[key]
+                )
+        inventories = {} if cluster.discovery_errors else {key: inventory}
         updated = _Memory((*present, *missing), memory.inventories | inventories)
         directory.replace(_FILE_NAME, msgspec.json.encode(updated))
     except (OSError, LedgerError, msgspec.DecodeError) as error:
@@ -168,6 +174,28 @@ def remember(discovery: Discovery, reports: Path, forget: Collection[str]) -> Cl
         entry for entry in missing if entry.startswith("node ") or not cluster.discovery_errors
     )
     return replace(cluster, vanished=tuple(vanished))
+
+
+def _keep_known_nodes(cluster: Cluster, unverified: Collection[str], stored: str) -> str:
+    """Return the cluster's inventory, with the stored description of each unverified node.
+
+    Raises:
+        InventoryError: The stored inventory is invalid, or its nodes no longer fit the cluster.
+    """
+    known = {
+        node.name: node
+        for node in parse_inventory(stored, cluster.source).nodes
+        if node.name in unverified
+    }
+    nodes = tuple(
+        known[node.name]
+        if node.name in known and node.machine_id in {None, known[node.name].machine_id}
+        else node
+        for node in cluster.nodes
+    )
+    inventory = render_inventory(replace(cluster, nodes=nodes, limits=Limits()))
+    parse_inventory(inventory, cluster.source)
+    return inventory
 
 
 def recall(seed: Cluster, reports: Path) -> Cluster | None:

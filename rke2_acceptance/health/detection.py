@@ -14,6 +14,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, urlsplit
 
+from rke2_acceptance.components.nodes.rancher import detect_rancher
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Cni, Part
@@ -21,6 +22,7 @@ from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.kube.lists import read_pages, request_list
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import ContainerSpec, PodObject
 from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, DaemonSet
 from rke2_acceptance.queries.requests import KubeGet
@@ -31,7 +33,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.access import HostAddress, IpAddress
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.requests import Client, Request
 
 _LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
@@ -41,7 +42,15 @@ _PATH_PATTERN: Final = re.compile(r"(?=.{1,200}\Z)(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-
 
 _DEFAULT_RANGES: Final = {"cluster-cidr": DEFAULT_POD_RANGE, "service-cidr": DEFAULT_SERVICE_RANGE}
 
-WORKLOAD_PARTS: Final = (Part.KUBE_VIP, Part.CILIUM, Part.HUBBLE, Part.CEPH, Part.ARGOCD)
+WORKLOAD_PARTS: Final = (
+    Part.KUBE_VIP,
+    Part.CILIUM,
+    Part.HUBBLE,
+    Part.CEPH,
+    Part.ARGOCD,
+    Part.RANCHER,
+    Part.RANCHER_PROVISIONED,
+)
 """The parts that can be recognized through the API."""
 _CNI_BY_DAEMON_SET: Final = {
     "cilium": Cni.CILIUM,
@@ -51,13 +60,51 @@ _CNI_BY_DAEMON_SET: Final = {
     "kube-flannel-ds": Cni.FLANNEL,
 }
 _MAX_SERVERS_FOR_STATIC_PODS: Final = 3
+_ADDRESS_ANNOTATIONS: Final = (
+    "rke2.io/internal-ip",
+    "alpha.kubernetes.io/provided-node-ip",
+    "etcd.rke2.cattle.io/node-address",
+)
 
 
 def read_addresses(node: RegisteredNode) -> tuple[IpAddress, ...]:
-    """Return the node's internal addresses, the primary one first, or raise `ParseError`."""
-    if not node.internal_addresses:
-        raise ParseError("it reports no InternalIP")
-    return tuple(dict.fromkeys(map(parse_unicast_address, node.internal_addresses)))
+    """Return the node's usable addresses, the primary one first, or raise `ParseError`.
+
+    A cloud provider may report only an ExternalIP. That address can be behind NAT, so the one
+    that RKE2 has recorded for the node is preferred.
+    """
+    if internal := _select_usable(node.internal_addresses):
+        return internal
+    reported = _list_external_addresses(node)
+    if external := _select_usable(reported):
+        recorded = (node.get_annotation(key) or "" for key in _ADDRESS_ANNOTATIONS)
+        return _select_usable(_split_values(list(recorded))) or external
+    for text in (*node.internal_addresses, *reported):
+        parse_unicast_address(text)  # This raises the reason why the address is not usable.
+    raise ParseError("it reports neither an InternalIP nor an ExternalIP")
+
+
+def list_known_addresses(node: RegisteredNode) -> list[str]:
+    """Return the addresses by which an inventory may name the node. They may be invalid."""
+    if not _select_usable(node.internal_addresses):
+        with suppress(ParseError):
+            addresses = [*map(str, read_addresses(node)), *_list_external_addresses(node)]
+            return list(dict.fromkeys(addresses))
+    return node.internal_addresses
+
+
+def _list_external_addresses(node: RegisteredNode) -> list[str]:
+    """Return the node's ExternalIP entries, which have not been validated."""
+    return [entry.address for entry in node.status.addresses if entry.type == "ExternalIP"]
+
+
+def _select_usable(texts: Iterable[str]) -> tuple[IpAddress, ...]:
+    """Return the distinct addresses at which another machine could reach a node."""
+    addresses = []
+    for text in texts:
+        with suppress(ParseError):
+            addresses.append(parse_unicast_address(text))
+    return tuple(dict.fromkeys(addresses))
 
 
 def read_machine_id(node: RegisteredNode) -> str:
@@ -157,7 +204,7 @@ def _parse_server_settings(server: RegisteredNode) -> ServerSettings:
     if not server.has_settings:
         raise ParseError("it has no annotation rke2.io/node-args")
     settings = server.read_settings()
-    domain = settings.get("cluster-domain", ["cluster.local"])[-1].removesuffix(".")
+    domain = settings.get("cluster-domain", ["cluster.local"])[-1].removesuffix(".").lower()
     if not NAME_PATTERN.fullmatch(domain):
         raise ParseError(f"it reports {excerpt(domain)} as the cluster's domain")
     plugins = _split_values(settings.get("cni", ["canal"]))
@@ -263,8 +310,9 @@ class Installed:
 
 
 def list_requests(cluster: Cluster) -> list[Request]:
-    """Return the requests of `detect_installed`. The health checks list the controllers anyway."""
+    """Return the requests of `detect_installed`. The health checks read the same lists anyway."""
     requests: list[Request] = [request_list(cluster, kind.path) for kind in WORKLOAD_KINDS]
+    requests.append(request_list(cluster, RegisteredNode.path))
     if not cluster.has(Part.KEEPALIVED):
         # kube-vip is often a static pod, which has no controller.
         for node in cluster.api_servers[:_MAX_SERVERS_FOR_STATIC_PODS]:
@@ -283,11 +331,9 @@ def detect_installed(cluster: Cluster, client: Client) -> Installed:
         for kind, first_page in zip(WORKLOAD_KINDS, first_pages, strict=False)
         for workload in read_pages(client, first_page, kind)
     ]
-    pods = [
-        pod
-        for first_page in first_pages[len(WORKLOAD_KINDS) :]
-        for pod in read_pages(client, first_page, PodObject)
-    ]
+    node_page, *pod_pages = first_pages[len(WORKLOAD_KINDS) :]
+    nodes = list(read_pages(client, node_page, RegisteredNode))
+    pods = [pod for first_page in pod_pages for pod in read_pages(client, first_page, PodObject)]
     specs = [*(workload.spec.template.spec for workload in workloads), *(pod.spec for pod in pods)]
     containers = [container for spec in specs for container in spec.containers]
     names = {item.name for item in (*workloads, *pods)}
@@ -303,7 +349,7 @@ def detect_installed(cluster: Cluster, client: Client) -> Installed:
     }
     return Installed(
         cnis=tuple(cni for name, cni in _CNI_BY_DAEMON_SET.items() if name in daemon_set_names),
-        parts=frozenset(filter(present.get, present)),
+        parts=frozenset(filter(present.get, present)) | detect_rancher(nodes, workloads),
         kube_vip=kube_vip,
     )
 

@@ -18,7 +18,9 @@ from rke2_acceptance.health.checks import (
     etcd,
     inventory,
     nodes,
+    outage,
     pods,
+    rancher,
     resources,
     snapshots,
     system,
@@ -83,7 +85,12 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H26": [cilium.check_lost_events],
     "H27": [argocd.check_applications],
     "H29": [encryption.check_encryption],
-    "H30": [workloads.check_controllers, workloads.check_add_ons, workloads.check_networking],
+    "H30": [
+        workloads.check_controllers,
+        workloads.check_add_ons,
+        workloads.check_networking,
+        rancher.check_agents,
+    ],
     "H31": [workloads.check_dns],
     "H32": [workloads.check_jobs],
     "H33": [
@@ -93,7 +100,7 @@ _PARTS: Final[dict[str, list[Check]]] = {
         capacity.check_disruption_budgets,
     ],
     "H34": [components.check_kubelets],
-    "H35": [components.check_api_servers],
+    "H35": [outage.explain_api_outage, components.check_api_servers],
     "H36": [capacity.check_namespaces],
     "H37": [inventory.check_inventory],
     "H40": [_PerNode(resources.check_kernel_tables)],
@@ -106,6 +113,20 @@ HOST_CHECKS: Final = tuple(
     if all(isinstance(part, _PerNode) for part in parts)
 )
 """The checks that ask each node only about itself, and need no Kubernetes API."""
+_SINGLE_SERVER_PARTS: Final[dict[str, list[Check]]] = {
+    **{check_id: _PARTS[check_id] for check_id in (*HOST_CHECKS, "H7", "H9")},
+    "H10": [_PerNode(outage.check_local_etcd)],
+    "H14": [pods.check_kernel_oom_kills],
+    "H35": [outage.explain_api_outage],
+}
+"""What can run when only one server is known. The rest would take it for the whole cluster."""
+
+
+def _list_parts(cluster: Cluster, check_id: str) -> list[Check]:
+    """Return the functions that make up a built-in check on this cluster."""
+    if cluster.is_partial:
+        return [*_SINGLE_SERVER_PARTS.get(check_id, ()), outage.report_unknown_nodes]
+    return _PARTS[check_id]
 
 
 def with_path_lookups(ctx: HealthContext) -> HealthContext:
@@ -115,7 +136,7 @@ def with_path_lookups(ctx: HealthContext) -> HealthContext:
 
 def require_health_check(ctx: HealthContext) -> None:
     """Run the built-in check that the context names, record its findings, and raise on failure."""
-    with_path_lookups(ctx).require(*_PARTS[ctx.check])
+    with_path_lookups(ctx).require(*_list_parts(ctx.cluster, ctx.check))
 
 
 def run_health_check(ctx: HealthContext, node: Node | None = None) -> list[Finding]:
@@ -124,7 +145,7 @@ def run_health_check(ctx: HealthContext, node: Node | None = None) -> list[Findi
     With a node, the findings that are only about other nodes are left out. Those about the whole
     cluster stay, because they affect that node too.
     """
-    findings = with_path_lookups(ctx).list_findings(*_PARTS[ctx.check])
+    findings = with_path_lookups(ctx).list_findings(*_list_parts(ctx.cluster, ctx.check))
     if node is None:
         return findings
     others = {other.name for other in ctx.cluster.nodes} - {node.name}
@@ -149,7 +170,7 @@ def list_speculative_checks(
         partial(run, check_id, part)
         for check_id in check_ids
         if check_id in _PARTS and not explain_left_out(cluster, check_id)
-        for part in _PARTS[check_id]
+        for part in _list_parts(cluster, check_id)
     ]
 
 

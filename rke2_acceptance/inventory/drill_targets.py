@@ -72,6 +72,8 @@ def find_server_stop_refusal(cluster: Cluster) -> str | None:
     if not list_stoppable_servers(cluster):
         reasons = _join_reasons(find_reason_not_to_stop, cluster.control_planes, cluster)
         return f"no server can be stopped safely: {reasons}"
+    if cluster.discovered:
+        return "a drill needs an inventory that says how to stop a server"
     if cluster.stop_method is None:
         return (
             f"the inventory does not say how to stop a server; add `stop_method: killall` to "

@@ -34,7 +34,7 @@ class Check(NamedTuple):
 
 _ETCD: Final = (Part.ETCD,)
 CHECKS: Final = (
-    Check("H1", "node-certificates", "not-yet-valid expiry"),
+    Check("H1", "node-certificates", "not-yet-valid expiry probe-expiry"),
     Check("H2", "supervisor-certificate", "expiry"),
     Check("H3", "ca-certificates", "expiry"),
     Check("H4", "kubeconfig-certificate", "expiry", (Part.KUBECONFIG,)),
@@ -55,17 +55,21 @@ CHECKS: Final = (
         "read-only memory disk inodes disk-filling inodes-filling",
     ),
     Check("H12", "clocks", "skew unsynchronized"),
-    Check("H13", "services", "failed-unit crash-loop stopped disabled restarts"),
+    Check("H13", "services", "failed-unit crash-loop stopped disabled restarts rancher-agent"),
     Check("H14", "oom-kills", "container kernel"),
     Check("H15", "versions", "mixed inventory binary static-pod rollout roll-overdue skipped"),
-    Check("H16", "nodes", "missing unlisted not-ready heartbeat cordoned condition flapping"),
-    Check("H17", "pods", "crash-loop not-ready terminating restarts static-pod"),
+    Check(
+        "H16",
+        "nodes",
+        "missing unlisted not-ready heartbeat cordoned condition flapping taint",
+    ),
+    Check("H17", "pods", "crash-loop not-ready terminating restarts static-pod sandbox"),
     Check("H18", "leader-leases", "no-leader"),
     Check("H19", "charts", "missing failed incomplete"),
     Check(
         "H20",
         "volumes",
-        "claim volume released attachment driver monitors ended-pod space inodes",
+        "claim volume released attachment driver monitors ended-pod space inodes replicas",
     ),
     Check("H21", "webhooks", "no-endpoint ca-bundle"),
     Check("H22", "api-services", "unavailable"),
@@ -86,8 +90,8 @@ CHECKS: Final = (
         (Part.ARGOCD,),
     ),
     Check("H29", "secrets-encryption", "encryption plaintext"),
-    Check("H30", "controllers", "unavailable generation rollout misscheduled add-on"),
-    Check("H31", "dns", "no-endpoint"),
+    Check("H30", "controllers", "unavailable generation rollout misscheduled add-on rancher-agent"),
+    Check("H31", "dns", "no-endpoint cache"),
     Check("H32", "jobs", "failed running cron-job"),
     Check(
         "H33",
@@ -108,7 +112,8 @@ CHECKS: Final = (
     Check(
         "H37",
         "inventory",
-        "node-added node-gone role address cni network profile part-added part-gone",
+        "node-added node-gone role address cni network profile part-added part-gone "
+        "scaled-down endpoint",
     ),
     Check("H40", "kernel-tables", "pids file-descriptors conntrack"),
     Check(

@@ -22,6 +22,8 @@ class Part(StrEnum):
     CEPH = "ceph"
     ARGOCD = "argocd"
     PROXMOX = "proxmox"
+    RANCHER = "rancher"
+    RANCHER_PROVISIONED = "rancher-provisioned"
     RUNBOOK_SITE = "runbook-site"
 
     BASTION = "bastion"
@@ -51,6 +53,8 @@ _DESCRIPTIONS: Final = {
     Part.CEPH: "Ceph",
     Part.ARGOCD: "Argo CD",
     Part.PROXMOX: "Proxmox",
+    Part.RANCHER: "Rancher",
+    Part.RANCHER_PROVISIONED: "Rancher system agent",
     Part.RUNBOOK_SITE: "site that was set up for the built-in runbook",
     Part.BASTION: "bastion",
     Part.API_ENDPOINT: "shared API endpoint",
@@ -79,7 +83,7 @@ DEFAULT_PARTS: Final = frozenset(
 )
 """The parts of an inventory that has no `parts` key, which are those of the built-in runbook."""
 
-LISTED_PARTS: Final = DEFAULT_PARTS | {Part.KUBE_VIP}
+LISTED_PARTS: Final = DEFAULT_PARTS | {Part.KUBE_VIP, Part.RANCHER, Part.RANCHER_PROVISIONED}
 """The parts that an inventory's `parts` key may list."""
 
 BUNDLED_PARTS: Final = frozenset({Part.KUBE_PROXY, Part.METRICS_SERVER})

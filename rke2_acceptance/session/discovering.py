@@ -10,13 +10,15 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.discovery import storage
-from rke2_acceptance.discovery.discover import build_seed, discover_cluster
+from rke2_acceptance.discovery.discover import build_seed, describe_login_server, discover_cluster
 from rke2_acceptance.discovery.hosts import ApiUnavailableError
+from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.commands.init import print_problems, run_init_command
 from rke2_acceptance.session.connect import create_client
+from rke2_acceptance.session.health import settings
 from rke2_acceptance.session.marks import get_gate_or_check
 from rke2_acceptance.session.output import terminal
 from rke2_acceptance.session.output.live import LiveLine
@@ -51,7 +53,7 @@ def discover(config: pytest.Config) -> Cluster:
     try:
         discovery = discover_cluster(seed, client)
     except InconclusiveError as error:
-        cluster = _build_undiscovered_cluster(seed, error, storage.recall(seed, reports))
+        cluster = _build_undiscovered_cluster(config, seed, error)
     else:
         if invocation.list_command_options(config):
             cluster = replace(discovery.cluster, name=storage.get_cluster_name(discovery, reports))
@@ -75,22 +77,34 @@ def _require_lab_node(host: str, client: RemoteClient) -> None:
 
 
 def _build_undiscovered_cluster(
-    seed: Cluster, error: InconclusiveError, earlier: Cluster | None
+    config: pytest.Config, seed: Cluster, error: InconclusiveError
 ) -> Cluster:
-    """Return what stands for a cluster that could not be discovered.
+    """Return what stands for a cluster that could not be discovered. It is never stored.
 
-    While only the API is down, the nodes of the last run are checked, because that is when the
-    checks of etcd, disks and certificates matter most.
+    While only the API is down, the nodes of the last run or else the login server are checked,
+    because that is when the checks of etcd, disks and certificates matter most.
     """
+    earlier = storage.recall(seed, Path(config.option.reports))
+    name = f"{seed.name}-undiscovered"
     reason = Finding(str(error))
     reason = Finding(reason, cause=reason.cause or "discovery failed")
-    machine_id = error.machine_id if isinstance(error, ApiUnavailableError) else ""
-    if earlier and earlier.node(earlier.admin_host).machine_id == machine_id:
-        details = [*reason.details, "the nodes of the last discovery were checked instead"]
-        return replace(earlier, discovery_errors=(Finding(reason, details=details),))
-    cluster = earlier or replace(seed, name=f"{seed.name}-undiscovered")
+    if isinstance(error, ApiUnavailableError):
+        if earlier and earlier.node(earlier.admin_host).machine_id == error.facts.machine_id:
+            scope = "the nodes of the last discovery were checked instead"
+            return _mark_api_down(earlier, reason, scope)
+        if settings.selects_health(config) and settings.runs_checks(config):
+            partial = describe_login_server(seed, error, config.stash[CLIENT])
+            scope = "only this server was checked, because the other nodes are not known"
+            return _mark_api_down(replace(partial, name=name), reason, scope)
+    cluster = earlier or replace(seed, name=name)
     nodes = tuple(replace(node, unreachable_reason=reason) for node in cluster.nodes)
     return replace(cluster, nodes=nodes, discovery_errors=(reason,))
+
+
+def _mark_api_down(cluster: Cluster, reason: Finding, scope: str) -> Cluster:
+    """Return the cluster with the failure of its API, and a sentence about what is checked."""
+    error = reason.copy_with(details=(*reason.details, scope), symptom_of=(API_CAUSE,))
+    return replace(cluster, discovery_errors=(error,), api_was_down=True)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -123,5 +137,10 @@ def pytest_runtestloop(session: pytest.Session) -> None:
     if run := session.config.stash.get(RUN, None):
         run.client = client = session.config.stash[CLIENT]
         client.bastion.show_progress = run.live.show_progress
+        if run.cluster.is_partial:
+            run.add_note(
+                f"Only {run.cluster.admin_host} was checked, because its API did not list the "
+                "other nodes. A check that found no problem there is UNKNOWN."
+            )
         for line in client.bastion.describe_unknown_host_keys():
             run.add_note(line)

@@ -184,7 +184,7 @@ def test_controllers(health: HealthContext) -> None:
 
 @check("H31")
 def test_dns(health: HealthContext) -> None:
-    """CoreDNS has a ready endpoint."""
+    """The Service at the cluster's DNS address has a ready endpoint."""
     require_health_check(health)
 
 

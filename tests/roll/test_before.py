@@ -2,7 +2,7 @@
 
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.procedure.repeatable import Condition
-from rke2_acceptance.rolls.checks import preflight, rollback, snapshots, target
+from rke2_acceptance.rolls.checks import preflight, rancher, rollback, snapshots, target
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.waiting import wait_until
 from rke2_acceptance.rolls.events import RollKind
@@ -32,6 +32,17 @@ def test_health(roll: RollContext) -> None:
     """Health has no unaccepted failure, and no undo is open."""
     health.require_health_before(roll)
     roll.require(target.record_versions)
+
+
+@before.gate(
+    "rancher",
+    stop="Rancher does not wait for these gates, and may undo an upgrade that it did not perform.",
+    kinds=UPGRADE,
+    acceptable=True,
+)
+def test_rancher(roll: RollContext) -> None:
+    """The upgrade does not conflict with Rancher."""
+    roll.require(rancher.check_upgrade_ownership)
 
 
 @before.gate(

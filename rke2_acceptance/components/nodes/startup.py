@@ -9,6 +9,7 @@ from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.config_filter import build_filter_for_keys
+from rke2_acceptance.components.nodes.rancher import RANCHER_FILE
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
     KeySelection,
@@ -88,7 +89,11 @@ class StartupSettings:
 
     def locate(self, key: str) -> str:
         """Return where a setting is given, or else where to add it, in a form that can be shown."""
-        return sanitize(self.origins.get(key, self.unit.config_path), MAX_PATH_LENGTH)
+        generated = next((path for path in self.files if path.endswith(RANCHER_FILE)), None)
+        origin = self.origins.get(key, generated or self.unit.config_path)
+        if origin == generated:
+            return f"the cluster's configuration in Rancher, which overwrites {RANCHER_FILE}"
+        return sanitize(origin, MAX_PATH_LENGTH)
 
 
 class InvalidYamlError(InconclusiveError):

@@ -6,6 +6,7 @@ import shlex
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.nodes.rancher import SYSTEM_AGENT_UNIT
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.checks.resources import measure_growth_since_boot
@@ -13,7 +14,14 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host import clocks
-from rke2_acceptance.queries.host.units import Units, format_unit_hint, get_rke2_unit_name
+from rke2_acceptance.queries.host.units import (
+    SERVICE_PROPERTIES,
+    Units,
+    build_systemctl_show,
+    format_unit_hint,
+    get_rke2_unit_name,
+    read_unit,
+)
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import require_success
 
@@ -82,10 +90,13 @@ def _agrees_with_cluster(ctx: HealthContext, node: Node, skew: Skew) -> bool:
 
 
 def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
-    """Yield findings for RKE2 and keepalived, and a warning for any other unit that is broken."""
+    """Yield findings for RKE2, keepalived and Rancher's agent, and warn of other broken units."""
     units = ctx.query(Units)
     checked = {get_rke2_unit_name(node)}
-    yield from _check_unit(ctx, node, units.rke2(node), node_cause(node.name))
+    yield from check_rke2_unit(ctx, node)
+    if ctx.cluster.has(Part.RANCHER_PROVISIONED):
+        checked.add(SYSTEM_AGENT_UNIT)
+        yield from _check_system_agent(ctx, node)
     cause = causes.keepalived_cause(node.name)
     if node.runs_api_server and ctx.applies("keepalived's unit", Part.KEEPALIVED, cause):
         checked.add("keepalived.service")
@@ -108,6 +119,47 @@ def check_services(ctx: HealthContext, node: Node) -> Iterator[Finding]:
                     causes.read_only_disk_cause(node.name),
                 ),
             )
+
+
+def check_rke2_unit(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield findings if RKE2's unit is stopped, is disabled or restarts too often."""
+    yield from _check_unit(ctx, node, ctx.query(Units).rke2(node), node_cause(node.name))
+
+
+def _check_system_agent(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a finding unless the agent through which Rancher configures the node is running.
+
+    Its restarts are not counted, because it exits whenever Rancher is unavailable.
+    """
+    request = build_systemctl_show(ctx.cluster, node.name, SERVICE_PROPERTIES, SYSTEM_AGENT_UNIT)
+    unit = read_unit(ctx.client.send([request])[request])
+    level = Level.FAIL
+    fix = (
+        "Starting the agent applies Rancher's pending changes, which may restart RKE2.",
+        f"on {node.name}: sudo systemctl enable --now {unit.name}",
+    )
+    if unit.load == "not-found":
+        state = "not installed"
+        level = Level.WARN
+        fix = (
+            "A node that was joined without Rancher has to be upgraded by hand.",
+            "Otherwise, replace the node in Rancher.",
+        )
+    elif check_unit_running(unit, node.name):
+        state = f"{unit.active} ({unit.sub})"
+    elif unit.file_state != "enabled":
+        state = "not enabled at boot"
+    else:
+        return
+    yield Finding(
+        f"{unit.name} is {state}",
+        code="H13.rancher-agent",
+        where=node.name,
+        level=level,
+        details=("Without it, Rancher can neither configure nor upgrade the node.",),
+        diagnose=(format_unit_hint(node.name, unit.name),),
+        fix=fix,
+    )
 
 
 def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Iterator[Finding]:

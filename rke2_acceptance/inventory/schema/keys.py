@@ -384,7 +384,8 @@ INVENTORY: Final = Table(
         "rehearsal": Key(values.read_boolean, "Whether a lab wrote this file.", default=False),
         "stop_method": Key(
             values.define_choice({method.value: method for method in StopMethod}),
-            "How a drill stops a server.",
+            "How a drill stops a server. `killall` runs rke2-killall.sh, which ends every "
+            "container on that server, including your workloads.",
             _FOR_RUNBOOK,
             advice=STOP_METHOD_ADVICE,
         ),

@@ -149,6 +149,8 @@ def _validate_parts(root: Section) -> Errors:
     for location, part in root.list_located("parts"):
         if part in {Part.HUBBLE, Part.CILIUM_CLI} and lacks_cilium:
             yield location.error(f"found {part} without cilium, expected both or neither")
+        elif part is Part.RANCHER_PROVISIONED and Part.RANCHER not in parts:
+            yield location.error(f"found {part} without rancher, expected both")
         elif part is Part.CILIUM_CLI and lacks_kubeconfig and Part.RUNBOOK_SITE not in parts:
             yield location.error(
                 "found cilium-cli without operations.kubeconfig, expected the kubeconfig that the "

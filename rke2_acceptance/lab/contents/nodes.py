@@ -3,8 +3,10 @@
 import json
 from datetime import datetime
 
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.components.rancher import system_agent
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Layout, Machine, MachineRole
 from rke2_acceptance.lab.model.provision import get_rke2_settings
@@ -103,6 +105,8 @@ def _build_labels(layout: Layout, machine: Machine) -> dict[str, str]:
         labels[objects.ETCD_ROLE_KEY] = "true"
     if machine.role is MachineRole.WORKER and layout.worker_label:
         labels.update([layout.worker_label])
+    if layout.has(Part.RANCHER_PROVISIONED):
+        labels |= system_agent.build_labels(machine)
     return labels
 
 

@@ -22,6 +22,7 @@ from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
 _BUILT_IN_NAMESPACES = ("default", "kube-node-lease", "kube-public", charts.SYSTEM_NAMESPACE)
+_RANCHER_NAMESPACES = ("cattle-system", "cattle-fleet-system")
 
 
 def populate_cluster(world: World, servers: list[Host], agents: list[Host]) -> None:
@@ -30,7 +31,7 @@ def populate_cluster(world: World, servers: list[Host], agents: list[Host]) -> N
     first = seed.created_at - timedelta(minutes=39)
     for name in _iterate_namespaces(layout, world.phase):
         namespace = objects.build_namespace(seed, name, first)
-        if name == "calico-system":
+        if name in {"calico-system", *_RANCHER_NAMESPACES}:
             namespace["metadata"]["labels"][ENFORCE_LABEL] = "privileged"
         store.put(namespace)
     _register_nodes(world, servers, agents, first)
@@ -72,6 +73,8 @@ def _iterate_namespaces(layout: Layout, phase: Phase) -> Iterator[str]:
         yield from ("calico-system", "tigera-operator")
     if phase.has_reached(Phase.G) and layout.has(Part.ARGOCD):
         yield from (get_argocd_namespace(layout), "platform")
+    if phase.has_reached(Phase.E) and layout.has(Part.RANCHER):
+        yield from _RANCHER_NAMESPACES
 
 
 def _register_nodes(world: World, servers: list[Host], agents: list[Host], first: datetime) -> None:
@@ -79,7 +82,8 @@ def _register_nodes(world: World, servers: list[Host], agents: list[Host], first
     members = {member.node: member.name for etcd in world.etcd for member in etcd.members}
     for index, host in enumerate([*servers, *agents]):
         is_server = index < len(servers)
-        created = first + timedelta(minutes=min(6 * index, 18) if is_server else 28)
+        # Every node is older than the grace period that health gives to a new one.
+        created = first + timedelta(minutes=min(6 * index, 18) if is_server else 20)
         pod_cidrs = cni.get_node_pod_cidrs(world.layout, index)
         node = build_node(
             world,

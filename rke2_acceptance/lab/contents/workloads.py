@@ -79,6 +79,18 @@ def _iterate_chart_workloads(layout: Layout, phase: Phase) -> Iterator[_Workload
         yield from _iterate_ceph_csi()
     if layout.has(Part.ARGOCD) and phase.has_reached(Phase.G):
         yield from _iterate_argocd(layout)
+    if layout.has(Part.RANCHER) and phase.has_reached(Phase.E):
+        yield from _iterate_rancher_agents()
+
+
+def _iterate_rancher_agents() -> Iterator[_Workload]:
+    """Yield the agents that Rancher installs in every cluster that it manages."""
+    for namespace, name, image, replicas in (
+        ("cattle-system", "cattle-cluster-agent", "rancher-agent:v2.12.1", 2),
+        ("cattle-fleet-system", "fleet-agent", "fleet-agent:v0.13.1", 1),
+    ):
+        pod = _build_template(name, {"app": name}, RANCHER_REGISTRY + image, namespace=namespace)
+        yield _Workload(pod, _Placement.SERVERS_TOO, replicas)
 
 
 def _iterate_coredns() -> Iterator[_Workload]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.access import Endpoint, Login, Rke2Paths
 from rke2_acceptance.inventory.cluster import Ceph, Cluster, Keepalived, Node, Role, Vm
-from rke2_acceptance.inventory.parts import Cni, Part
+from rke2_acceptance.inventory.parts import DEFAULT_PARTS, LISTED_PARTS, Cni, Part
 from rke2_acceptance.lab.model.versions import get_bundled_etcd_version
 
 if TYPE_CHECKING:
@@ -169,7 +169,7 @@ class Layout:
     load_balancer: Machine | None = None
     entry_node: str | None = None
     name: str = "lab"
-    parts: frozenset[Part] = frozenset(Part) - {Part.KUBE_VIP}
+    parts: frozenset[Part] = frozenset(Part) - (LISTED_PARTS - DEFAULT_PARTS)
     cni: Cni = Cni.CILIUM
     cis_profile: bool = False
     vip: str | None = "10.72.0.20"

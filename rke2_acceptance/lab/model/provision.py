@@ -11,6 +11,7 @@ from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.components.ceph.tools import render_proc_netstat
 from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.preconditions import bastion as operations
+from rke2_acceptance.lab.components.rancher import system_agent
 from rke2_acceptance.lab.components.rolls.certificates import write_certificates
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
@@ -206,6 +207,8 @@ def get_rke2_settings(layout: Layout, machine: Machine) -> dict[str, str | bool 
         "data-dir": machine.paths.data_dir,
         "profile": "cis" if layout.cis_profile else "",
     }
+    if layout.has(Part.RANCHER_PROVISIONED):
+        system_agent.add_settings(settings, machine)
     # The runbook's template states the ranges even if they are the defaults.
     stated = ("cluster-cidr", "service-cidr") if is_site else ()
     return {
@@ -471,8 +474,12 @@ def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     """Add RKE2's binaries, configuration file and unit files to the simulated host."""
     files, machine, prefix = host.files, host.machine, host.machine.paths.prefix
     files.add_directory("/etc/rancher/rke2", 0o750)
-    config = _render_rke2_config(world.layout, machine, _get_server_token(world))
-    files.add_file(RKE2_CONFIG_PATH, config.encode(), 0o600)
+    token = _get_server_token(world)
+    if world.layout.has(Part.RANCHER_PROVISIONED):
+        system_agent.install(world, host, get_rke2_settings(world.layout, machine), token)
+    else:
+        config = _render_rke2_config(world.layout, machine, token)
+        files.add_file(RKE2_CONFIG_PATH, config.encode(), 0o600)
     _write_kernel_parameters(world, host)
     if world.layout.cis_profile and role == "server":
         _add_etcd_account(host)

@@ -149,11 +149,11 @@ def _check_server_settings(roll: RollContext, settings: ConfigValues) -> Iterato
 
 
 def _normalize(value: str) -> str:
-    """Return an address range in its canonical form, and any other value as it is."""
+    """Return an address range in its canonical form, and any other value in lower case."""
     try:
         return str(ip_network(value.strip(), strict=False))
     except ValueError:
-        return value
+        return value.lower()
 
 
 def check_join_token(roll: RollContext) -> Query[Findings]:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.checks.context import RollContext
 
 _TRANSIENT_TAINT_PREFIX: Final = "node.kubernetes.io/"
+_RANCHER_PLANS: Final = ("cattle-system/rke2-master-plan", "cattle-system/rke2-worker-plan")
 
 
 class Plan(UpgradePlan, frozen=True):
@@ -37,6 +38,11 @@ class Plan(UpgradePlan, frozen=True):
         image = self.spec.upgrade.image if self.spec.upgrade else ""
         is_rke2_version = "+rke2r" in self.spec.version or "-rke2r" in self.spec.version
         return "rke2-upgrade" in image or "update.rke2.io" in self.spec.channel or is_rke2_version
+
+    @property
+    def is_owned_by_rancher(self) -> bool:
+        """Return whether Rancher has created it to manage the version of an imported cluster."""
+        return self.metadata.labels.get("rancher-managed") == "true" or str(self) in _RANCHER_PLANS
 
     @property
     def done_label(self) -> str:
@@ -88,6 +94,11 @@ class Plan(UpgradePlan, frozen=True):
         """Return a finding about this Plan, with the change that it needs."""
         edit = self.format_kubectl(f"edit plans.upgrade.cattle.io {format_word(self.name)}")
         hint = Fix(f"{remedy} (in Git, if the Plan comes from there): {edit}")
+        if self.is_owned_by_rancher:
+            hint = Fix(
+                "Rancher overwrites this Plan, so change the cluster's upgrade settings in "
+                "Rancher, or turn off its version management there"
+            )
         observed = sanitize(f"Plan {self} {problem}", 400)
         return PermanentFinding(observed, where=str(self), expected=expected, hint=hint)
 
@@ -157,6 +168,8 @@ def check_plans_wait_for_release(roll: RollContext) -> Query[Findings]:
             f"expected it to select only nodes with the label {RELEASE_LABEL}",
         )
         for plan in plans
+        # Rancher's Plans cannot be made to wait, and `before.rancher` reports them.
+        if not plan.is_owned_by_rancher
         if not plan.roll_ids and any(map(plan.covers, nodes.nodes))
     )
 

@@ -6,6 +6,7 @@ import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.applylog.inventory_note import note_inventory
 from rke2_acceptance.discovery import storage
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.loader import InventoryError
@@ -38,6 +39,7 @@ def run_init_command(config: pytest.Config) -> bool:
         for line in [*str(error).splitlines(), f"{path} was not written."]:
             _print_line(config, line)
         return False
+    note_inventory(Path(config.option.reports) / cluster.name, path)
     _print_line(config, f"Wrote {path}: {_describe(cluster)}.")
     if problems:
         count = format_count(len(problems), "node")

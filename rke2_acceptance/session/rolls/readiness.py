@@ -25,7 +25,7 @@ GENERAL_GATES: Final = frozenset(
     f"before.{name}"
     for name in (
         *("health", "skew", "disk", "budgets", "room", "access"),
-        *("configuration", "rejoin", "prerequisites"),
+        *("configuration", "rejoin", "prerequisites", "rancher"),
     )
 )
 TARGET_GATES: Final = frozenset(
@@ -60,6 +60,7 @@ def run_check(runner: RollRunner, draft: Roll) -> bool:
     )
     roll = _combine(draft, runner.state.roll)
     context = runner.create_context(roll, None)
+    context = replace(context, options={**context.options, "check_only": True})
     expanded = list_tasks(roll, context.cluster)
     runner.send_batch(
         [declared for _, declared in expanded.tasks],

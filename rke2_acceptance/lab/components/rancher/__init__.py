@@ -1,0 +1,1 @@
+"""A cluster that Rancher has provisioned or imported."""

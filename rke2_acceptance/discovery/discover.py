@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -11,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.discovery.hosts import (
-    ApiUnavailableError,
     HostFacts,
     LoginServer,
     build_facts_request,
@@ -39,8 +37,7 @@ from rke2_acceptance.queries.requests import (
     HostCommand,
     NoResponse,
 )
-from rke2_acceptance.queries.results import ParseError
-from rke2_acceptance.transport.adaptation import DATA_DIR
+from rke2_acceptance.transport.adaptation import DATA_DIR, PathLookupClient
 from rke2_acceptance.transport.errors import AuthenticationError, TransportError
 
 if TYPE_CHECKING:
@@ -123,22 +120,20 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
     return Discovery(cluster, server.cluster_uid, unverified)
 
 
-def describe_login_server(
-    seed: Cluster, error: ApiUnavailableError, client: RemoteClient
-) -> Cluster:
-    """Return a partial cluster that has only the server whose API is down."""
+def describe_login_server(seed: Cluster, client: RemoteClient) -> Cluster:
+    """Return a partial cluster that has only the server whose API is down.
+
+    Without a Node object its paths are not known, so every command looks them up on the server.
+    """
     server = seed.first_control_plane
-    paths = error.paths
-    with suppress(ParseError):
-        paths = replace(paths, prefix=error.facts.read_prefix("rke2-server") or paths.prefix)
     # The name becomes part of commands and advice, so it must not have a user or a port.
     host = server.name.rpartition("@")[2]
     name = host if detection.NAME_PATTERN.fullmatch(host) else seed.name
-    server = replace(server, name=name, paths=paths)
+    server = replace(server, name=name)
     cluster = _use_nodes(replace(seed, entry_node=name, is_partial=True), [server], client)
     command = f"sudo -n test -d {DATA_DIR}/server/db/etcd/member"
     request = HostCommand(name, command, seed.limits.command)
-    result = client.send([request])[request]
+    result = PathLookupClient(cluster, client).send([request])[request]
     has_etcd = isinstance(result, CommandResult) and result.rc == 0
     return replace(cluster, nodes=(replace(cluster.node(name), has_etcd=has_etcd),))
 

@@ -113,14 +113,12 @@ class ApiUnavailableError(InconclusiveError):
     """The login worked, but the server's API did not list the nodes.
 
     Attributes:
-        facts: What the server says about itself.
-        paths: The paths in its configuration.
+        machine_id: The machine ID of the server.
     """
 
-    def __init__(self, reason: str, facts: HostFacts, paths: Rke2Paths) -> None:
+    def __init__(self, reason: str, machine_id: str) -> None:
         super().__init__(reason)
-        self.facts = facts
-        self.paths = paths
+        self.machine_id = machine_id
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +182,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
             details=[Finding(str(error)).observed],
             hint=Diagnose(f"on {server.name}: sudo journalctl -u rke2-server -n 50"),
         )
-        raise ApiUnavailableError(reason, facts, paths) from None
+        raise ApiUnavailableError(reason, facts.machine_id) from None
 
 
 def _list_kubectl_requests(seed: Cluster) -> list[Request]:

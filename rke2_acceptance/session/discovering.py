@@ -89,11 +89,11 @@ def _build_undiscovered_cluster(
     reason = Finding(str(error))
     reason = Finding(reason, cause=reason.cause or "discovery failed")
     if isinstance(error, ApiUnavailableError):
-        if earlier and earlier.node(earlier.admin_host).machine_id == error.facts.machine_id:
+        if earlier and earlier.node(earlier.admin_host).machine_id == error.machine_id:
             scope = "the nodes of the last discovery were checked instead"
             return _mark_api_down(earlier, reason, scope)
         if settings.selects_health(config) and settings.runs_checks(config):
-            partial = describe_login_server(seed, error, config.stash[CLIENT])
+            partial = describe_login_server(seed, config.stash[CLIENT])
             scope = "only this server was checked, because the other nodes are not known"
             return _mark_api_down(replace(partial, name=name), reason, scope)
     cluster = earlier or replace(seed, name=name)

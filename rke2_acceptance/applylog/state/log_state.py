@@ -188,6 +188,7 @@ class LogState:
         self.latest_records: dict[str, GateRecord] = {}  # by key, whether valid or not
         self.checks: dict[str, GateRecord] = {}
         self.rolls = RollHistory()
+        self.written_inventory: Path | None = None  # what `init` wrote; only `status` sets it
         self._cluster: LoggedCluster | None = None
 
     @classmethod

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session import hookspecs, interrupt_hooks, other_plugins, target
@@ -35,9 +36,6 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from rke2_acceptance.session.run import Run
-
-
-EXIT_LOG_UNWRITABLE = 3
 
 
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:

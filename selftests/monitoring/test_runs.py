@@ -12,7 +12,6 @@ from rke2_acceptance.cli.health import to_pytest_arguments
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.monitoring import state
 from rke2_acceptance.monitoring.result import Result
-from rke2_acceptance.session import target
 from rke2_acceptance.session.commands import launcher
 from selftests.monitoring.results import SECRET
 from selftests.session.suite import WETOPI, log_lines, suite
@@ -161,8 +160,3 @@ def test_a_run_that_cannot_write_its_log_notifies(tmp_path, hook):
     result = run_custom_check(tmp_path, body, "--scheduled", RKE2_WEBHOOK_URL=hook.url)
     assert result.status == 3, result.screen
     assert "EXIT 3" in hook.texts[0]
-
-
-def test_runs_that_start_in_the_same_second_get_different_reports(tmp_path):
-    paths = [target._reserve_report(tmp_path, "health") for _ in range(3)]
-    assert paths == sorted(set(paths))

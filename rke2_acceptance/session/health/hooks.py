@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 from rke2_acceptance.session.health import settings
-from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS
+from rke2_acceptance.session.state import CLUSTER, SELECTED_ITEMS, SUITE_ACTIVE
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -35,6 +36,19 @@ def pytest_load_initial_conftests(
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
+    """Run pytest, and exit with status 3 if a full disk keeps a run of the suite from starting."""
+    try:
+        return (yield from _monitor_health(config))
+    except pytest.UsageError as error:
+        from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE, is_caused_by_full_disk
+
+        if not (config.stash.get(SUITE_ACTIVE, False) and is_caused_by_full_disk(error)):
+            raise
+        sys.stderr.write(f"ERROR: {error}\n")
+        return EXIT_LOG_UNWRITABLE
+
+
+def _monitor_health(config: pytest.Config) -> Generator[None, int, int]:
     """Monitor a health run. Any health option implies `-m health`."""
     health_options = settings.list_given_options(config)
     if health_options and not config.option.markexpr:

@@ -18,7 +18,7 @@ from typing import IO, TYPE_CHECKING, Final
 import msgspec
 import pytest
 
-from rke2_acceptance.applylog.errors import LedgerError
+from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE, LedgerError, is_caused_by_full_disk
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.private_directory import write_all
 from rke2_acceptance.applylog.redaction import environment_secrets
@@ -97,7 +97,8 @@ class Monitor:
                 status = yield
             except pytest.UsageError as error:
                 message = redact("\n".join(map(str, error.args)))
-                self._report(_EXIT_USAGE_ERROR, message)
+                is_full = is_caused_by_full_disk(error)
+                self._report(EXIT_LOG_UNWRITABLE if is_full else _EXIT_USAGE_ERROR, message)
                 raise pytest.UsageError(message) from None
             except Exception as error:
                 self._error = f"internal error: {error!r}"

@@ -40,7 +40,7 @@ _ARGOCD_COMPONENTS: Final = (
 _API_SERVER_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 
-class _Placement(Enum):
+class _Placement(tuple[str, ...], Enum):  # noqa: SLOT001
     """Where a workload may run. The value has the keys of the taints that it tolerates."""
 
     UNTAINTED = ()

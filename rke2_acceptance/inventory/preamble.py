@@ -10,6 +10,9 @@ COMMAND_PREAMBLE = (
     "echo rke2-acceptance:'answer'; echo rke2-acceptance:'answer' >&2; "
 )
 
+SUDO_WITH_PROMPT = "exec sudo -k -S -p "
+"""The start of a command line that lets sudo ask for a password. The prompt follows it."""
+
 EXIT_STATUS_MARKER = "\nrke2-acceptance:status "
 """The marker that ends the output of each command in a bundle. The exit status follows it."""
 BUNDLED_COMMAND_SUFFIX = (

@@ -33,6 +33,8 @@ class HostCommand:
             never shown or stored as evidence.
         is_literal: Whether the command is sent as it is. Otherwise the transport adapts RKE2's
             default paths and `sudo -n` to the host.
+        is_unprivileged: Whether the command runs as the login user and gets no sudo password, even
+            if its text mentions sudo.
     """
 
     host: str
@@ -41,6 +43,7 @@ class HostCommand:
     secret: bool = False
     stdin: bytes | None = field(default=None, repr=False)
     is_literal: bool = field(default=False, repr=False, compare=False)
+    is_unprivileged: bool = field(default=False, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

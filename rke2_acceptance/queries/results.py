@@ -197,6 +197,20 @@ def format_exit_status(output: CommandResult) -> str:
     return f"status {output.rc}{reason}"
 
 
+def is_sudo_password_required(result: CommandResult) -> bool:
+    """Return whether `sudo -n` failed for lack of a password, in the words of sudo or sudo-rs."""
+    messages = ("password is required", "interactive authentication is required")
+    return result.rc != 0 and any(message in result.stderr_text for message in messages)
+
+
+def build_sudo_password_hint(account: str) -> Fix:
+    """Return the advice for an account whose sudo asks for a password."""
+    return Fix(
+        "use --ask-sudo-password or --sudo-password-file=FILE, "
+        f"or restore the NOPASSWD rule for {account}"
+    )
+
+
 def require_executed(result: Result) -> CommandResult:
     """Return the result of a command if the command was started, whatever its exit status.
 
@@ -210,11 +224,9 @@ def require_executed(result: Result) -> CommandResult:
     missing = result.rc != 0 and _SUDO_COMMAND_NOT_FOUND.search(result.stderr_text)
     if result.rc != 0 and _SUDO_REFUSED_PATTERN.search(result.stderr_text) and not missing:
         host, detail = result.request.host, f"was not run; sudo reported {stderr_reason(result)}"
-        if "password is required" in result.stderr_text:
-            hint, observed = (
-                Fix(f"restore the NOPASSWD rule of the account on {host}"),
-                "sudo requires a password",
-            )
+        if is_sudo_password_required(result):
+            hint = build_sudo_password_hint("the login user")
+            observed = "sudo requires a password"
             raise _inconclusive_error(result, observed, detail, hint, cause=f"{host}: {observed}")
         raise _inconclusive_error(
             result, "sudo refused to run a command", detail, Diagnose(f"on {host}: sudo -n -l")

@@ -5,13 +5,29 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.session.sudo_password import load_sudo_password
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from rke2_acceptance.transport.ssh.credentials import get_passphrase_prompt
 
 if TYPE_CHECKING:
+    import pytest
+
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.session.output.live import LiveLine
+    from rke2_acceptance.transport.ssh.sudo import SudoPassword
+
+
+class _Shared:
+    """What the clients of a run share, so that a refusal on one of them stops the others too."""
+
+    sudo_password: SudoPassword | None = None
+
+
+def configure_sudo_password(config: pytest.Config) -> None:
+    """Ask for the sudo password or read its file, and give it to every client of this run."""
+    _Shared.sudo_password = load_sudo_password(config)
+    config.add_cleanup(lambda: setattr(_Shared, "sudo_password", None))
 
 
 def create_client(cluster: Cluster, live: LiveLine) -> RemoteClient:
@@ -23,7 +39,10 @@ def create_client(cluster: Cluster, live: LiveLine) -> RemoteClient:
         return prompt(path) if prompt else ""
 
     transport = BastionTransport(
-        cluster, prompt_passphrase=passphrase if prompt else None, register_secret=register_secret
+        cluster,
+        prompt_passphrase=passphrase if prompt else None,
+        register_secret=register_secret,
+        sudo_password=_Shared.sudo_password,
     )
     return RemoteClient(
         cluster, transport, progress=live.show_progress, register_secret=register_secret

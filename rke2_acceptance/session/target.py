@@ -89,6 +89,11 @@ def activate_suite(config: pytest.Config) -> None:
     if config.option.adopt or config.option.adopt_details:
         adopting.select_adopted_gates(config)
     validation.require_valid_options(config)
+    has_sudo_password = config.option.ask_sudo_password or config.option.sudo_password_file
+    if has_sudo_password and not (config.option.plan or invocation.is_listing_only(config)):
+        from rke2_acceptance.session.connect import configure_sudo_password
+
+        configure_sudo_password(config)
     cluster = load_cluster(config)
     if cluster and not (
         invocation.is_listing_only(config)

@@ -118,7 +118,11 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
     def _send(self, line: str) -> CommandResult:
         """Run the command line, and raise `InconclusiveError` unless its output is complete."""
         request = HostCommand(
-            self.hostname, line, self.client.cluster.limits.command, is_literal=True
+            self.hostname,
+            line,
+            self.client.cluster.limits.command,
+            is_literal=True,
+            is_unprivileged=not self._get_sudo_users(),
         )
         result = self.client.send_uncached(request)
         self.client.record_evidence(result)
@@ -171,7 +175,10 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
             # If switching accounts works, the test itself asked whether that account may use sudo.
             if self._get_sudo_users() and self._send(self.get_command("true")).rc == 0:
                 return None
-            hint = Fix("the login needs sudo without a password (--ping tests this)")
+            hint = Fix(
+                "the login needs sudo without a password (--ping tests this), "
+                "or use `with host.sudo():` and --ask-sudo-password"
+            )
         return build_command_error(
             result.request, f"was not run: {to_printable_line(error)}", hint=hint
         ).finding

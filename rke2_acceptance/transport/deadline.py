@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import time
+from contextlib import contextmanager
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 WAIT_SLICE_SECONDS = 0.2
 """The longest single wait. A signal that arrives just before a wait does not end it."""
@@ -29,6 +34,15 @@ class Deadline:
     def extend(self, seconds: float) -> None:
         """Postpone the deadline, so that time spent in a queue does not count against the host."""
         self._end += seconds
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Postpone the deadline by the time that the block takes."""
+        started = time.monotonic()
+        try:
+            yield
+        finally:
+            self.extend(time.monotonic() - started)
 
 
 class Stopwatch:

@@ -147,8 +147,11 @@ class FileTransfer:
             self._open_session(read_request) as source,
             self._open_session(append_request) as target,
         ):
-            source.start_command(read_request.command)
-            target.start_command(append_request.command, keep_stdin_open=True)
+            get_host = self._copier.bastion.get_host
+            get_host(read_request.host).start_transfer(source, read_request, self.deadline)
+            get_host(append_request.host).start_transfer(
+                target, append_request, self.deadline, keep_stdin_open=True
+            )
             while received := source.receive(self.deadline):
                 data = source.stdout_noise.strip_noise(received)
                 if not target.write_all(data, self.deadline):

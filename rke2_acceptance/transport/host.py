@@ -155,7 +155,9 @@ class _File(GNUFile):  # type: ignore[misc]
         if result.rc and command.startswith("test "):
             follow = "" if command.startswith("test -L") else "L"
             stat_result = self.run(f"stat -{follow}c %%F -- %s", self.path)
-            if stat_result.rc and not stat_result.stderr_bytes.rstrip().endswith(
+            # The Rust implementation of stat appends the error's number.
+            reason = stat_result.stderr_bytes.rstrip().rsplit(b" (os error ", 1)[0]
+            if stat_result.rc and not reason.endswith(
                 (b"No such file or directory", b"Not a directory")
             ):
                 raise _unexpected_exit_error(stat_result)

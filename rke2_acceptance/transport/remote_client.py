@@ -39,6 +39,7 @@ from rke2_acceptance.transport.errors import (
 )
 from rke2_acceptance.transport.kube.api_transport import KubeTransport
 from rke2_acceptance.transport.ssh.channel import LOGIN_NOISE_WARNING
+from rke2_acceptance.transport.ssh.sudo import uses_sudo
 from rke2_acceptance.transport.streaming import stream_command, wait_for_queue_item
 
 if TYPE_CHECKING:
@@ -165,13 +166,15 @@ class RemoteClient:
 
     def prefetch(self, requests: Sequence[Request]) -> None:
         """Fill the cache, bundling the short commands for each host into one."""
-        commands_by_host: dict[str, list[HostCommand]] = {}
+        commands_by_host: dict[tuple[str, bool], list[HostCommand]] = {}
         unbundled = []
         for request in dict.fromkeys(requests):
             if request in self._cache:
                 continue
             if isinstance(request, HostCommand) and _can_bundle(request):
-                commands_by_host.setdefault(request.host, []).append(request)
+                # With a password, a bundle that uses sudo runs as root as a whole.
+                runs_as_root = self.bastion.sudo_password is not None and uses_sudo(request)
+                commands_by_host.setdefault((request.host, runs_as_root), []).append(request)
             else:
                 unbundled.append(request)
         adapted = {

@@ -147,6 +147,7 @@ not_breaking:
       the tests of each check cover.
     faults:
       [ssh-silent, ssh-refused, ssh-auth-denied, host-key-changed, host-key-unknown, sudo-denied,
+       sudo-asks, ssh-no-forwarding,
        bastion-down, bastion-rate-limited, tool-missing, api-forbids, ops-kubeconfig-server,
        ops-kubeconfig-foreign, ops-kubeconfig-expired, ops-kubeconfig-missing, gitops-logged-out,
        port-forward-refused, rbd-fails, node-reports-other-cluster]

@@ -13,7 +13,7 @@ from rke2_acceptance.lab.faults.registry import (
     parse_cut_location,
     require_host,
 )
-from rke2_acceptance.lab.model.host import LinkState, SshdState
+from rke2_acceptance.lab.model.host import Host, LinkState, SshdState
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.replies import FILLER_BLOCK, LOCALE_WARNING, CannedReply, StderrNoise
 
@@ -45,6 +45,26 @@ _register_host_fault("host-key-unknown", "known_hosts has no key of the host", k
 _register_host_fault(
     "sudo-denied", "the user may not use sudo without a password on the host", sudo=False
 )
+
+
+def _select_hosts(world: World, name: str) -> list[Host]:
+    """Return the named host, or every host if the name is empty."""
+    return [require_host(world, name)] if name else list(world.hosts.values())
+
+
+@fault("sudo-asks", "sudo asks for a password on the host, or on every host")
+def sudo_asks(world: World, host: str = "", password: str = "lab-secret") -> None:  # noqa: S107
+    """Replace the NOPASSWD rule with one that requires this password."""
+    for selected in _select_hosts(world, host):
+        selected.sudo = False
+        selected.sudo_password = password
+
+
+@fault("ssh-no-forwarding", "sshd has AllowTcpForwarding no on the host, or on every host")
+def ssh_no_forwarding(world: World, host: str = "") -> None:
+    """Forbid TCP forwarding. The front door still leads to the other hosts' SSH ports."""
+    for selected in _select_hosts(world, host):
+        selected.allows_tcp_forwarding = False
 
 
 @fault("bastion-rate-limited", "the bastion accepts `allow` new connections and drops the rest")

@@ -147,6 +147,9 @@ class Host:
     has_stale_vip: bool = False
     clock_offset: float = 0.0
     sudo: bool = True
+    # The password that sudo accepts if `sudo` is false.
+    sudo_password: str | None = None
+    allows_tcp_forwarding: bool = True
     link: LinkState = LinkState.UP
     ssh: SshdState = SshdState.ACCEPTING
     # Identifies the host's current SSH key. Generation 0 is the key listed in known_hosts.

@@ -1,6 +1,7 @@
 """Runs a command line as a host's sshd would, and logs anything that the lab does not model."""
 
 import asyncio
+import shlex
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
@@ -8,6 +9,7 @@ from rke2_acceptance.inventory.preamble import (
     BUNDLED_COMMAND_SUFFIX,
     COMMAND_PREAMBLE,
     EXIT_STATUS_MARKER,
+    SUDO_WITH_PROMPT,
 )
 from rke2_acceptance.lab.command_log import CommandLog
 from rke2_acceptance.lab.model.host import Host
@@ -17,6 +19,7 @@ from rke2_acceptance.lab.shell.interpreter import Shell
 from rke2_acceptance.lab.shell.streams import Stdin, Streams
 
 _INTERNAL_ERROR_EXIT_CODE = 70
+_SUDO_ATTEMPTS = 3
 
 
 class LinkCutError(Exception):
@@ -99,15 +102,53 @@ async def run_ssh_command_batch(
 
     This lets a scenario reply to each bundled command separately.
     """
-    if BUNDLED_COMMAND_SUFFIX not in line:
-        async for chunk in run_ssh_command(world, host, line, log, stdin):
+    shell = Shell.login(world, host, host.machine.user)
+    if line.startswith(SUDO_WITH_PROMPT):
+        prompt, *_, script = shlex.split(line.removeprefix(SUDO_WITH_PROMPT))
+        async for chunk in _ask_for_sudo_password(host, prompt, stdin, log):
             yield chunk
-        return
-    shell, streams = Shell.login(world, host, host.machine.user), Streams()
+            if isinstance(chunk, CommandExit):
+                return
+        line = script.removeprefix("exec </dev/null; ")
+        shell = Shell.login(world, host, "root").fork(cwd=shell.cwd)
     for chunk in await _run_login_scripts(shell, line):
         yield chunk
+    if BUNDLED_COMMAND_SUFFIX in line:
+        chunks = _run_bundle(shell, line, log)
+    else:
+        chunks = run_ssh_command(world, host, line, log, stdin, shell=shell)
+    async for chunk in chunks:
+        yield chunk
+
+
+async def _ask_for_sudo_password(
+    host: Host, prompt: str, stdin: Stdin, log: CommandLog
+) -> AsyncIterator[OutputChunk | CommandExit]:
+    """Yield the output of `sudo -S`, and its exit if it fails. Each wrong password is logged."""
+    if host.sudo:
+        return
+    message = f"sudo: {_SUDO_ATTEMPTS} incorrect password attempts\n"
+    for attempt in range(_SUDO_ATTEMPTS):
+        apology = "Sorry, try again.\n" if attempt else ""
+        yield OutputChunk((apology + prompt.replace("%%", "%")).encode(), is_stderr=True)
+        response = await stdin.read_line()
+        if not response:
+            message = "\nsudo: no password was provided\n"
+            break
+        if response.decode(errors="replace").removesuffix("\n") == host.sudo_password:
+            return
+        log.write(host.name, "sudo -S", 1, [])
+    yield OutputChunk(message.encode(), is_stderr=True)
+    yield CommandExit(1)
+
+
+async def _run_bundle(
+    shell: Shell, line: str, log: CommandLog
+) -> AsyncIterator[OutputChunk | CommandExit]:
+    """Run each command of a bundle, and yield their output with the markers between them."""
+    streams = Streams()
     for command in line.split(BUNDLED_COMMAND_SUFFIX)[:-1]:
-        async for chunk in run_ssh_command(world, host, command, log, shell=shell):
+        async for chunk in run_ssh_command(shell.world, shell.host, command, log, shell=shell):
             if isinstance(chunk, CommandExit):
                 streams.out += f"{EXIT_STATUS_MARKER}{chunk.rc}\n".encode()
                 streams.err += f"{EXIT_STATUS_MARKER}0\n".encode()

@@ -42,8 +42,11 @@ class Stdin:
 
     async def read_line(self) -> bytes:
         """Return the next line with its newline, or empty bytes at the end of the input."""
-        text = await self.read()
-        line, newline, self._content = text.partition(b"\n")
+        while self._source and b"\n" not in self._content:
+            if (chunk := await anext(self._source, None)) is None:
+                break
+            self._content += chunk
+        line, newline, self._content = self._content.partition(b"\n")
         return line + newline
 
 

@@ -75,7 +75,7 @@ async def sudo(call: Invocation) -> int:
 
     The login user needs no password unless a fault requires one.
     """
-    flags, usage = "-n|--non-interactive -E -H -i -l -v|-k", "\nusage: sudo -h | -K | -k | -V"
+    flags, usage = "-n|--non-interactive -E -H -i -l -v -k", "\nusage: sudo -h | -K | -k | -V"
     options = call.parse_options(
         flags, "-u|--user", INVALID_OPTION_TEMPLATE + usage, stop_at_first=True
     )
@@ -93,7 +93,7 @@ async def sudo(call: Invocation) -> int:
     if "-l" in options:
         call.print_lines(f"User {call.user} may run the following commands on {call.host.name}:")
         call.print_lines("    (ALL) NOPASSWD: ALL")
-    if "-l" in options or "-v" in options:
+    if "-l" in options or "-v" in options or ("-k" in options and not arguments):
         return 0
     home, before = "/root" if user == "root" else f"/home/{user}", call.shell.variables
     variables = {"HOME": home, "USER": user, "LOGNAME": user, "PATH": _SECURE_PATH}

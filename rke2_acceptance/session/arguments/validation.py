@@ -32,6 +32,7 @@ _NEVER_EMPTY_OPTIONS = (
     "inventory",
     "ssh",
     "ssh_config",
+    "sudo_password_file",
     "write_inventory",
     "lab_inventory",
     "reports",
@@ -46,7 +47,12 @@ _DISABLED_PLUGIN_PREFIXES = ("no:rke2_acceptance.", "no:fixtures.session.", "no:
 
 def require_valid_options(config: pytest.Config) -> None:
     """Raise `UsageError` for the first invalid option, or else for all unsafe options together."""
-    for check in (_check_options_consistent, _check_ssh_options, _check_options_complete):
+    for check in (
+        _check_options_consistent,
+        _check_ssh_options,
+        _check_sudo_options,
+        _check_options_complete,
+    ):
         for mistake in check(config):
             raise pytest.UsageError(mistake)
     if not invocation.is_listing_only(config) and (refused := list(_check_options_safe(config))):
@@ -107,13 +113,24 @@ def _check_options_consistent(config: pytest.Config) -> Iterator[str]:
         yield f"{gate_ids[0]} is a gate, not a file. Type: --gate={','.join(gate_ids)}"
 
 
+def _check_sudo_options(config: pytest.Config) -> Iterator[str]:
+    """Yield a message for each misuse of the options that supply a sudo password."""
+    option = config.option
+    if option.ask_sudo_password and option.sudo_password_file:
+        yield "--ask-sudo-password and --sudo-password-file both supply the password: choose one"
+    if option.ask_sudo_password and option.rke2_scheduled:
+        yield "--scheduled cannot ask for a password: use --sudo-password-file=FILE"
+    if option.sudo_password_hosts and not (option.ask_sudo_password or option.sudo_password_file):
+        yield "--sudo-password-hosts needs --ask-sudo-password or --sudo-password-file=FILE"
+
+
 def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
     """Yield a message for each misuse of `--ssh` or of the options that go with it."""
     option = config.option
     if (path := invocation.get_ssh_config(config)) and not os.access(path, os.R_OK):
         yield f"--ssh-config: {path} does not exist or cannot be read"
     if option.ssh is None:
-        for name in filter(config.getoption, ("forget", "write_inventory")):
+        for name in filter(config.getoption, ("forget", "write_inventory", "sudo_password_hosts")):
             yield f"{format_option_name(name)} needs --ssh=HOST"
         return
     if not _SSH_HOST_PATTERN.fullmatch(option.ssh):

@@ -9,6 +9,7 @@ from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, get_hint_label
 from rke2_acceptance.queries.host.clocks import CLOCK_COMMAND, parse_skew
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse, Result
+from rke2_acceptance.queries.results import build_sudo_password_hint
 from rke2_acceptance.session.connect import create_client
 from rke2_acceptance.session.output.live import LiveLine
 from rke2_acceptance.session.output.sanitize import sanitize_output
@@ -97,7 +98,7 @@ def _check_host(
         yield sudo.reason
     elif isinstance(sudo, CommandResult) and sudo.rc != 0:
         reason = to_printable_line(sudo.stderr_text) or f"exit code {sudo.rc}"
-        hint = Fix(f"restore the NOPASSWD rule for {user}")
+        hint = build_sudo_password_hint(user)
         yield Finding("sudo failed", details=[reason], hint=hint)
 
 

@@ -7,8 +7,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.queries.findings import Diagnose, Fix
+from rke2_acceptance.queries.findings import Diagnose
 from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import build_sudo_password_hint, is_sudo_password_required
 from rke2_acceptance.transport.adaptation import adapt_command
 from rke2_acceptance.transport.errors import TransportError, build_error_finding, to_printable_line
 from rke2_acceptance.transport.kube import bastion_kubeconfig, kubeconfig
@@ -125,9 +126,9 @@ def create_rke2_yaml_credential(
             observed = f"{path} cannot be read"
             listing = adapt_command(cluster, host, f"sudo -n ls -l {kubeconfig.RKE2_YAML_PATH}")
             hint: str = Diagnose(f"on {host}: {listing}")
-            if "a password is required" in result.stderr_text:
+            if is_sudo_password_required(result):
                 observed = "sudo requires a password"
-                hint = Fix(f"restore the NOPASSWD rule for {transport.get_peer(host).user}")
+                hint = build_sudo_password_hint(transport.get_peer(host).user)
             detail = (
                 f"`{result.request.command}` exited with status {result.rc}: "
                 f"{to_printable_line(result.stderr_text)}"

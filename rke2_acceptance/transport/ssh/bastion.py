@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.connection import SshConnection
     from rke2_acceptance.transport.ssh.connector import HostConnector
     from rke2_acceptance.transport.ssh.peer import Peer
+    from rke2_acceptance.transport.ssh.sudo import SudoPassword
 
 T = TypeVar("T")
 
@@ -51,6 +52,7 @@ class BastionTransport:
         machine_ids: The machine ID that each connection has shown, so that it is read only once.
         tunnel_origin: The host that opens tunnels, which is the admin host unless that is down.
         ssh_config: Resolves aliases.
+        sudo_password: The password for hosts whose sudo asks for one, if the operator gave it.
     """
 
     def __init__(
@@ -59,7 +61,9 @@ class BastionTransport:
         *,
         prompt_passphrase: Callable[[str], str] | None = None,
         register_secret: Callable[[str], object] = do_nothing,
+        sudo_password: SudoPassword | None = None,
     ) -> None:
+        self.sudo_password = sudo_password
         limits = cluster.limits
         self.interruptions = 0
         self.show_progress: Callable[[str], object] = do_nothing
@@ -122,6 +126,8 @@ class BastionTransport:
             for connector in self._list_connectors():
                 with contextlib.suppress(TransportError):
                     self._credentials.get_identities(connector.peer)
+            if self.sudo_password:
+                self.sudo_password.confirm_hosts(self.cluster)
             self._has_loaded_credentials = True
 
     def open_tunnel(self, address: str, port: int, timeout: float) -> Channel:

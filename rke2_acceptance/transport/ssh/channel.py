@@ -190,9 +190,13 @@ class Channel(paramiko.Channel):
         """Return whether the peer closed the channel, or sent both EOF and the exit status."""
         return self.closed_by_peer or bool(self.eof_received and self.status_event.is_set())
 
+    def execute(self, line: str) -> None:
+        """Ask the server to run exactly this command line, without waiting."""
+        self._send_channel_request("exec", line, want_reply=True)
+
     def start_command(self, command: str, *, keep_stdin_open: bool = False) -> None:
         """Start the command without waiting. Its stdin is empty unless `keep_stdin_open` is set."""
-        self._send_channel_request("exec", COMMAND_PREAMBLE + command, want_reply=True)
+        self.execute(COMMAND_PREAMBLE + command)
         if not keep_stdin_open:
             self.shutdown_write()
 
@@ -280,6 +284,7 @@ class CommandExecution:
     At most `max_bytes` bytes of stdout and stderr together are kept, and the rest is counted.
     `on_stdout` is called with all of stdout as it arrives, and with empty data a few times a
     second. If it raises, the command is terminated. `guard` is shell text that runs first.
+    `start_command` has the signature of `Channel.start_command`.
     """
 
     session: Channel
@@ -288,6 +293,7 @@ class CommandExecution:
     max_bytes: int
     on_stdout: Callable[[bytes], object] = do_nothing
     guard: str = ""
+    start_command: Callable[..., None] = Channel.start_command
     _stdout: bytearray = field(default_factory=bytearray)
     _stderr: bytearray = field(default_factory=bytearray)
     _received_bytes: int = 0
@@ -336,8 +342,8 @@ class CommandExecution:
     def _start(self) -> None:
         """Start the command and send its input, if it has any."""
         stdin = self.request.stdin
-        self.session.start_command(
-            self.guard + self.request.command, keep_stdin_open=stdin is not None
+        self.start_command(
+            self.session, self.guard + self.request.command, keep_stdin_open=stdin is not None
         )
         if stdin is not None:
             try:

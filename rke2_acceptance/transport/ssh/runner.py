@@ -13,6 +13,7 @@ import threading
 import time
 from concurrent.futures import Future
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -34,14 +35,14 @@ from rke2_acceptance.transport.errors import (
     to_printable_line,
 )
 from rke2_acceptance.transport.routes import list_credential_hosts
-from rke2_acceptance.transport.ssh.channel import CommandExecution
+from rke2_acceptance.transport.ssh.channel import Channel, CommandExecution
+from rke2_acceptance.transport.ssh.sudo import SudoPassword, uses_sudo
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.requests import CommandResult
-    from rke2_acceptance.transport.ssh.channel import Channel
     from rke2_acceptance.transport.ssh.connection import SshConnection
     from rke2_acceptance.transport.ssh.connector import HostConnector
     from rke2_acceptance.transport.ssh.route_table import Route
@@ -175,6 +176,7 @@ class RunnerOwner(Protocol):
 
     cluster: Cluster
     interruptions: int
+    sudo_password: SudoPassword | None
     get_cluster_ca: Callable[[], str]
     machine_ids: dict[SshConnection, Future[CommandResult]]
 
@@ -240,9 +242,12 @@ class HostRunner:
         if interruptions is None:
             interruptions = transport.interruptions
         for is_last_attempt in (False, True):
-            connection = self.get_connection(deadline)
-            reading = guard.start_reading(connection) if guard else None
-            ca_check = guard.build_ca_check(connection) if guard and not reads_ca else ""
+            # These steps wait for other logins and other hosts, so the command keeps its full time.
+            with deadline.paused():
+                connection = self.get_connection(Deadline(request.limit))
+                reading = guard.start_reading(connection) if guard else None
+                ca_check = "" if reads_ca else self._prepare_ca_check(connection, request)
+                start_command = self._choose_starter(connection, request, deadline)
             with transport.acquire_command_slot(self._sessions, deadline, interruptions):
                 try:
                     session = connection.open_session(deadline)
@@ -251,18 +256,61 @@ class HostRunner:
                         raise
                     continue
                 if guard and reading:
-                    with contextlib.ExitStack() as on_error:
+                    with contextlib.ExitStack() as on_error, deadline.paused():
                         on_error.callback(session.close)
                         guard.require_machine_id(reading)
                         on_error.pop_all()
                 max_bytes = transport.cluster.limits.read_cap_bytes
                 result = CommandExecution(
-                    session, request, deadline, max_bytes, on_stdout, ca_check
+                    session, request, deadline, max_bytes, on_stdout, ca_check, start_command
                 ).run()
             if guard and not reads_ca:
                 guard.require_ca(connection, result)
             return result
         raise AssertionError
+
+    def _prepare_ca_check(self, connection: SshConnection, request: HostCommand) -> str:
+        """Return the check of the CA that has to precede the command, or run it now."""
+        ca_check = self._guard.build_ca_check(connection) if self._guard else ""
+        if (
+            uses_sudo(HostCommand(self._name, ca_check, request.limit))
+            and not uses_sudo(request)
+            and self._get_required_password(connection)
+        ):
+            # On the same command line, the check would make the command run as root too.
+            self.run(HostCommand(self._name, "sudo -n true", request.limit))
+            return ""
+        return ca_check
+
+    def _get_required_password(self, connection: SshConnection) -> SudoPassword | None:
+        """Return the operator's sudo password, if there is one and this host needs it."""
+        password = self._transport.sudo_password
+        if password is None:
+            return None
+        if self._guard:
+            self._guard.require_machine_id(self._guard.start_reading(connection))
+        is_required = password.prepare_host(self._transport.cluster, self._name, connection)
+        return password if is_required else None
+
+    def _choose_starter(
+        self, connection: SshConnection, request: HostCommand, deadline: Deadline
+    ) -> Callable[..., None]:
+        """Return the function that starts the command, with the sudo password if it needs that."""
+        if uses_sudo(request) and (password := self._get_required_password(connection)):
+            return partial(password.start_command, deadline=deadline)
+        return Channel.start_command
+
+    def start_transfer(
+        self,
+        session: Channel,
+        request: HostCommand,
+        deadline: Deadline,
+        *,
+        keep_stdin_open: bool = False,
+    ) -> None:
+        """Start an adapted command in a session from `open_transfer_session`."""
+        start_command = self._choose_starter(self.get_connection(deadline), request, deadline)
+        start_command(session, request.command, keep_stdin_open=keep_stdin_open)
 
     def open_transfer_session(self, deadline: Deadline) -> Channel:
         """Open a session for a long transfer without taking a command slot.

@@ -11,6 +11,7 @@ from rke2_acceptance.cli.arguments import print_help, select_options, split_posi
 from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import quote_argument
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
 
 _DEFAULT_FILE: Final = "cluster.yaml"
@@ -26,7 +27,7 @@ _PRINT_OPTION: Final = {
 def main(arguments: list[str]) -> int:
     """Write the inventory, and return the exit status."""
     if wants_help(arguments):
-        shown = select_options("--ssh", "--ssh-config", "--lab", "--lab-inventory")
+        shown = select_options("--ssh", "--ssh-config", *SUDO_OPTIONS, "--lab", "--lab-inventory")
         return print_help("init --ssh HOST [OPTIONS] [FILE]", _DESCRIPTION, shown | _PRINT_OPTION)
     if "--print-schema" in arguments:
         from rke2_acceptance.inventory.schema.json_schema import format_json_schema

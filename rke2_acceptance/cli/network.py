@@ -11,7 +11,7 @@ from rke2_acceptance.cli.arguments import print_help, select_options, split_posi
 from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.inventory.text import quote_argument
-from rke2_acceptance.session.arguments.options import add_prefixes
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS, add_prefixes
 from rke2_acceptance.session.commands import launcher
 from rke2_acceptance.session.health.settings import NETWORK_OPTIONS
 
@@ -26,7 +26,7 @@ _TARGET_OPTIONS: Final = ("--ssh", "--ssh-config", "--inventory", "--lab", "--re
 def main(arguments: list[str]) -> int:
     """Run the network test and return the exit status."""
     if wants_help(arguments):
-        options = select_options(*_TARGET_OPTIONS, *NETWORK_OPTIONS)
+        options = select_options(*_TARGET_OPTIONS, *SUDO_OPTIONS, *NETWORK_OPTIONS)
         options["--print-schema"] = {"action": "store_true", "help": "print the JSON Schema"}
         return print_help("network [OPTIONS]", _DESCRIPTION, options)
     if arguments == ["--print-schema"]:

@@ -107,7 +107,8 @@ def _print_help(command: str, action: str | None) -> int:
         if name not in hidden and set(actions) & set(list_actions_of_option(name))
     ]
     discovery = ("--ssh", "--ssh-config", "--fail-on") if action == "check" else ()
-    options = select_options(*names, *discovery, *_COMMON_OPTIONS)
+    sudo = ("--ask-sudo-password", "--sudo-password-file") if action else ()
+    options = select_options(*names, *discovery, *sudo, *_COMMON_OPTIONS)
     if "watch" in actions:
         options["--authorize"] = {
             "metavar": "NAME",

@@ -15,6 +15,7 @@ from rke2_acceptance.cli.usage import UsageError, wants_help
 from rke2_acceptance.gates import GATES, STEPS
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.text import find_similar, quote_argument
+from rke2_acceptance.session.arguments.options import SUDO_OPTIONS
 from rke2_acceptance.session.commands import launcher
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ def plan(arguments: list[str]) -> int:
 def ping(arguments: list[str]) -> int:
     """Test the connection to every host, and return the exit status."""
     if wants_help(arguments):
-        return _print_help("ping", _PING_HELP, "--ssh", "--ssh-config")
+        return _print_help("ping", _PING_HELP, "--ssh", "--ssh-config", *SUDO_OPTIONS)
     if positional := split_positional(arguments)[0]:
         raise UsageError(
             f"ping tests every host and takes only options, not {quote_argument(positional[0])}"

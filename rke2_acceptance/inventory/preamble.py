@@ -18,3 +18,30 @@ EXIT_STATUS_MARKER = "\nrke2-acceptance:status "
 BUNDLED_COMMAND_SUFFIX = (
     "; printf '\\nrke2-acceptance:status %s\\n' $?; printf '\\nrke2-acceptance:status 0\\n' >&2; "
 )
+
+RELAY_STARTED_MARKER = b"rke2-acceptance:connecting\n"
+RELAY_CONNECTED_MARKER = b"rke2-acceptance:connected\n"
+"""The marker on a relay's stdout after which every byte belongs to the TCP stream."""
+RELAY_LOCAL_ADDRESS_STATUS = 98
+
+_RELAY_STEPS = (
+    "export LC_ALL=C PATH=$PATH:/usr/sbin:/sbin;",
+    "printf %s:connecting\\\\n $0;",
+    # sshd counts a session until its command ends, so the end of stdin must end a hanging connect.
+    "{ read -r _; kill $$; } <&0 >/dev/null 2>&1 &",
+    'trap "kill -9 %% 2>/dev/null" EXIT;',
+    'if [ "$3" = remote ]; then found=$(getent ahosts "$1"); found=${found%% *};',
+    'case $(ip route get "${found:-$1}" 2>&1) in',
+    f"local*) exit {RELAY_LOCAL_ADDRESS_STATUS};; esac; fi;",
+    'exec 3<>"/dev/tcp/$1/$2" || exit 1;',
+    "exec 2>/dev/null; kill -9 %%; wait;",
+    "printf %s:connected\\\\n $0;",
+    # Only the first cat keeps stdout open, so the client sees when the server closes the stream.
+    "cat <&3 & exec >/dev/null; cat >&3 || wait",
+)
+RELAY_COMMAND = f"exec bash --norc -c '{' '.join(_RELAY_STEPS)}' rke2-acceptance "
+"""The command that connects its stdin and stdout to a TCP port.
+
+Its arguments are the address, the port, and `any` or `remote`. With `remote`, it exits with
+`RELAY_LOCAL_ADDRESS_STATUS` if the host itself has the address.
+"""

@@ -15,10 +15,15 @@ WAIT_SLICE_SECONDS = 0.2
 
 
 class Deadline:
-    """A point on the monotonic clock, `timeout` seconds from now."""
+    """A point on the monotonic clock, `timeout` seconds from now.
+
+    Attributes:
+        extension: The seconds by which it has been postponed.
+    """
 
     def __init__(self, timeout: float) -> None:
         self.timeout = timeout
+        self.extension = 0.0
         self._end = time.monotonic() + timeout
 
     @property
@@ -34,6 +39,7 @@ class Deadline:
     def extend(self, seconds: float) -> None:
         """Postpone the deadline, so that time spent in a queue does not count against the host."""
         self._end += seconds
+        self.extension += seconds
 
     @contextmanager
     def paused(self) -> Iterator[None]:

@@ -113,6 +113,12 @@ def list_api_endpoints(cluster: Cluster) -> list[Endpoint]:
     return [Endpoint(str(node.address), port) for node in servers or cluster.api_servers]
 
 
+def is_shared_address(cluster: Cluster, address: str) -> bool:
+    """Return whether the address is the VIP or the name of the shared endpoint."""
+    endpoint = cluster.network.endpoint
+    return address == str(cluster.network.vip) or bool(endpoint and endpoint.host == address)
+
+
 def get_api_endpoint_at(cluster: Cluster, address: str) -> Endpoint:
     """Return the shared endpoint if it has that address, or else the API server's port there."""
     shared = cluster.network.endpoint

@@ -204,7 +204,7 @@ class _Server(asyncssh.SSHServer):
             (self._connection.abort if word == "cut" else process.channel.close)()
         else:
             process.exit(
-                await _program(process, word, *map(float, re.findall(r"\d[\d.]*", arguments)))
+                await _program(process, word, *map(float, re.findall(r"\d+\.?\d*", arguments)))
             )
 
 

@@ -1,5 +1,8 @@
 """Tests of a command's result: both streams, the exit code, or why there is none."""
 
+import time
+from types import SimpleNamespace
+
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
@@ -155,3 +158,18 @@ def test_login_noise_is_separated_from_any_output(login_text, output, size):
     )
     pieces = [noise.strip_noise(stream[at : at + size]) for at in range(0, len(stream), size)]
     assert (noise.text, b"".join(pieces)) == (login_text, output + OUTPUT_START_MARKER)
+
+
+def test_waiting_for_the_login_does_not_use_up_the_timeout_of_a_command(site, monkeypatch):
+    client = site.client()
+    host = client.bastion.get_host("rke-cp01")
+    get_connection = host.get_connection
+
+    def log_in_slowly(deadline):
+        connection = get_connection(deadline)
+        later = SimpleNamespace(monotonic=lambda: time.monotonic() + deadline.timeout)
+        monkeypatch.setattr("rke2_acceptance.transport.deadline.time", later)
+        return connection
+
+    monkeypatch.setattr(host, "get_connection", log_in_slowly)
+    assert site.run_command(client, "exit 0").rc == 0

@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from rke2_acceptance.inventory.preamble import RELAY_COMMAND, RELAY_LOCAL_ADDRESS_STATUS
 from rke2_acceptance.queries.requests import CommandResult, HostCommand, NoResponse
-from rke2_acceptance.transport.errors import ChannelRefusedError
+from rke2_acceptance.transport.deadline import Deadline
+from rke2_acceptance.transport.errors import ChannelRefusedError, TransportError
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.transport.conftest import BASTION, known_hosts_line, new_key
@@ -25,7 +27,7 @@ MIB = 1024 * 1024
 class Sshd:
     """A real sshd that acts as the bastion and runs as the current user."""
 
-    def __init__(self, site, folder):
+    def __init__(self, site, folder, settings=""):
         self._site = site
         self.log = folder / "sshd.log"
         with socket.create_server(("127.0.0.1", 0)) as probe:
@@ -46,7 +48,7 @@ class Sshd:
             f"PidFile none\nStrictModes no\nUsePAM no\nPasswordAuthentication no\n"
             f"KbdInteractiveAuthentication no\nMaxAuthTries 2\nPermitRootLogin yes\n"
             f"HostCertificate {folder}/host_key-cert.pub\nTrustedUserCAKeys {folder}/authority\n"
-            f"LogLevel VERBOSE\nPermitOpen 127.0.0.1:*\n"
+            f"LogLevel VERBOSE\nPermitOpen 127.0.0.1:*\n{settings}"
         )
         site.known_hosts.write_text(known_hosts_line(f"[127.0.0.1]:{self.port}", host_key))
         if os.getuid() == 0:
@@ -77,8 +79,8 @@ def find_sshd():
 
 
 @pytest.fixture
-def sshd(site, tmp_path):
-    running = Sshd(site, tmp_path)
+def sshd(site, tmp_path, request):
+    running = Sshd(site, tmp_path, getattr(request, "param", ""))
     yield running
     running.process.terminate()
     running.process.wait(60)
@@ -182,3 +184,49 @@ def test_a_user_certificate_works_from_a_file_and_from_an_agent(sshd, site, monk
                 ), result
         finally:
             agent.terminate()
+
+
+without_forwarding = pytest.mark.parametrize("sshd", ["AllowTcpForwarding no\n"], indirect=True)
+
+
+@without_forwarding
+def test_more_relays_than_sessions_carry_bytes_and_pass_on_a_close(sshd):
+    client = sshd.client()
+    data = bytes(range(256))
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        address = server.getsockname()
+        streams = [client.bastion.open_tunnel(*address, 30) for _ in range(12)]
+        assert run_command(client, "true").rc == 0
+        for number, stream in enumerate(streams):
+            with server.accept()[0] as peer:
+                peer.settimeout(30)
+                stream.write_all(data, Deadline(30))
+                peer.sendall(peer.recv(1024))
+                assert stream.receive(Deadline(30)) == data
+                if number % 2:
+                    stream.close()
+                    assert peer.recv(1) == b""
+            assert stream.receive(Deadline(30)) == b""
+    with pytest.raises(ChannelRefusedError, match=r"^Connection refused$"):
+        client.bastion.open_tunnel(*address, 30)
+
+
+@without_forwarding
+def test_relays_that_time_out_give_their_sessions_back(sshd):
+    client = sshd.client()
+    # Once its backlog is full, this server lets further connections hang.
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as server:
+        client.bastion.open_tunnel(*server.getsockname(), 30)
+        for _ in range(11):
+            with pytest.raises(TransportError):
+                client.bastion.open_tunnel(*server.getsockname(), 0.1)
+        with socket.create_server(("127.0.0.1", 0)) as other:
+            assert not client.bastion.open_tunnel(*other.getsockname(), 30).closed
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "localhost"])
+def test_the_relay_recognizes_an_address_of_its_own_host(address):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        line = f"{RELAY_COMMAND}{address} {server.getsockname()[1]} remote"
+        with subprocess.Popen(["sh", "-c", line], stdin=subprocess.PIPE) as relay:
+            assert relay.wait(30) == RELAY_LOCAL_ADDRESS_STATUS

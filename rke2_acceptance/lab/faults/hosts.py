@@ -48,8 +48,10 @@ _register_host_fault(
 
 
 def _select_hosts(world: World, name: str) -> list[Host]:
-    """Return the named host, or every host if the name is empty."""
-    return [require_host(world, name)] if name else list(world.hosts.values())
+    """Return the named host, or without a name every host except the jump hosts."""
+    if name:
+        return [require_host(world, name)]
+    return [host for host in world.hosts.values() if host.machine not in world.layout.jump_hosts]
 
 
 @fault("sudo-asks", "sudo asks for a password on the host, or on every host")

@@ -7,10 +7,17 @@ servers and API servers run on sockets inside this process. No name is ever look
 from __future__ import annotations
 
 import asyncio
+import shlex
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
+from rke2_acceptance.inventory.preamble import (
+    RELAY_COMMAND,
+    RELAY_CONNECTED_MARKER,
+    RELAY_LOCAL_ADDRESS_STATUS,
+    RELAY_STARTED_MARKER,
+)
 from rke2_acceptance.lab.model.host import LinkState, SshdState
 from rke2_acceptance.lab.model.world import API_PORT, TcpOutcome, WorldProvider
 from rke2_acceptance.lab.replies import CutLocation
@@ -18,6 +25,7 @@ from rke2_acceptance.lab.shell.commands import CommandExit, LinkCutError, run_ss
 from rke2_acceptance.lab.shell.streams import Stdin
 from rke2_acceptance.lab.ssh.client_files import derive_ssh_key_pair
 from rke2_acceptance.lab.ssh.sshlib import asyncssh
+from rke2_acceptance.lab.tools.network import list_host_addresses
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Coroutine
@@ -30,6 +38,7 @@ if TYPE_CHECKING:
 
 # OpenSSH's MaxSessions; the eleventh session of a connection is refused.
 _MAX_SESSIONS = 10
+_CHANNEL_PROHIBITED_CODE = 1
 _CHANNEL_OPEN_FAILED_CODE = 2
 _READ_CHUNK_BYTES = 1 << 16
 _BANNER = "OpenSSH_9.6p1 Ubuntu-3ubuntu13.14"
@@ -206,7 +215,40 @@ class _HostSshServer(asyncssh.SSHServer):
         self, dest_host: str, dest_port: int, *_origin: object
     ) -> Awaitable[asyncssh.SSHTCPSession[bytes]]:
         """Open a forwarded TCP channel from this host to a simulated destination."""
+        world = self._servers.world_provider.world
+        host = world.hosts[self._name]
+        # The front door stands in for the workstation's own route to the other hosts.
+        is_login = host is world.front_door and any(
+            other.machine.port == dest_port for other in world.hosts.values()
+        )
+        if not (host.allows_tcp_forwarding or is_login):
+            raise asyncssh.ChannelOpenError(_CHANNEL_PROHIBITED_CODE, "open failed")
         return self._servers.open_tcp_channel(self._name, dest_host, dest_port)
+
+    async def _relay(self, process: SSHServerProcess[bytes], arguments: str) -> None:
+        """Act as the suite's relay command, which connects the session to a TCP port."""
+        address, port, mode = shlex.split(arguments)
+        world = self._servers.world_provider.world
+        process.stdout.write(RELAY_STARTED_MARKER)
+        own_addresses = {own.address for own in list_host_addresses(world, world.hosts[self._name])}
+        if mode == "remote" and world.resolve(address) in own_addresses:
+            process.exit(RELAY_LOCAL_ADDRESS_STATUS)
+            return
+        try:
+            pipe = await self._servers.open_tcp_channel(self._name, address, int(port))
+        except asyncssh.ChannelOpenError as error:
+            for subject in ("connect", f"line 1: /dev/tcp/{address}/{port}"):
+                process.stderr.write(f"rke2-acceptance: {subject}: {error.reason}\n".encode())
+            process.exit(1)
+            return
+        self._servers.log.write(self._name, RELAY_COMMAND + arguments, None, [])
+        try:
+            process.stdout.write(RELAY_CONNECTED_MARKER)
+            pipe.connection_made(cast("asyncssh.SSHTCPChannel[bytes]", process.channel))
+            async for chunk in _read_stdin_chunks(process):
+                pipe.data_received(chunk, None)
+        finally:
+            pipe.connection_lost(None)
 
     async def _handle_session(self, process: SSHServerProcess[bytes]) -> None:
         """Run an SSH session's command until it finishes or the client disconnects."""
@@ -225,6 +267,9 @@ class _HostSshServer(asyncssh.SSHServer):
         if (line := process.command) is None:
             process.stdout.write(_NO_INTERACTIVE_SHELL_MESSAGE.encode())
             process.exit(1)
+            return
+        if line.startswith(RELAY_COMMAND):
+            await self._relay(process, line.removeprefix(RELAY_COMMAND))
             return
         servers, world, stdin = (
             self._servers,

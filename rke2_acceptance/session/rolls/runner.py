@@ -130,7 +130,19 @@ class RollRunner:
         self.request = self.config.stash[ROLL_REQUEST]
         self._custom_checks = CustomChecks(self.session, self.run)
         self._network_test = RollNetworkTest(self.run, self.request)
-        self.state.on_read = self.log_events
+        self.state.on_read = self._on_roll_read
+        if self.state.roll:
+            self._avoid_changing_nodes(self.state.roll)
+
+    def _on_roll_read(self, roll: Roll) -> None:
+        """Bring the log and the transport up to date with the roll."""
+        self.log_events(roll)
+        self._avoid_changing_nodes(roll)
+
+    def _avoid_changing_nodes(self, roll: Roll) -> None:
+        """Keep relayed API requests away from the nodes that may be stopped at any moment."""
+        changing = roll.list_nodes(NodeStatus.RESERVED, NodeStatus.FAILED) if roll.is_open else []
+        self.run.client.bastion.set_reserved_nodes(changing)
 
     @property
     def roll(self) -> Roll:

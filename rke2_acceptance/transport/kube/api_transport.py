@@ -6,7 +6,7 @@ import json
 import re
 import threading
 import time
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
@@ -55,6 +55,9 @@ if TYPE_CHECKING:
 
 SLIM_LIST_SIZE_FACTOR: Final = 64
 """A slim list may be this many times the read cap: 1 GiB, or about 60,000 pods."""
+
+_MAX_RELAYED_REQUESTS: Final = 16
+"""More would need more SSH connections to one host, which a firewall may limit."""
 
 _HTTP_GONE: Final = 410
 _PAGINATION_KEYS: Final = ("continue", "remainingItemCount")
@@ -177,6 +180,7 @@ class KubeTransport:
         self._bastion = bastion
         self._endpoints = routes.list_api_endpoints(cluster)
         self._slots = threading.Semaphore(cluster.limits.parallel_commands)
+        self._relay_slots = threading.Semaphore(_MAX_RELAYED_REQUESTS)
         self._clients: dict[tuple[Endpoint, ssl.SSLContext], KubeHttpClient] = {}
 
     def extend(self, cluster: Cluster) -> None:
@@ -202,7 +206,7 @@ class KubeTransport:
         while True:
             context = self.kubeconfig.get_ssl_context()
             self._bastion.connect_tunnel_origin()
-            with self._slots:
+            with self._slots, self._relay_slots if self._bastion.uses_relays else nullcontext():
                 if self._bastion.interruptions != interruptions:
                     raise TransportError("not sent: the run was interrupted")
                 result = self._send_once(self._choose_client(context, request.limit), request)

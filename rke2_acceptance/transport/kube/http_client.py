@@ -192,6 +192,7 @@ class KubeHttpClient:
         channel = self._bastion.open_tunnel(
             self.endpoint.host, self.endpoint.port, deadline.remaining
         )
+        deadline.extend(channel.queued_seconds)
         return TlsConnection(channel, self._ssl_context, self._server_name, deadline)
 
     def _build_request_head(

@@ -60,6 +60,8 @@ class TlsConnection:
 
     def is_usable(self) -> bool:
         """Return whether the connection appears able to carry another request, without blocking."""
+        if self._channel.is_retired:
+            return False
         while self._channel.recv_ready():
             self._incoming.write(self._channel.recv(_READ_CHUNK_BYTES))
         try:

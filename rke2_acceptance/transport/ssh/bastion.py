@@ -11,14 +11,20 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.transport import routes
 from rke2_acceptance.transport.deadline import Deadline
-from rke2_acceptance.transport.errors import ResponseTimeoutError, TransportError, do_nothing
+from rke2_acceptance.transport.errors import (
+    ForwardingRefusedError,
+    ResponseTimeoutError,
+    TransportError,
+    do_nothing,
+)
 from rke2_acceptance.transport.ssh.credentials import SshCredentials
 from rke2_acceptance.transport.ssh.dialer import Dialer
+from rke2_acceptance.transport.ssh.relay import HostRelay, LocalAddressError
 from rke2_acceptance.transport.ssh.route_table import RouteTable
 from rke2_acceptance.transport.ssh.runner import HostRunner
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from concurrent.futures import Future
 
     from rke2_acceptance.inventory.access import Login
@@ -34,6 +40,8 @@ T = TypeVar("T")
 
 _MAX_ORIGINS: Final = 5
 """The most hosts that are tried as the origin of one tunnel."""
+_FAILED_ORIGIN_SECONDS: Final = 60.0
+"""For how long a host that could not relay a stream is tried only after the others."""
 
 
 class BastionTransport:
@@ -51,6 +59,7 @@ class BastionTransport:
         get_cluster_ca: Returns the cluster's CA as PEM, to identify nodes. The client sets it.
         machine_ids: The machine ID that each connection has shown, so that it is read only once.
         tunnel_origin: The host that opens tunnels, which is the admin host unless that is down.
+        uses_relays: Whether a host has refused TCP forwarding, so that commands carry the tunnels.
         ssh_config: Resolves aliases.
         sudo_password: The password for hosts whose sudo asks for one, if the operator gave it.
     """
@@ -75,6 +84,10 @@ class BastionTransport:
         self.ssh_config = self._route_table.ssh_config
         self._slots = threading.Semaphore(limits.parallel_commands)
         self._lock = threading.Lock()
+        self.uses_relays = False
+        self._relays: dict[HostConnector, HostRelay] = {}
+        self._reserved_nodes: set[str] = set()
+        self._failed_origins: dict[str, Deadline] = {}
         self.extend(cluster)
 
     def extend(self, cluster: Cluster) -> None:
@@ -138,9 +151,26 @@ class BastionTransport:
         if reason := self._blocked_addresses.get(address):
             raise TransportError(reason)
         deadline = Deadline(timeout)
-        return self._call_on_origin(
-            deadline, lambda connection: connection.open_stream(address, port, deadline)
-        )
+
+        def forward(connection: SshConnection) -> Channel | None:
+            try:
+                return connection.open_stream(address, port, deadline)
+            except ForwardingRefusedError:
+                self.uses_relays = True
+                return None
+
+        stream = None if self.uses_relays else self._call_on_origin(deadline, forward)
+        if stream is None:
+            stream = self._open_relayed_stream(address, port, deadline)
+            stream.queued_seconds = deadline.extension
+        return stream
+
+    def set_reserved_nodes(self, names: Iterable[str]) -> None:
+        """Relay no further requests through these nodes, unless no other host can do it."""
+        self._reserved_nodes = set(names)
+        for connector, relay in list(self._relays.items()):
+            if connector.peer.name in self._reserved_nodes:
+                relay.retire_streams()
 
     def round_trip(self, timeout: float) -> object:
         """Exchange one SSH keepalive with the tunnels' origin, and return the connection it used.
@@ -260,6 +290,8 @@ class BastionTransport:
     def close(self) -> None:
         """Close every connection."""
         self._route_table.is_closed = True
+        for relay in list(self._relays.values()):
+            relay.close()
         for connector in reversed(self._list_connectors()):
             connector.close()
 
@@ -304,6 +336,52 @@ class BastionTransport:
             host.require_identified(deadline)
         return host.connector
 
+    def _list_relay_attempts(self, address: str) -> list[tuple[str, bool]]:
+        """Return the hosts to try in order, each with whether it must not have the address itself.
+
+        The holder of a VIP reaches it even if no other host can, so it is used only if no other
+        host can relay. A reserved node may stop at any moment, so it comes last.
+        """
+        names = list(dict.fromkeys([self.tunnel_origin, *self._origins]))
+        failed = {name for name, until in list(self._failed_origins.items()) if not until.expired}
+        preferred = [
+            name for name in names if name not in failed and name not in self._reserved_nodes
+        ]
+        # With BGP every server has the VIP, so the last node, which is an agent, is tried too.
+        del preferred[_MAX_ORIGINS - 1 : -1]
+        names.sort(key=lambda name: (name in failed, name in self._reserved_nodes))
+        attempts = [(name, False) for name in names[:_MAX_ORIGINS]]
+        if len(names) > 1 and routes.is_shared_address(self.cluster, address):
+            return [(name, True) for name in preferred] + attempts
+        return attempts
+
+    def _open_relayed_stream(self, address: str, port: int, deadline: Deadline) -> Channel:
+        """Open a stream through a command on the best host that can run it."""
+        errors: dict[str, TransportError] = {}
+        for name, must_be_remote in self._list_relay_attempts(address):
+            if name in errors or (errors and deadline.expired):
+                continue
+            try:
+                with deadline.paused():
+                    relay = self._connect_relay(name)
+                self.tunnel_origin = name
+                return relay.open_stream(address, port, deadline, must_be_remote=must_be_remote)
+            except LocalAddressError:
+                continue
+            except TransportError as error:
+                if _is_destination_timeout(error):
+                    raise
+                errors[name] = error
+                self._failed_origins[name] = Deadline(_FAILED_ORIGIN_SECONDS)
+        raise next(iter(errors.values()), TransportError(f"no host can relay to {address}"))
+
+    def _connect_relay(self, name: str) -> HostRelay:
+        """Log in to a host, identify it, and return its relay."""
+        limits = self.cluster.limits
+        connector = self._connect_origin(name, Deadline(limits.connect))
+        relay = HostRelay(connector, self._dialer.dial, limits.reconnect_backoff)
+        return self._relays.setdefault(connector, relay)
+
     def _call_on_origin(self, deadline: Deadline, operation: Callable[[SshConnection], T]) -> T:
         """Call `operation` with the origin's connection, moving to another node if that fails."""
         errors, first = [], self.tunnel_origin
@@ -313,14 +391,18 @@ class BastionTransport:
                 self.tunnel_origin = name
                 return connector.call_with_reconnect(deadline, operation)
             except TransportError as error:
-                # A timeout without a cause is about the destination, not about the origin.
-                if isinstance(error, ResponseTimeoutError) and not error.finding.cause:
+                if _is_destination_timeout(error):
                     raise
                 errors.append(error)
                 if deadline.expired:
                     break
         self.tunnel_origin = first
         raise errors[0]
+
+
+def _is_destination_timeout(error: TransportError) -> bool:
+    """Return whether a tunnel's destination timed out. A timeout of its origin has a cause."""
+    return isinstance(error, ResponseTimeoutError) and not error.finding.cause
 
 
 def _raise_no_cluster_ca() -> str:

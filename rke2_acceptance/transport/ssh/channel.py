@@ -139,6 +139,8 @@ class Channel(paramiko.Channel):
         closed_by_peer: Whether the server closed the channel. A lost connection does not set it.
         orphaned: Whether the connection ended while the channel was open.
         exit_signal: The name of the signal that killed the command, without `SIG`.
+        queued_seconds: How long a stream waited for logins before it could be opened.
+        is_retired: Whether a stream must not carry another request.
     """
 
     if TYPE_CHECKING:
@@ -160,6 +162,8 @@ class Channel(paramiko.Channel):
         self.stdout_noise, self.stderr_noise = LoginNoiseFilter(), LoginNoiseFilter()
         self.denied = self.orphaned = self.closed_by_peer = False
         self.exit_signal: str | None = None
+        self.queued_seconds = 0.0
+        self.is_retired = False
 
     def on_request(self, message: Message) -> None:
         """Record an exit signal or status, and wake the reader, as nothing else may follow."""

@@ -17,11 +17,17 @@ import threading
 from collections import deque
 from contextlib import suppress
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.queries.findings import Diagnose, Fix
 from rke2_acceptance.transport.errors import TransportError, to_printable_line
+from rke2_acceptance.transport.ssh.config_files import (
+    ConfigLine,
+    read_config_lines,
+    require_visible_settings,
+)
 from rke2_acceptance.transport.ssh.peer import KeySettings, Peer
 
 if TYPE_CHECKING:
@@ -46,9 +52,15 @@ class SshConfig:
 
     def __init__(self, path: Path | None, timeout: float) -> None:
         self._command = ["ssh", *(["-F", str(path)] if path else []), "-G"]
+        self._path = path
         self._timeout = timeout
         self._results: dict[tuple[str, ...], Options | TransportError] = {}
         self._locks: dict[tuple[str, ...], threading.Lock] = {}
+
+    @cached_property
+    def _lines(self) -> list[ConfigLine]:
+        """Return the settings as they are written in the files."""
+        return list(read_config_lines(self._path))
 
     def resolve_in_parallel(self, aliases: Iterable[str]) -> None:
         """Look the aliases up, so that `resolve` returns or raises at once."""
@@ -122,6 +134,7 @@ class SshConfig:
         with self._locks.setdefault(arguments, threading.Lock()):
             if arguments not in self._results:
                 try:
+                    require_visible_settings(self._lines, arguments[-1])
                     self._results[arguments] = self._run_ssh(alias, arguments)
                 except TransportError as error:
                     self._results[arguments] = error

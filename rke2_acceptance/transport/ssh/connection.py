@@ -372,7 +372,7 @@ class SshConnection(KeepaliveTransport):
             f"on {name}, allow it for {user}: see AllowTcpForwarding, DisableForwarding and "
             "PermitOpen in sshd_config, and `restrict` or `permitopen` in authorized_keys"
         )
-        detail = f"{cause} to that address, which is how the suite reaches the API and other hosts"
+        detail = f"{cause} to that address, which is how the suite reaches the hosts behind it"
         return ForwardingRefusedError(
             f"{name} refused {description}", detail, hint=hint, cause=cause
         )

@@ -191,12 +191,14 @@ class Dialer:
 
     def dial(self, connector: HostConnector) -> SshConnection:
         """Connect to the connector's host and log in, or raise `TransportError`."""
-        peer, deadline = connector.peer, Deadline(self._timeout)
+        peer = connector.peer
         # For an alias, a missing file is an empty one, as it is to ssh.
         setting = None if peer.alias or not peer.section else peer.describe_setting("known_hosts")
         with self._lock:
             known_hosts = self._read_known_hosts(*peer.known_hosts, required_by=setting)
         identities = self._credentials.get_identities(peer)
+        # The steps above wait for other logins, which must not count against this host.
+        deadline = Deadline(self._timeout)
         stream = self._open_stream(connector, Deadline(connector.tcp_timeout or self._timeout))
         return _establish_connection(
             stream,

@@ -214,7 +214,9 @@ class CommandResult:
     @property
     def stderr_text(self) -> str:
         """Return stderr as text for messages, with undecodable bytes replaced."""
-        return self.stderr.decode("utf-8", errors="replace").strip()
+        text = self.stderr.decode("utf-8", errors="replace").strip()
+        # The Rust coreutils append the error's number to the system's text, and GNU's do not.
+        return re.sub(r"(?m)(?<=directory) \(os error \d+\)$", "", text)
 
     @property
     def stderr_lines(self) -> tuple[str, ...]:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -17,6 +16,7 @@ from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.session.arguments import invocation, validation
 from rke2_acceptance.session.health.selection import is_health_only
 from rke2_acceptance.session.order import adopting
+from rke2_acceptance.session.report_names import reserve_report
 from rke2_acceptance.session.state import CLUSTER, INVENTORY_SOURCE, SUITE_ACTIVE
 
 if TYPE_CHECKING:
@@ -122,37 +122,11 @@ def _configure_report_path(config: pytest.Config, cluster_name: str) -> None:
     option = config.option
     chosen = "adopt" if option.adopt else ",".join(option.gate) or option.markexpr
     name = "-".join(re.findall(r"[\w.]+", chosen))[:60] or "all"
-    path = config.stash[DEFAULT_REPORT] = _reserve_report(folder, name)
+    reservation = ExitStack()
+    config.add_cleanup(reservation.close)
+    path = reservation.enter_context(reserve_report(folder, name))
+    config.stash[DEFAULT_REPORT] = path
     option.htmlpath = str(path)
-    config.add_cleanup(lambda: _release_report(config.invocation_params.dir / path))
-
-
-def _reserve_report(folder: Path, name: str) -> Path:
-    """Reserve a report's name. If another run has taken this second, use the next free one."""
-    moment = datetime.now(UTC)
-    while True:
-        path = folder / f"{moment:%Y%m%dT%H%M%SZ}-{name}.html"
-        moment += timedelta(seconds=1)
-        try:
-            _get_reservation_file(path).touch(0o600, exist_ok=False)
-        except FileExistsError:
-            continue
-        except OSError:
-            return path  # Opening the log in the same directory reports the cause.
-        if not path.exists():
-            return path
-        _release_report(path)
-
-
-def _release_report(path: Path) -> None:
-    """Delete the file that reserves a report's path, ignoring errors."""
-    with suppress(OSError):
-        _get_reservation_file(path).unlink()
-
-
-def _get_reservation_file(report: Path) -> Path:
-    """Return the file that holds the name of a report until its run has ended."""
-    return report.with_name(f".{report.name}.reserved")
 
 
 def _require_writable(option_name: str, filename: str) -> None:

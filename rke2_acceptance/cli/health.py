@@ -6,6 +6,7 @@ PYTEST_DONT_REWRITE: the command imports this module before pytest starts.
 from __future__ import annotations
 
 import re
+import textwrap
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
@@ -14,7 +15,7 @@ from rke2_acceptance.cli.arguments import may_take_value, print_help, select_opt
 from rke2_acceptance.cli.usage import wants_help
 from rke2_acceptance.inventory.health_checks import CHECKS, find_check
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
-from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
+from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, SUDO_OPTIONS, add_prefixes
 from rke2_acceptance.session.commands import launcher
 
 _DESCRIPTION: Final = """\
@@ -23,6 +24,7 @@ PATH holds custom checks that are marked `health`. pytest's options, such as -v,
 Exit status: 0 healthy; 1 a check failed or could not run; 2 interrupted or past the deadline;
 3 the log cannot be written; 4 the run was refused."""
 _TARGET_OPTIONS: Final = ("--ssh", "--ssh-config", "--forget", "--inventory", "--lab", "--reports")
+_LIST_WIDTH: Final = 98
 _PRINTED_FILES: Final = {"--print-schema": "schema.json", "--print-alert-rules": "alerts.yaml"}
 _PRINT_OPTIONS: Final = {
     "--print-schema": {"action": "store_true", "help": "print the JSON Schema"},
@@ -64,8 +66,9 @@ def _is_check(argument: str, previous: str) -> bool:
 
 def _print_help() -> int:
     """Print the help with the list of checks, and return the exit status 0."""
-    cells = [f"{check.id:<4}{check.name:<27}" for check in CHECKS]
-    rows = (cells[start : start + 3] for start in range(0, len(cells), 3))
-    epilog = "\n".join(["checks:", *(f"  {''.join(row).rstrip()}" for row in rows)])
-    options = select_options(*_TARGET_OPTIONS, *HEALTH_OPTIONS) | _PRINT_OPTIONS
+    # The `=` keeps an id and its name on the same line.
+    names = ", ".join(f"{check.id}={check.name}" for check in CHECKS)
+    rows = textwrap.wrap(names, _LIST_WIDTH, break_on_hyphens=False)
+    epilog = "\n  ".join(["checks:", *rows]).replace("=", " ")
+    options = select_options(*_TARGET_OPTIONS, *SUDO_OPTIONS, *HEALTH_OPTIONS) | _PRINT_OPTIONS
     return print_help("health [OPTIONS] [CHECK…] [PATH…]", _DESCRIPTION, options, epilog)

@@ -12,6 +12,7 @@ from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.finding_catalog import find_entry, list_repair_steps, load_catalog
 from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.report.advice import add_target_options
 from rke2_acceptance.report.health.cards import build_health_cards
 from selftests.health.core.runs import Runs
 
@@ -89,6 +90,12 @@ def test_a_card_without_steps_of_its_own_shows_the_repair_for_its_code():
     record = runs.find(Finding("is scaled to 0", code="H30.add-on", where="kube-system/dns"))
     (card,) = build_health_cards([record], runs.log)
     assert card.rows["fix"][0].startswith("Scale the workload up again")
+
+
+def test_the_suite_s_commands_in_a_repair_name_the_cluster_of_the_run():
+    repairs = " ".join(entry.repair for entry in load_catalog().values())
+    commands = re.findall(r"`rke2-acceptance [^`]+", add_target_options(repairs, ["--ssh=a"]))
+    assert {command.split()[-1] for command in commands} == {"--ssh=a"}
 
 
 def test_own_steps_are_kept_and_an_excused_finding_needs_no_repair():

@@ -35,7 +35,7 @@ H15.rollout:
 H15.roll-overdue:
   meaning: An upgrade or maintenance has been open for so long that it may have been forgotten.
   limit: It is reported after {roll_mixed_versions} s.
-  repair: Finish the roll or abandon it. `rke2-acceptance upgrade status` shows its next step.
+  repair: Ask whoever opened the roll to finish it or to abandon it.
 
 H15.skipped:
   meaning: A roll has skipped this node, which is still behind the others.
@@ -292,6 +292,13 @@ H30.add-on:
   repair: >-
     Scale the workload up again, or restore it from its chart or manifest. If you replaced a bundled
     add-on on purpose, list its chart under `disable` in RKE2's configuration.
+
+H30.rancher-agent:
+  meaning: >-
+    One of Rancher's agents in the cluster is missing or scaled to zero, so Rancher cannot manage
+    the cluster.
+  limit: It fails for cattle-cluster-agent, and warns for fleet-agent.
+  repair: Scale the agent up, or apply the cluster's registration manifest from Rancher again.
 
 H31.no-endpoint:
   meaning: >-

@@ -226,7 +226,7 @@ H10.stopped:
     other server until this member is back.
 
 H10.quorum:
-  meaning: Too few etcd members are running to elect a leader, so the API is down.
+  meaning: Too few etcd members are running and connected to elect a leader, so the API is down.
   limit: More than half of the members must run.
   repair: Start the stopped members again. Do not remove a member or reset the cluster.
 
@@ -327,6 +327,15 @@ H13.restarts:
   repair: >-
     Repair the error that the journal shows before each exit. On a server, also check whether etcd
     is slow or memory is short.
+
+H13.rancher-agent:
+  meaning: >-
+    rancher-system-agent is not working on a node that Rancher provisioned, so Rancher can neither
+    configure nor upgrade it.
+  limit: It fails if the unit is stopped or not enabled, and warns if it is not installed.
+  repair: >-
+    Read the unit's journal, and then enable and start it on one node at a time. It applies
+    Rancher's pending changes, which may restart RKE2.
 
 H14.container:
   meaning: A container was OOM-killed in the last 24 hours.

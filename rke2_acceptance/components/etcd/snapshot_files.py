@@ -9,7 +9,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +18,7 @@ from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import (
     FileStat,
     is_file_missing,
+    lacks_only_files,
     parse_path_list,
     parse_sha256sum,
     quote_path,
@@ -225,7 +226,7 @@ def _read_stored_files(result: Result) -> dict[str, StoredFile]:
     """Return the regular files in the output of `stat`, by path."""
     output = require_executed(result)
     # The pattern of an empty directory is passed on as it is, and `stat` does not find it.
-    if not is_file_missing(replace(output, stdout=b"")):
+    if not lacks_only_files(output):
         require_success(output)
     rows = re.findall(r"(?m)^regular (?:empty )?file (\d+) (\d{1,11}) (.+)", output.text)
     return {

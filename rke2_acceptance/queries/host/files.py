@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.requests import CommandResult, Result
 
 _OCTAL_MODE_PATTERN = re.compile(r"[0-7]{1,4}")
-_NO_SUCH_FILE_SUFFIX = ": No such file or directory"
+# Each implementation of a tool has its own message, but all include the system's text or number.
+_ENOENT = re.compile(r"no such file or directory|\(os error 2\)", re.IGNORECASE)
 _SHA256SUM_PATTERN = re.compile(r"\\?(?P<digest>[0-9a-f]{64}) [ *].+\n?", re.DOTALL)
 
 
@@ -67,12 +68,16 @@ def build_local_stat_command(path: str) -> str:
 
 
 def is_file_missing(result: CommandResult) -> bool:
-    """Return whether the command failed with `No such file or directory`."""
-    return (
-        result.rc == 1
-        and not result.stdout.strip()
-        and result.stderr_text.endswith(_NO_SUCH_FILE_SUFFIX)
-    )
+    """Return whether the command printed nothing, and failed because a file does not exist."""
+    return not result.stdout.strip() and lacks_only_files(result)
+
+
+def lacks_only_files(result: CommandResult) -> bool:
+    """Return whether the command failed, and each of the tool's errors is about a missing file."""
+    if result.rc != 1 or not result.stderr_lines:
+        return False
+    tool = result.stderr_lines[-1].partition(":")[0]
+    return all(_ENOENT.search(line) for line in result.stderr_lines if line.startswith(tool))
 
 
 def build_cat_request(cluster: Cluster, host: str, path: str) -> HostCommand:

@@ -3,9 +3,10 @@
 import json
 from datetime import UTC, datetime, timedelta
 
-from selftests.health.harness import fault, reply
+from selftests.health.harness import fault, merge, reply
 
 SERVER, WORKER, BASTION = "rke-cp02", "rke-platform01", "wetopi-ops01"
+SERVERS = ("rke-cp01", "rke-cp02", "rke-cp03")
 DAY = timedelta(hours=24)
 FSYNC, COMMIT = "etcd_disk_wal_fsync", "etcd_disk_backend_commit"
 
@@ -16,6 +17,11 @@ def write(path, text, host=SERVER):
 
 def configure(text, host=SERVER):
     return write("/etc/rancher/rke2/config.yaml.d/50-test.yaml", text, host)
+
+
+def node_args(*args, node=SERVER):
+    annotations = {"rke2.io/node-args": json.dumps(["server", *args])}
+    return merge("Node", {"metadata": {"annotations": annotations}}, name=node)
 
 
 def df(free=60, free_inodes=90, target="/"):

@@ -1,6 +1,5 @@
 """The health checks for certificates, snapshots, etcd and the nodes' operating system."""
 
-import json
 import re
 import subprocess
 import time
@@ -25,6 +24,7 @@ from selftests.health.node_changes import (
     df,
     etcd_status,
     metrics,
+    node_args,
     write,
 )
 
@@ -101,11 +101,6 @@ def use_secretbox(world):
         host.encryption = replace(host.encryption, kind="XSalsa20-POLY1305", key="secretboxkey")
 
 
-def node_args(*args, node=SERVER):
-    annotations = {"rke2.io/node-args": json.dumps(["server", *args])}
-    return merge("Node", {"metadata": {"annotations": annotations}}, name=node)
-
-
 # A node's files count only if its Node does not say what RKE2 was started with.
 NO_NODE_ARGS = merge(
     "Node",
@@ -118,6 +113,7 @@ STARTED_WITH_SECRETBOX = [
     node_args("--secrets-encryption-provider", "secretbox", node=f"rke-cp0{n}") for n in "123"
 ]
 NEW_TOKEN = [token("new", f"rke-cp0{number}") for number in "123"]
+USES_S3 = node_args("--etcd-s3", "true")
 EXPIRED = "notAfter=Jan  1 00:00:00 2020 GMT\n"
 CASES = {
     "renewable certificate": ("H1.expiry", "WARN", fault("certificates-end", days=100)),
@@ -186,8 +182,21 @@ CASES = {
     "old snapshot copied again": ("H6.no-copy", "FAIL", copy(taken=300)),
     "truncated copy": ("H6.no-copy", "FAIL", copy(size=65_536)),
     "partial copy": ("H6.no-copy", "FAIL", copy(extension=".part")),
-    "copy in S3": ("H6", None, copy(taken=300), extra_snapshot(1, "s3")),
-    "failed upload": ("H6.upload", "FAIL", extra_snapshot(0, "s3", error={"message": "denied"})),
+    "copy in S3": ("H6", None, copy(taken=300), extra_snapshot(1, "s3"), USES_S3),
+    "another cluster's copy in S3": (
+        "H6.no-copy",
+        "FAIL",
+        copy(taken=300),
+        *NEW_TOKEN,
+        extra_snapshot(1, "s3", token_hash="theirs"),
+        USES_S3,
+    ),
+    "failed upload": (
+        "H6.upload",
+        "FAIL",
+        extra_snapshot(0, "s3", error={"message": "denied"}),
+        USES_S3,
+    ),
     "earlier token": ("H6.token", "WARN", *NEW_TOKEN, extra_snapshot(30, token_hash="old")),
     "different tokens": ("H6.token", "FAIL", *NEW_TOKEN, token("old", SERVER)),
     "read-only root": ("H11.read-only", "FAIL", mount("/", "ro,relatime")),

@@ -10,15 +10,23 @@ from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.report.health.cards import group_by_cause
 from selftests.health.cluster_changes import condition, owned_by, put
 from selftests.health.harness import delete, fault, load_example, merge, timestamp
+from selftests.health.node_changes import node_args
 
 NOT_THE_RUNBOOK = DEFAULT_PARTS - {Part.RUNBOOK_SITE}
 STORAGE = "etcd.rke2.cattle.io/snapshot-storage-node"
+USES_S3 = node_args("--etcd-s3", "true", node="solo")
 
 
 def upload(hours):
     metadata = {"labels": {STORAGE: "s3"}}
     status = {"size": "5Mi", "readyToUse": True, "creationTime": timestamp(hours=hours)}
-    return put("ETCDSnapshotFile", "a", metadata, spec={"location": "s3://b/a"}, status=status)
+    return put(
+        "ETCDSnapshotFile",
+        "a",
+        metadata,
+        spec={"nodeName": "solo", "location": "s3://b/a"},
+        status=status,
+    )
 
 
 def without_snapshots(node, joined):
@@ -85,7 +93,8 @@ BROKEN = {
         merge("Node", {"status": {"nodeInfo": {"kubeletVersion": "v1.2.3"}}}, name="edge-agent-1"),
     ),
     "no place for copies": ("single-server", {"H6.no-copy": "WARN"}),
-    "stale uploads": ("single-server", {"H6.no-copy": "FAIL"}, upload(hours=100)),
+    "stale uploads": ("single-server", {"H6.no-copy": "FAIL"}, upload(hours=100), USES_S3),
+    "uploads turned off": ("single-server", {"H6.no-copy": "WARN"}, upload(hours=100)),
     "new server": ("single-server", {"H5.overdue": "WARN"}, *without_snapshots("solo", "now-1h")),
     "old server": ("single-server", {"H5.overdue": "FAIL"}, *without_snapshots("solo", "now-7d")),
 }
@@ -100,7 +109,7 @@ def test_a_problem_of_an_example_is_found(lab, case):
 
 
 def test_a_recent_upload_counts_as_a_copy(lab):
-    assert lab.run("H6", upload(hours=1), example="single-server").findings == []
+    assert lab.run("H6", upload(hours=1), USES_S3, example="single-server").findings == []
 
 
 def test_a_stopped_etcd_only_server_is_one_problem(lab):

@@ -18,6 +18,7 @@ from rke2_acceptance.components.etcd.snapshot_files import (
 )
 from rke2_acceptance.components.etcd.snapshot_schedule import find_longest_interval
 from rke2_acceptance.components.etcd.snapshots import Snapshots
+from rke2_acceptance.components.etcd.uploads import list_failed_uploads, list_own_uploads
 from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.causes import API_CAUSE
@@ -186,12 +187,15 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
 
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless S3 or the admin host has a complete copy of a recent snapshot."""
-    snapshots = ctx.query(Snapshots).via_api()
+    listed = ctx.query(Snapshots).via_api()
+    has_records = any(snapshot.in_s3 for snapshot in listed)
+    uploads = list_own_uploads(listed, _list_uploading_servers(ctx)) if has_records else []
+    local = [snapshot for snapshot in listed if not snapshot.in_s3]
+    snapshots = sorted([*local, *uploads], key=lambda snapshot: snapshot.created)
     host = ctx.cluster.admin_host
     yield from _check_tokens(ctx, [snapshot for snapshot in snapshots if not snapshot.defect])
-    uploads = [snapshot for snapshot in snapshots if snapshot.in_s3]
-    if uploads and uploads[-1].defect:
-        message = f"the newest upload, {uploads[-1].name}, {uploads[-1].defect}"
+    for upload in list_failed_uploads(uploads):
+        message = f"the newest upload, {upload.name}, {upload.defect}"
         diagnose = ("kubectl get etcdsnapshotfiles -o wide",)
         yield Finding(
             message, code="H6.upload", where="s3", urgency=Urgency.AT_RISK, diagnose=diagnose
@@ -254,6 +258,17 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
             details=tuple(rejected),
             fix=(fix,),
         )
+
+
+def _list_uploading_servers(ctx: HealthContext) -> list[str]:
+    """Return the servers whose records in S3 count. Those remain after S3 has been turned off."""
+    nodes = get_nodes(ctx)
+    names = [node.name for node in ctx.cluster.etcd_nodes]
+    return [
+        name
+        for name in names
+        if name not in nodes or not nodes[name].has_settings or nodes[name].has_flag("etcd-s3")
+    ]
 
 
 def _uses_s3(ctx: HealthContext) -> bool:

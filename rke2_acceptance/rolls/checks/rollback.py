@@ -54,7 +54,7 @@ def _check_location(
     hosts = {roll.cluster.admin_host, *(node.name for node in roll.cluster.nodes)}
     if location.startswith("s3://"):
         listed = yield roll.query(Snapshots).via_api.subquery()
-        is_listed = any(item.in_s3 and item.name == saved["name"] for item in listed)
+        is_listed = any(item.location == location and not item.defect for item in listed)
         problem = "" if is_listed else "is no longer listed"
     elif host in hosts or (host == WORKSTATION and Path(path).parent.is_dir()):
         file: SnapshotFile | None

@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.requests import (
     ApiGet,
@@ -144,12 +145,26 @@ class World:
             self._batch.pop(request, None)
         return self.send(requests)
 
+    def _list_address_lookups(self):
+        """Return the requests that follow a probe that could not connect to 127.0.0.1."""
+        list_requests = Listeners.configured_endpoint.first_requests
+        return [
+            request
+            for node in self.cluster.control_planes
+            for request in list_requests(self.cluster, node, ETCD_CLIENT_PORT)
+        ]
+
     def _answer(self, request):
         self.sent.append(request)
         if isinstance(request, ApiGet):
             assert self.api is not None
             assert request == self.api.request
             return self.api
+        has_reply = (
+            isinstance(request, HostCommand) and (request.host, request.command) in self.replies
+        )
+        if not has_reply and request in self._list_address_lookups():
+            return NoResponse(request, "this cluster has no settings", AT, 0.0)
         assert isinstance(request, HostCommand)
         queue = self.replies[request.host, request.command]
         reply = queue.pop(0) if len(queue) > 1 else queue[0]

@@ -8,16 +8,15 @@ from __future__ import annotations
 import re
 from collections import Counter
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from msgspec import field
 
 from rke2_acceptance.components.etcd.etcdctl import (
     build_etcd_finding,
-    build_etcdctl_command,
     find_server_name_by_url,
     require_valid_etcd_ids,
+    run_etcdctl,
 )
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2
 from rke2_acceptance.inventory.text import format_count
@@ -116,32 +115,29 @@ class Etcd(Observer):
     @query
     def member_list(self, node: Node) -> Query[MemberList]:
         """Return the members as the one on this node lists them."""
-        result = yield build_etcdctl_command(self.cluster, node.name, "member list")
+        result = yield run_etcdctl(self, node, "member list")
         return parse_stdout(require_success(result), parse_member_list)
 
     @query
     def is_member_healthy(self, node: Node) -> Query[bool]:
         """Return whether the member on this node can commit a request."""
-        result = yield build_etcdctl_command(self.cluster, node.name, "endpoint health")
+        result = yield run_etcdctl(self, node, "endpoint health")
         return all(item.healthy for item in _read_endpoint_health(require_executed(result)))
 
     def _query_membership(self, stopped: Node | None) -> Query[Membership]:
         """Query every etcd server for its view of the cluster."""
-        queries = tuple(
-            self._query_node_view(node.name, stopped) for node in self.cluster.etcd_nodes
-        )
+        queries = tuple(self._query_node_view(node, stopped) for node in self.cluster.etcd_nodes)
         applied, views = yield self.observer_for(Rke2).applied_servers.subquery(), queries
         return Membership(views, applied)
 
-    def _query_node_view(self, node: str, stopped: Node | None) -> Query[NodeEtcdView]:
+    def _query_node_view(self, node: Node, stopped: Node | None) -> Query[NodeEtcdView]:
         """Query the etcd member on one node for the member list and the endpoints' health."""
-        build_command = partial(build_etcdctl_command, self.cluster, node, stopped=stopped)
         list_result, health_result = yield (
-            build_command("member list"),
-            build_command("endpoint health --cluster"),
+            run_etcdctl(self, node, "member list", stopped=stopped),
+            run_etcdctl(self, node, "endpoint health --cluster", stopped=stopped),
         )
         return NodeEtcdView(
-            node,
+            node.name,
             parse_or_unknown(list_result, parse_member_list),
             value_or_unknown(lambda: _read_endpoint_health(require_executed(health_result))),
         )
@@ -301,7 +297,7 @@ def _check_member_list(
     """Yield findings unless each required node has one voter and only allowed nodes have any."""
     voters = Counter[str]()
     for member in member_list.members:
-        owners, details = find_member_nodes(member, cluster), [_format_member(member)]
+        owners, details = find_member_nodes(member, cluster), [format_member(member)]
         if not member.started:
             yield build_etcd_finding("an etcd member has not started", details=details)
         elif member.learner:
@@ -326,7 +322,14 @@ def _check_member_list(
             yield build_etcd_finding(observed, name, "but the inventory says that it runs no etcd")
             continue
         if count > 1:
-            yield build_etcd_finding(f"{name} has {count} members in etcd", name, "expected 1")
+            details = [
+                format_member(member)
+                for member in member_list.members
+                if name in find_member_nodes(member, cluster)
+            ]
+            yield build_etcd_finding(
+                f"{name} has {count} members in etcd", name, "expected 1", details
+            )
         if name not in allowed_nodes:
             yield build_etcd_finding(
                 f"{name} has an etcd member though RKE2 is not applied there", name
@@ -344,7 +347,7 @@ def _list_inconclusive_reasons(
         for member in view.member_list.members:
             if not any(item.endpoint in member.client_urls for item in view.health):
                 yield build_etcd_finding(
-                    f"etcd's health check does not include {_format_member(member)}", view.node
+                    f"etcd's health check does not include {format_member(member)}", view.node
                 )
 
 
@@ -370,6 +373,6 @@ def map_client_urls(member_list: MemberList | Unknown, cluster: Cluster) -> dict
     }
 
 
-def _format_member(member: Member) -> str:
+def format_member(member: Member) -> str:
     """Format an etcd member's ID, name and peer URLs for a message."""
     return f"member {member.id:x} {excerpt(' '.join([member.name, *member.peer_urls]))}"

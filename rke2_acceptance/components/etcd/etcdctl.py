@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import shlex
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from rke2_acceptance.components.nodes.listeners import (
+    ETCD_CLIENT_PORT,
+    LOOPBACK,
+    Listeners,
+    has_connection_error,
+    has_no_output,
+)
 from rke2_acceptance.queries.commands import KUBECTL, TLS
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding
@@ -16,10 +24,44 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.query import Observer, Query
+    from rke2_acceptance.queries.requests import CommandResult, Result
+
+DEFAULT_ENDPOINT: Final = f"{LOOPBACK}:{ETCD_CLIENT_PORT}"
+
+
+def run_etcdctl(
+    observer: Observer, node: Node, arguments: str, *, stopped: Node | None = None
+) -> Query[Result]:
+    """Run a read-only etcdctl command against the node's member, wherever that listens."""
+
+    def build_command(endpoint: str) -> HostCommand:
+        return build_etcdctl_command(
+            observer.cluster, node.name, arguments, stopped=stopped, endpoint=endpoint
+        )
+
+    def is_unreachable(result: CommandResult) -> bool:
+        # With --cluster, any output means that this member has answered, and another has not.
+        return has_connection_error(result) and (
+            "--cluster" not in arguments or has_no_output(result)
+        )
+
+    probe = observer.observer_for(Listeners).probe
+    return probe.subquery(node, ETCD_CLIENT_PORT, build_command, is_unreachable)
+
+
+def format_endpoint_option(endpoint: str) -> str:
+    """Return etcdctl's option for an `address:port`, quoted for a shell."""
+    return f"--endpoints={shlex.quote(f'https://{endpoint}')}"
 
 
 def build_etcdctl_command(
-    cluster: Cluster, node: str, arguments: str, *, stopped: Node | None = None
+    cluster: Cluster,
+    node: str,
+    arguments: str,
+    *,
+    stopped: Node | None = None,
+    endpoint: str = DEFAULT_ENDPOINT,
 ) -> HostCommand:
     """Build a command that runs etcdctl in the etcd pod of the given node (handbook 3.2).
 
@@ -30,7 +72,7 @@ def build_etcdctl_command(
         host = min(cluster.api_servers, key=lambda server: server == stopped).name
     command = (
         f"{KUBECTL} -n kube-system exec etcd-{node} -- etcdctl"
-        f" --endpoints=https://127.0.0.1:2379 --cacert={TLS}/etcd/server-ca.crt"
+        f" {format_endpoint_option(endpoint)} --cacert={TLS}/etcd/server-ca.crt"
         f" --cert={TLS}/etcd/server-client.crt --key={TLS}/etcd/server-client.key "
         f"{arguments} -w json"
     )

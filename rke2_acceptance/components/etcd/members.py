@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+import shlex
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.etcd import Etcd, find_member_nodes
 from rke2_acceptance.components.etcd.status import EtcdStatus, MemberState
+from rke2_acceptance.components.nodes.listeners import ETCD_METRICS_PORT, Listeners
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.metrics import Metrics, parse_metrics
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
@@ -21,8 +23,9 @@ from rke2_acceptance.queries.results import (
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.requests import HostCommand, Result
 
-_CURL: Final = "curl -sS --max-time 5 http://127.0.0.1:2381"
+_CURL: Final = "curl -sS --noproxy '*' --max-time 5"
 _CURL_REFUSED: Final = 7
 _SERIES: Final = (
     "etcd_disk_(wal_fsync|backend_commit)_duration_seconds_bucket",
@@ -43,17 +46,25 @@ class EtcdMetrics(Observer):
     @query
     def metrics(self, node: Node) -> Query[Metrics]:
         """Return the metrics that the checks use."""
-        command = f"{_CURL}/metrics | grep -E '^({'|'.join(_SERIES)})'"
-        text = require_success((yield self.command_on(node.name, command))).text
-        return parse_metrics(text)
+        result = yield from self._fetch(node, "/metrics", f" | grep -E '^({'|'.join(_SERIES)})'")
+        return parse_metrics(require_success(result).text)
 
     @query
     def alarms(self, node: Node) -> Query[tuple[str, ...] | None]:
         """Return the active alarms, or None if nothing listens on the port."""
-        output = require_executed((yield self.command_on(node.name, f"{_CURL}/health")))
+        output = require_executed((yield from self._fetch(node, "/health")))
         if output.rc == _CURL_REFUSED:
             return None
         return tuple(re.findall(r"ALARM \w+", require_success(output).text))
+
+    def _fetch(self, node: Node, path: str, pipeline: str = "") -> Query[Result]:
+        """Request a path from the metrics port, and pass the response through the pipeline."""
+
+        def build_command(endpoint: str) -> HostCommand:
+            url = shlex.quote(f"http://{endpoint}{path}")
+            return self.command_on(node.name, f"{_CURL} {url}{pipeline}")
+
+        return self.observer_for(Listeners).probe.subquery(node, ETCD_METRICS_PORT, build_command)
 
 
 class EtcdMembers(Observer):

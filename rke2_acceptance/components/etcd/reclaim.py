@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.etcd.etcdctl import format_endpoint_option
+from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
+
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rke2_acceptance.components.etcd.status import MemberState
     from rke2_acceptance.components.nodes.installation import Installation
+    from rke2_acceptance.inventory.cluster import Node
 
 _SOCKET: Final = "unix:///run/k3s/containerd/containerd.sock"
 _CONTAINER: Final = "--name '^etcd$' --label io.kubernetes.pod.namespace=kube-system"
@@ -20,15 +24,25 @@ def format_size(size: float) -> str:
     return f"{size / 2**20:,.0f} MiB"
 
 
-def format_etcdctl(data_dir: str) -> str:
+def format_crictl(data_dir: str) -> str:
+    """Return the command that runs RKE2's crictl, without arguments."""
+    return f"sudo {data_dir}/bin/crictl --runtime-endpoint {_SOCKET}"
+
+
+def format_etcdctl_for(installation: Installation, node: Node) -> str:
+    """Return the command of `format_etcdctl` with the node's own paths and address."""
+    endpoint = installation.observer_for(Listeners).configured_endpoint(node, ETCD_CLIENT_PORT)
+    return format_etcdctl(installation.get_data_dir(node), endpoint)
+
+
+def format_etcdctl(data_dir: str, endpoint: str | None = None) -> str:
     """Return the command that runs etcdctl in the local etcd container, without arguments."""
-    crictl, tls = (
-        f"sudo {data_dir}/bin/crictl --runtime-endpoint {_SOCKET}",
-        f"{data_dir}/server/tls",
-    )
+    crictl = format_crictl(data_dir)
+    tls = f"{data_dir}/server/tls"
+    option = f" {format_endpoint_option(endpoint)}" if endpoint else ""
     return (
         f'{crictl} exec "$({crictl} ps -q {_CONTAINER})" etcdctl --cacert={tls}/etcd/server-ca.crt'
-        f" --cert={tls}/etcd/server-client.crt --key={tls}/etcd/server-client.key"
+        f" --cert={tls}/etcd/server-client.crt --key={tls}/etcd/server-client.key{option}"
     )
 
 
@@ -59,7 +73,8 @@ def list_reclaim_steps(
         member.node: installation.get_data_dir(cluster.node(member.node)) for member in ordered
     }
     first = ordered[0].node
-    etcdctl = format_etcdctl(data_dirs[first])
+    commands = {name: format_etcdctl_for(installation, cluster.node(name)) for name in data_dirs}
+    etcdctl = commands[first]
     database = f"{data_dirs[first]}/server/db"
 
     needed = format_size(2 * max(member.size for member in members))
@@ -85,9 +100,9 @@ def list_reclaim_steps(
         if members[1:]
         else "Defragment the only member. The Kubernetes API does not respond in the meantime."
     )
-    for name, data_dir in data_dirs.items():
-        yield f"on {name}: {format_etcdctl(data_dir)} {_TIMEOUT} defrag"
-        yield f"on {name}: {format_etcdctl(data_dir)} {verify}"
+    for name, command in commands.items():
+        yield f"on {name}: {command} {_TIMEOUT} defrag"
+        yield f"on {name}: {command} {verify}"
 
     if disarm:
         yield "Disarm the alarm only if DB SIZE is under the quota on every member."

@@ -13,6 +13,7 @@ from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.etcd.snapshot_files import COMPRESSED_MESSAGE
+from rke2_acceptance.components.nodes.listeners import Listeners
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import json_models
 from rke2_acceptance.queries.commands import RKE2
@@ -273,7 +274,8 @@ class Snapshots(Observer):
     @query
     def on_node(self, node: Node) -> Query[tuple[ListedSnapshot, ...]]:
         """Return the snapshots that the node's supervisor lists. This works without quorum."""
-        result = yield self.command_on(node.name, f"{_LIST_COMMAND} -o json")
+        call = self.observer_for(Listeners).call_supervisor
+        result = yield call.subquery(node, f"{_LIST_COMMAND} -o json", "--etcd-server")
         return parse_stdout(require_success(result), parse_snapshot_list)
 
     @query

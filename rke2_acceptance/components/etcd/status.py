@@ -12,9 +12,9 @@ from msgspec import field
 from rke2_acceptance.components.etcd.etcd import Etcd, map_client_urls
 from rke2_acceptance.components.etcd.etcdctl import (
     build_etcd_finding,
-    build_etcdctl_command,
     find_server_name_by_url,
     require_valid_etcd_ids,
+    run_etcdctl,
 )
 from rke2_acceptance.components.nodes.readiness import check_version_matches_pin
 from rke2_acceptance.inventory.text import sanitize
@@ -161,7 +161,7 @@ class EtcdStatus(Observer):
         # etcd reports IP addresses. Only the members' names tie them to servers with DNS names.
         has_dns_names = any(isinstance(server.address, str) for server in self.cluster.etcd_nodes)
         result, member_list = yield (
-            build_etcdctl_command(self.cluster, node.name, "endpoint status --cluster"),
+            run_etcdctl(self, node, "endpoint status --cluster"),
             self.observer_for(Etcd).member_list.subquery(node) if has_dns_names else None,
         )
         output = require_executed(result)

@@ -136,13 +136,15 @@ class Api(Observer):
 def build_local_readyz_command(cluster: Cluster, host: str, path: str = "/readyz") -> HostCommand:
     """Build a curl command that requests `/readyz`, or another path, from a server's local API.
 
-    keepalived's health check makes the same request (runbook, phase B).
+    keepalived's health check makes the same request (runbook, phase B), so the runbook's site gets
+    exactly that command. Elsewhere, a proxy in the host's environment must not receive it.
     """
+    no_proxy = "" if cluster.has(Part.RUNBOOK_SITE) else " --noproxy '*'"
     return HostCommand(
         host,
         f"sudo -n curl -s --max-time 5 --cacert {TLS}/server-ca.crt"
         f" --cert {TLS}/client-kube-apiserver.crt --key {TLS}/client-kube-apiserver.key"
-        f" -w '\\n%{{http_code}}' https://127.0.0.1:{cluster.network.api_port}{path}",
+        f"{no_proxy} -w '\\n%{{http_code}}' https://127.0.0.1:{cluster.network.api_port}{path}",
         cluster.limits.command,
     )
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
+import shlex
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from cryptography import x509
-
+from rke2_acceptance.components.nodes.listeners import Listeners
 from rke2_acceptance.inventory.cluster import Node, Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2, TLS
@@ -21,16 +22,41 @@ from rke2_acceptance.queries.results import (
     require_executed,
     require_success,
 )
+from rke2_acceptance.queries.x509 import Certificate, parse_certificate, parse_certificates
 from rke2_acceptance.transport.adaptation import DATA_DIR
-from rke2_acceptance.transport.kube.kubeconfig import parse_certificate
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
+
+    from rke2_acceptance.queries.requests import HostCommand, Result
 
 CA_FILES: Final = tuple(
     f"{name}-ca.crt" for name in ("server", "client", "request-header", "etcd/server", "etcd/peer")
 )
-_UNKNOWN_OPTION: Final = re.compile("flag provided but not defined|No help topic for")
+_UNKNOWN_OPTION: Final = re.compile(
+    "flag provided but not defined|No help topic for|invalid output format"
+)
+_AGENT_FILES: Final = tuple(
+    f"{DATA_DIR}/agent/{name}.crt"
+    for name in ("client-kubelet", "serving-kubelet", "client-kube-proxy", "client-rke2-controller")
+)
+_SERVER_FILES: Final = tuple(
+    f"{TLS}/{name}.crt"
+    for name in (
+        "client-admin",
+        "client-auth-proxy",
+        "client-controller",
+        "client-kube-apiserver",
+        "client-rke2-cloud-controller",
+        "client-scheduler",
+        "client-supervisor",
+        "serving-kube-apiserver",
+        "etcd/client",
+        "etcd/peer-server-client",
+        "etcd/server-client",
+    )
+)
+_PROBED_COMPONENTS: Final = ("kube-controller-manager", "kube-scheduler")
 
 
 class ListedCertificate(JsonModel, frozen=True, rename="pascal"):
@@ -52,23 +78,49 @@ class Certificates(Observer):
     def node_certificates(self, node: Node) -> Query[Iterator[ListedCertificate]]:
         """Return the certificates that `rke2 certificate check` can read.
 
-        Older releases lack that command or its JSON output, so the essential files are read there.
+        Older releases lack that command or its JSON output, so the same files are read there.
         """
         command = f"sudo -n {RKE2} certificate check --output json"
         output = require_executed((yield self.command_on(node.name, command)))
         if output.rc and _UNKNOWN_OPTION.search(output.text + output.stderr_text):
-            paths = " ".join(list_required_files(node).values())
-            loop = f'for crt in {paths}; do echo "file $crt"; sudo -n cat $crt; done'
-            files = require_success((yield self.command_on(node.name, loop)))
-            return iter(parse_stdout(files, _parse_certificate_files))
+            paths = _AGENT_FILES if node.role is Role.WORKER else (*_AGENT_FILES, *_SERVER_FILES)
+            files = yield from self._read_files(node, paths)
+            return (_build_row(name, certificate, output.at) for name, certificate in files.items())
         report = parse_stdout(require_success(output), as_json(_Report))
         return (convert_json(row, ListedCertificate) for row in report.certificates or ())
 
     @query
+    def probe_certificates(self, node: Node) -> Query[dict[str, Certificate]]:
+        """Return the serving certificates of the controller manager and scheduler, by file name.
+
+        Newer releases of RKE2 issue them. On older ones, they exist only where Rancher has told the
+        components to generate their own, so that it can probe them.
+        """
+        return self._read_files(node, (f"{TLS}/{name}/{name}.crt" for name in _PROBED_COMPONENTS))
+
+    def _read_files(self, node: Node, paths: Iterable[str]) -> Query[dict[str, Certificate]]:
+        """Query the certificate that expires first in each of the files that exist, by name."""
+        script = (
+            'for crt in "$@"; do if test -e "$crt"; then echo "file $crt"; cat "$crt"; fi; done'
+        )
+        result = yield self.command_on(node.name, f"sudo -n sh -c '{script}' sh {' '.join(paths)}")
+        return parse_stdout(require_success(result), _parse_certificate_files)
+
+    def _fetch(self, node: Node, port: int, options: str = "") -> Query[Result]:
+        """Query the certificate that is served at a port, with these options of `openssl x509`."""
+
+        def build_command(endpoint: str) -> HostCommand:
+            connect = f"timeout 5 openssl s_client -connect {shlex.quote(endpoint)}"
+            # `openssl x509` passes on only the certificate, and not the keys of the TLS session.
+            command = f"{connect} </dev/null 2>/dev/null | openssl x509{options}"
+            return self.command_on(node.name, command)
+
+        return self.observer_for(Listeners).probe.subquery(node, port, build_command)
+
+    @query
     def supervisor_expiry(self, node: Node) -> Query[datetime]:
         """Return when the certificate that the supervisor presents expires."""
-        fetch = _build_fetch_command(self.cluster.network.supervisor_port)
-        result = yield self.command_on(node.name, f"{fetch} -noout -enddate")
+        result = yield self._fetch(node, self.cluster.network.supervisor_port, " -noout -enddate")
         text = require_success(result).text.strip()
         return datetime.strptime(text, "notAfter=%b %d %H:%M:%S %Y GMT").replace(tzinfo=UTC)
 
@@ -89,13 +141,13 @@ class Certificates(Observer):
     @query
     def served_digest(self, node: Node, port: int) -> Query[str]:
         """Return the digest of the certificate at a port. It is empty if nothing answers there."""
-        result = yield self.command_on(node.name, _build_fetch_command(port))
+        result = yield self._fetch(node, port)
         return compute_digest(require_executed(result).text)
 
     @query
     def served_names(self, node: Node, port: int) -> Query[list[str]]:
         """Return the DNS names and the addresses for which the certificate at a port is valid."""
-        result = yield self.command_on(node.name, _build_fetch_command(port))
+        result = yield self._fetch(node, port)
         return parse_stdout(require_success(result), _parse_names)
 
     @query
@@ -110,24 +162,12 @@ class Certificates(Observer):
         return digests
 
 
-def _build_fetch_command(port: int) -> str:
-    """Return a command that prints the certificate that is served at a port of the node."""
-    # `openssl x509` passes on only the certificate, and not the keys of the TLS session.
-    connect = f"timeout 5 openssl s_client -connect 127.0.0.1:{port} </dev/null 2>/dev/null"
-    return f"{connect} | openssl x509"
-
-
 def _parse_names(pem: str) -> list[str]:
     """Return the alternative names of a certificate, which are all that clients look at."""
     try:
-        extensions = x509.load_pem_x509_certificate(pem.encode()).extensions
-        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except x509.ExtensionNotFound:
-        return []
-    except (ValueError, x509.DuplicateExtension):
+        return list(parse_certificate(pem).alternative_names)
+    except ValueError:
         raise ParseError("not a certificate in the PEM format") from None
-    addresses = names.get_values_for_type(x509.IPAddress)
-    return [*names.get_values_for_type(x509.DNSName), *map(str, addresses)]
 
 
 def compute_digest(pem: str) -> str:
@@ -151,20 +191,27 @@ def list_required_files(node: Node) -> dict[str, str]:
     return {path.rpartition("/")[2]: path for path in filter(required.get, required)}
 
 
-def _parse_certificate_files(text: str) -> list[ListedCertificate]:
+def _parse_certificate_files(text: str) -> dict[str, Certificate]:
     """Return the certificate that expires first in each of the files that a loop has printed."""
-    _, *parts = re.split(r"file \S+/(\S+\.crt)\n", text)
-    try:
-        certificates = dict(zip(parts[::2], map(find_first_to_expire, parts[1::2]), strict=True))
-    except ValueError:
-        raise ParseError("a certificate is missing, or is not in the PEM format") from None
-    return [
-        ListedCertificate(name, "", f"{certificate.not_valid_after_utc:%Y-%m-%dT%H:%M:%SZ}")
-        for name, certificate in certificates.items()
-    ]
+    preamble, *parts = re.split(r"file (\S+\.crt)\n", text)
+    if preamble.strip():
+        raise ParseError("not a list of certificate files")
+    certificates = {}
+    for path, pem in zip(parts[::2], parts[1::2], strict=True):
+        name = posixpath.basename(path)
+        try:
+            certificates[name] = find_first_to_expire(pem)
+        except ValueError:
+            raise ParseError(f"{name} is not a certificate in the PEM format") from None
+    return certificates
 
 
-def find_first_to_expire(pem: str) -> x509.Certificate:
+def _build_row(name: str, certificate: Certificate, now: datetime) -> ListedCertificate:
+    """Return the row that `rke2 certificate check` would report for a file."""
+    status = "NOT YET VALID" if certificate.not_before > now else ""
+    return ListedCertificate(name, status, f"{certificate.not_after:%Y-%m-%dT%H:%M:%SZ}")
+
+
+def find_first_to_expire(pem: str) -> Certificate:
     """Return the certificate in a PEM chain that expires first."""
-    chain = x509.load_pem_x509_certificates(pem.encode())
-    return min(chain, key=lambda certificate: certificate.not_valid_after_utc)
+    return min(parse_certificates(pem), key=lambda certificate: certificate.not_after)

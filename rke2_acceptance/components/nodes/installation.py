@@ -35,6 +35,10 @@ _MANIFEST_LINE: Final = re.compile(
 )
 _SETTINGS: Final = (
     "data-dir",
+    "bind-address",
+    "node-ip",
+    "service-cidr",
+    "etcd-arg",
     "etcd-snapshot-schedule-cron",
     "etcd-disable-snapshots",
     # Without the brackets, the transport would take the command for `rke2 secrets-encrypt`.

@@ -21,6 +21,12 @@ from enum import StrEnum
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.components.etcd.etcdctl import DEFAULT_ENDPOINT, format_endpoint_option
+from rke2_acceptance.components.nodes.listeners import (
+    ETCD_CLIENT_PORT,
+    Listeners,
+    has_connection_error,
+)
 from rke2_acceptance.inventory.ownership import (
     RUN_LABEL_KEY,
     build_ownership_labels,
@@ -185,31 +191,32 @@ class SecretsAtRest(Observer):
     @query
     def read_prefix(self, secret: SecretRef) -> Query[RawEtcdValue]:
         """Return the first bytes of the stored value, which are empty if there is no Secret."""
-        return parse_stdout(
-            require_success((yield _build_raw_value_command(self.cluster, secret))),
-            parse_raw_etcd_value,
-            quote=False,
+        if not self.cluster.etcd_nodes:
+            raise InconclusiveError("this cluster has no embedded etcd to read the Secret from")
+        build_command = partial(_build_raw_value_command, self.cluster, secret)
+        result = yield self.observer_for(Listeners).probe.subquery(
+            self.cluster.etcd_nodes[0], ETCD_CLIENT_PORT, build_command, has_connection_error
         )
+        return parse_stdout(require_success(result), parse_raw_etcd_value, quote=False)
 
     @query
     def stored_secret(self, secret: SecretRef) -> Query[StoredSecret]:
         """Return the stored value's prefix, with the version before and after the read."""
         before = yield self.version.subquery(secret)
-        result = yield Uncached(_build_raw_value_command(self.cluster, secret))
-        raw = parse_stdout(require_success(result), parse_raw_etcd_value, quote=False)
+        raw = yield Uncached(self.read_prefix.subquery(secret))
         after = yield Uncached(self.version.subquery(secret))
         return StoredSecret(secret, before, raw, after)
 
 
-def _build_raw_value_command(cluster: Cluster, secret: SecretRef) -> HostCommand:
+def _build_raw_value_command(
+    cluster: Cluster, secret: SecretRef, endpoint: str = DEFAULT_ENDPOINT
+) -> HostCommand:
     """Build the command that prints the masked first bytes and remaining length of the value."""
-    if not cluster.etcd_nodes:
-        raise InconclusiveError("this cluster has no embedded etcd to read the Secret from")
     member = cluster.etcd_nodes[0]
     return HostCommand(
         member.name if member.runs_api_server else cluster.api_servers[0].name,
         f"set -o pipefail; {KUBECTL} -n kube-system exec etcd-{member.name} -- etcdctl"
-        f" --endpoints=https://127.0.0.1:2379 --cacert={TLS}/etcd/server-ca.crt"
+        f" {format_endpoint_option(endpoint)} --cacert={TLS}/etcd/server-ca.crt"
         f" --cert={TLS}/etcd/server-client.crt --key={TLS}/etcd/server-client.key"
         f" get --print-value-only /registry/secrets/{secret}"
         f" | {{ head -c {VALUE_PREFIX_BYTES} | od -An -v -tx1 -w{VALUE_PREFIX_BYTES}"

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import field
 
+from rke2_acceptance.components.nodes.listeners import Listeners
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2
 from rke2_acceptance.queries.findings import (
@@ -130,7 +131,8 @@ class Encryption(Observer):
     def status(self, node: Node) -> Query[EncryptionStatus | Unknown]:
         """Return the encryption status of one API server. Etcd-only servers report none."""
         command = f"sudo -n {RKE2} secrets-encrypt status -o json"
-        return _read_status((yield self.command_on(node.name, command)))
+        call = self.observer_for(Listeners).call_supervisor
+        return _read_status((yield call.subquery(node, command, "--server")))
 
     @query
     def latest_server_time(self) -> Query[int]:

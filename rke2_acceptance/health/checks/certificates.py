@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
+from rke2_acceptance.components.etcd.reclaim import format_crictl
 from rke2_acceptance.components.nodes.certificates import (
     CA_FILES,
     Certificates,
     find_first_to_expire,
     list_required_files,
 )
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.health.causes import API_CAUSE
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.text import format_count
@@ -20,12 +22,15 @@ from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import (
+    Unknown,
     require_executed,
+    require_known,
+    value_or_unknown,
 )
 from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
     from datetime import datetime
 
     from rke2_acceptance.health.context import HealthContext
@@ -50,8 +55,13 @@ class AdminKubeconfig(Observer):
 
 def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
     """Yield a finding if one of the node's certificates expires soon or is not valid yet."""
+    certificates = ctx.query(Certificates)
+    # This is read first, so that it is sent in the same round as RKE2's own check.
+    probed = value_or_unknown(
+        lambda: certificates.probe_certificates(node) if node.runs_api_server else {}
+    )
     expiries: dict[str, datetime] = {}
-    for row in ctx.query(Certificates).node_certificates(node):
+    for row in certificates.node_certificates(node):
         # A file that holds a chain has one row for each of its certificates.
         expiry = json_models.require_time(row.expiry_time, "ExpiryTime")
         expiries[row.filename] = min(expiry, expiries.get(row.filename, expiry))
@@ -59,6 +69,17 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
             message = f"{row.filename} is not valid yet"
             diagnose = (f"on {node.name}: timedatectl",)
             yield Finding(message, code="H1.not-yet-valid", where=node.name, diagnose=diagnose)
+    self_signed: dict[str, datetime] = {}
+    for filename, certificate in () if isinstance(probed, Unknown) else probed.items():
+        component = filename.removesuffix(".crt")
+        # A component's own certificate is for localhost, and RKE2's is named after the component.
+        is_issued_by_rke2 = certificate.subject == f"CN={component}" != certificate.issuer
+        if filename in expiries or is_issued_by_rke2:
+            expiries.setdefault(filename, certificate.not_after)
+        else:
+            self_signed[component] = certificate.not_after
+    if self_signed:
+        yield from _check_probe_certificates(ctx, node, self_signed)
     if expiries:
         first = min(expiries.values())
         names = [name for name, expiry in expiries.items() if (expiry - first).days == 0]
@@ -68,6 +89,44 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
     if missing := sorted(list_required_files(node).keys() - expiries.keys()):
         message = f"`rke2 certificate check` does not list {', '.join(missing)}"
         yield Finding(message, code="H1.unknown", where=node.name, level=Level.UNKNOWN)
+    require_known(probed)
+
+
+def _check_probe_certificates(
+    ctx: HealthContext, node: Node, expiries: Mapping[str, datetime]
+) -> Iterator[Finding]:
+    """Yield a finding if certificates that components made for Rancher's probes expire soon."""
+    components = [name for name, expiry in expiries.items() if _get_level(ctx, expiry)]
+    first = min(expiries.values())
+    if (level := _get_level(ctx, first)) is None:
+        return
+    data_dir = ctx.query(Installation).get_data_dir(node)
+    crictl = format_crictl(data_dir)
+    fix = [
+        (
+            "Neither a restart nor `rke2 certificate rotate` renews it. Use Rotate Certificates in "
+            "Rancher, or make each component generate a new one, on one server at a time."
+        )
+    ]
+    for name in components:
+        stem = f"{data_dir}/server/tls/{name}/{name}"
+        moves = [f"sudo mv {stem}.{suffix} {stem}.{suffix}.old" for suffix in ("crt", "key")]
+        selector = f"--name '^{name}$' --label io.kubernetes.pod.namespace=kube-system"
+        stop = f'{crictl} stop "$({crictl} ps -q {selector})"'
+        fix.append(f"on {node.name}: {' && '.join([*moves, stop])}")
+    yield Finding(
+        f"a certificate for Rancher's probes {_describe_expiry(ctx, first)}",
+        code="H1.probe-expiry",
+        where=node.name,
+        level=level,
+        urgency=Urgency.AT_RISK,
+        details=(
+            *(f"{name}.crt {_describe_expiry(ctx, expiries[name])}" for name in components),
+            "Rancher cannot change or upgrade a cluster while its probes fail.",
+        ),
+        fix=tuple(fix),
+        cause=f"probe certificates {node.name}",
+    )
 
 
 def check_supervisor_certificate(ctx: HealthContext, node: Node) -> Iterator[Finding]:
@@ -88,7 +147,7 @@ def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
             message = f"{name} is missing, or is not a PEM certificate"
             yield Finding(message, code="H3.unknown", where=node.name, level=Level.UNKNOWN)
             continue
-        expiry = certificate.not_valid_after_utc
+        expiry = certificate.not_after
         days_left.append(_count_days(ctx, expiry))
         if days_left[-1] < limit:
             yield Finding(
@@ -97,7 +156,7 @@ def check_ca_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]:
                 where=node.name,
                 urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.CLUSTER_DOWN,
                 expected=f"expected at least {limit:g} days",
-                details=(f"{name}: {certificate.subject.rfc4514_string()}",),
+                details=(f"{name}: {certificate.subject}",),
                 fix=("Plan a rotation with `rke2 certificate rotate-ca`; a restart renews no CA.",),
                 cause="CA certificates",
             )
@@ -109,7 +168,7 @@ def check_kubeconfig_certificate(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if the admin host's kubeconfig expires soon. RKE2 never renews a copy."""
     host = ctx.cluster.admin_host
     limit = ctx.limits.certificate_fail_days
-    expiry = find_first_to_expire(ctx.query(AdminKubeconfig).client_chain()).not_valid_after_utc
+    expiry = find_first_to_expire(ctx.query(AdminKubeconfig).client_chain()).not_after
     _record_days_remaining(ctx, host, days := _count_days(ctx, expiry), limit)
     if days < limit:
         server = ctx.cluster.api_servers[0]
@@ -134,16 +193,14 @@ def _check_renewable(
     ctx: HealthContext, code: str, node: Node, name: str, expiry: datetime
 ) -> Iterator[Finding]:
     """Yield a finding if a certificate that RKE2 renews at a restart expires soon."""
-    limits = ctx.limits
     days = _count_days(ctx, expiry)
-    _record_days_remaining(ctx, node.name, days, limits.certificate_fail_days)
-    fails = days < limits.certificate_fail_days
-    if fails or days <= limits.certificate_warn_days:
+    _record_days_remaining(ctx, node.name, days, ctx.limits.certificate_fail_days)
+    if level := _get_level(ctx, expiry):
         yield Finding(
             f"{name} {_describe_expiry(ctx, expiry)}",
             code=code,
             where=node.name,
-            level=Level.FAIL if fails else Level.WARN,
+            level=level,
             urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
             fix=(
                 "A restart renews it. Restart one node at a time, and not while etcd is full.",
@@ -151,6 +208,14 @@ def _check_renewable(
             ),
             cause=f"certificates {node.name}",
         )
+
+
+def _get_level(ctx: HealthContext, expiry: datetime) -> Level | None:
+    """Return how serious a certificate's expiry date is, or None if it is far enough away."""
+    days = _count_days(ctx, expiry)
+    if days < ctx.limits.certificate_fail_days:
+        return Level.FAIL
+    return Level.WARN if days <= ctx.limits.certificate_warn_days else None
 
 
 def _count_days(ctx: HealthContext, expiry: datetime) -> int:

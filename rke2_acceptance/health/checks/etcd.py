@@ -5,9 +5,18 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.etcd.etcd import Etcd, check_etcd_voter_on_every_server
+from rke2_acceptance.components.etcd.etcd import (
+    Etcd,
+    check_etcd_voter_on_every_server,
+    format_member,
+)
+from rke2_acceptance.components.etcd.leftovers import LeftoverMember, list_leftover_members
 from rke2_acceptance.components.etcd.members import EtcdMembers, EtcdMetrics
-from rke2_acceptance.components.etcd.reclaim import format_etcdctl, format_size, list_reclaim_steps
+from rke2_acceptance.components.etcd.reclaim import (
+    format_etcdctl_for,
+    format_size,
+    list_reclaim_steps,
+)
 from rke2_acceptance.components.etcd.status import (
     EtcdStatus,
     check_etcd_members_caught_up,
@@ -33,7 +42,8 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.units import format_unit_hint
-from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.lists import get_first_page, get_objects
+from rke2_acceptance.queries.kube.nodes import Lease, Nodes
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -43,6 +53,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.metrics import Metrics
 
+_UNREACHABLE_CAUSE: Final = "etcd unreachable"
+_SIZE_CAUSE: Final = "etcd size"
 _ALARM_CAUSES: Final = {"NOSPACE": ETCD_NOSPACE_CAUSE, "CORRUPT": "etcd CORRUPT alarm"}
 _COUNT_OBJECTS_COMMAND: Final = (
     "kubectl get --raw /metrics | grep -E '^apiserver_(storage|resource)_objects'"
@@ -77,10 +89,14 @@ def check_quota(ctx: HealthContext) -> Iterator[Finding]:
             cause=ETCD_NOSPACE_CAUSE,
             waivable_as=tuple(("H7", member.node) for member in members),
         )
-    steps = () if is_full else tuple(list_reclaim_steps(installation, members, disarm=False))
     for node in ctx.cluster.etcd_nodes:
-        findings = _check_database(ctx, node, ETCD_NOSPACE_CAUSE if is_full else "etcd size", steps)
-        yield from _attach_causes(ctx, ctx.isolate(node.name, findings))
+        findings = _check_database(ctx, node, ETCD_NOSPACE_CAUSE if is_full else _SIZE_CAUSE)
+        for finding in _attach_causes(ctx, ctx.isolate(node.name, findings)):
+            if finding.cause == _SIZE_CAUSE:
+                steps = list_reclaim_steps(installation, members, disarm=False)
+                yield finding.copy_with(fix=tuple(steps))
+            else:
+                yield finding
 
 
 def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
@@ -111,7 +127,7 @@ def check_consistency(ctx: HealthContext) -> Iterator[Finding]:
                 revisions.setdefault(status.applied, set()).add(status.revision)
         if any(len(values) > 1 for values in revisions.values()):
             node = cluster.etcd_nodes[0]
-            etcdctl = format_etcdctl(ctx.query(Installation).get_data_dir(node))
+            etcdctl = format_etcdctl_for(ctx.query(Installation), node)
             yield Finding(
                 "etcd members that have applied the same entries have different revisions",
                 code="H8.diverged",
@@ -142,6 +158,17 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
     stopped = [
         node.name for node in servers if node.name not in responding and _is_stopped(ctx, node)
     ]
+    if len(servers) - len(stopped) < quorum and _is_api_writing(ctx):
+        yield Finding(
+            f"etcd cannot be queried on {', '.join(stopped)}",
+            code="H10.unknown",
+            where="etcd",
+            level=Level.UNKNOWN,
+            details=("The Kubernetes API still writes, so etcd has a quorum.",),
+            diagnose=tuple(f"on {name}: sudo ss -ltnp | grep etcd" for name in stopped),
+            cause=_UNREACHABLE_CAUSE,
+        )
+        stopped = []
     for name in stopped:
         yield Finding(
             "etcd is not running",
@@ -182,9 +209,7 @@ def check_members(ctx: HealthContext) -> Iterator[Finding]:
         yield from _attach_causes(ctx, ctx.from_gate("H10.member", "etcd", check))
 
 
-def _check_database(
-    ctx: HealthContext, node: Node, cause: str, steps: tuple[str, ...]
-) -> Iterator[Finding]:
+def _check_database(ctx: HealthContext, node: Node, cause: str) -> Iterator[Finding]:
     """Yield findings if the member's database is nearly full, fragmented or has errors."""
     member = ctx.query(EtcdMembers).on_node(node)
     limits = ctx.limits
@@ -201,7 +226,6 @@ def _check_database(
         expected=f"expected under {limit:g} %",
         details=(_describe_size(member),),
         diagnose=(_COUNT_OBJECTS_COMMAND,),
-        fix=steps,
         cause=cause,
     )
     warning = finding.copy_with(level=Level.WARN, urgency=Urgency.AT_RISK, expected="")
@@ -237,6 +261,54 @@ def _is_stopped(ctx: HealthContext, node: Node) -> bool:
     return False
 
 
+def _is_api_writing(ctx: HealthContext) -> bool:
+    """Return whether a leader has just renewed its Lease, which needs etcd's quorum."""
+    with suppress(InconclusiveError):
+        renewals = [lease.spec.renew_time for lease in get_objects(ctx, Lease)]
+        read_at = get_first_page(ctx, Lease.path).at
+        ages = [abs((read_at - renewal).total_seconds()) for renewal in renewals if renewal]
+        return any(age <= ctx.limits.leader_lease_age for age in ages)
+    return False
+
+
+def _find_leftover(ctx: HealthContext, finding: Finding) -> LeftoverMember | None:
+    """Return the leftover member that a server's report about the members is about, if any."""
+    if finding.code not in {"H8.member", "H10.member"}:
+        return None
+    text = " ".join((finding.observed, *finding.details))
+    leftovers = list_leftover_members(ctx.query(Etcd).membership(), ctx.cluster)
+    return next((leftover for leftover in leftovers if leftover.is_named_in(text)), None)
+
+
+def _describe_leftover(ctx: HealthContext, leftover: LeftoverMember, report: Finding) -> Finding:
+    """Return a finding that blames the leftover member instead of the server that reported it."""
+    member = leftover.member
+    server = ctx.cluster.etcd_nodes[0]
+    etcdctl = f"on {server.name}: {format_etcdctl_for(ctx.query(Installation), server)}"
+    if not member.started:
+        state = "has not started"
+    elif member.learner:
+        state = "is a learner"
+    else:
+        state = "is running" if leftover.responds else "is not healthy"
+    fix = ["If it is a server of this cluster, let it finish joining and add it to the inventory."]
+    if leftover.is_removable:
+        fix.append("Only if its machine is gone for good, take a snapshot and remove the member.")
+        fix.append(f"{etcdctl} member remove {member.id:x}")
+    return Finding(
+        f"etcd has an extra member, which {state}",
+        code=report.code,
+        where="etcd",
+        expected="expected one member for each server",
+        details=(format_member(member),),
+        diagnose=(f"{etcdctl} member list -w table",),
+        fix=tuple(fix),
+        cause="extra etcd member",
+        # Waivers may name the server that reports the member.
+        waivable_as=((report.check, report.where),),
+    )
+
+
 def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[Finding]:
     """Yield the findings with their causes, because every member reports the same problem."""
     servers = [node.name for node in ctx.cluster.etcd_nodes]
@@ -260,7 +332,10 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
         elif finding.level is Level.UNKNOWN:
             # The member of an etcd-only server is queried through another server's kubectl.
             members = [name, *(server for server in remote if f"etcd-{server} " in commands)]
-            yield finding.copy_with(symptom_of=(*_list_member_causes(members), API_CAUSE))
+            outages = (API_CAUSE, _UNREACHABLE_CAUSE)
+            yield finding.copy_with(symptom_of=(*_list_member_causes(members), *outages))
+        elif leftover := _find_leftover(ctx, finding):
+            yield _describe_leftover(ctx, leftover, finding)
         elif finding.cause:
             yield finding
         else:
@@ -284,7 +359,7 @@ def _list_member_causes(names: Iterable[str]) -> Iterator[str]:
 def check_performance(ctx: HealthContext) -> Iterator[Finding]:
     """Yield findings for each member's latencies, errors and elections in the last 24 hours."""
     for node in ctx.cluster.etcd_nodes:
-        outages = (*causes.list_etcd_outage_causes(node.name), causes.etcd_member_cause(node.name))
+        outages = (*_list_member_causes([node.name]), _UNREACHABLE_CAUSE)
         yield from ctx.isolate(node.name, _check_member(ctx, node), symptom_of=outages)
 
 

@@ -97,6 +97,14 @@ class Pki:
         """Return a client certificate that etcd accepts."""
         return self._issue(f"etcd {name}", "etcd-server-ca", f"CN={name}", _CLIENT_AUTH_USAGE)
 
+    def issue_kubelet_client_certificate(self, node: str, days_left: int) -> IssuedCertificate:
+        """Return a kubelet's client certificate, which has expired unless some days are left."""
+        subject = f"CN=system:node:{node[:52]},O=system:nodes"  # A common name has 64 characters.
+        days = max(days_left + 1, 0)
+        return self._issue(
+            f"kubelet {node}", "rke2-client-ca", subject, _CLIENT_AUTH_USAGE, days=days
+        )
+
     def _issue_client_certificate(self, user: str, *, expired: bool = False) -> IssuedCertificate:
         """Issue a system:masters client certificate for the user, optionally an expired one."""
         label, subject = f"client {user} {expired}", f"CN={user},O=system:masters"

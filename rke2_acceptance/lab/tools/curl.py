@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 from rke2_acceptance.lab.api import server as apiserver
 from rke2_acceptance.lab.api.protocol import ApiResponse, build_failure_response
+from rke2_acceptance.lab.components.etcd.listeners import serves_metrics_at
 from rke2_acceptance.lab.components.health.tools import render_etcd_health, render_etcd_metrics
 from rke2_acceptance.lab.model.filesystem import FileError
 from rke2_acceptance.lab.model.host import Host
@@ -77,7 +78,8 @@ async def _fetch(call: Invocation, options: ParsedOptions, url: str) -> ApiRespo
     address, port = parsed.hostname or "", parsed.port or (443 if parsed.scheme == "https" else 80)
     timeout = float(options.get("-m", "--connect-timeout") or SYN_TIMEOUT_SECONDS)
     etcd = call.world.get_etcd_cluster(call.host)
-    if (address, port) == ("127.0.0.1", 2381) and etcd and "etcd" in call.host.processes:
+    may_be_etcd = parsed.scheme == "http" and "etcd" in call.host.processes
+    if etcd and may_be_etcd and serves_metrics_at(call.world, call.host, address, port):
         metrics = 200, render_etcd_metrics(etcd, call.host.name)
         return ApiResponse(*(render_etcd_health(etcd) if parsed.path == "/health" else metrics))
     client = _read_pem(

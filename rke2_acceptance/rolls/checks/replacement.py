@@ -10,6 +10,7 @@ from rke2_acceptance.components.etcd.etcd import (
 )
 from rke2_acceptance.components.etcd.reclaim import format_etcdctl
 from rke2_acceptance.components.nodes.certificates import Certificates
+from rke2_acceptance.components.nodes.listeners import ETCD_CLIENT_PORT, Listeners
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.commands import RKE2
@@ -123,8 +124,10 @@ def check_old_node_removed(roll: RollContext) -> Query[Findings]:
         return (PermanentFinding(observed, where=name, hint=Fix(hint)),)
     findings = []
     for member in members:
-        remove = f"{format_etcdctl(DATA_DIR)} member remove {member}"
-        hint = format_advice(roll.cluster, _list_other_members(roll)[0], remove)
+        peer = _list_other_members(roll)[0]
+        endpoint = yield roll.query(Listeners).configured_endpoint.subquery(peer, ETCD_CLIENT_PORT)
+        remove = f"{format_etcdctl(DATA_DIR, endpoint)} member remove {member}"
+        hint = format_advice(roll.cluster, peer, remove)
         observed = f"etcd still has its old member {member}, so the new one could not join"
         findings.append(Finding(observed, where=name, hint=Fix(hint)))
     if parse_response_or_none(password, lambda _: True):

@@ -5,6 +5,7 @@ import re
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.ceph.storage import encode_secret_for_etcd
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
+from rke2_acceptance.lab.components.etcd.listeners import get_loopback
 from rke2_acceptance.lab.components.pods.in_container import container_not_found_error
 from rke2_acceptance.lab.tools.call import (
     Invocation,
@@ -43,7 +44,8 @@ async def etcdctl(call: Invocation) -> int:
         raise UsageError(f"Error: unknown output format: {output_format}", 4)
     endpoint = options.get("--endpoints") or "127.0.0.1:2379"
     cluster = call.world.get_etcd_cluster(call.host)
-    if "etcd" not in call.host.processes or cluster is None:
+    other_loopback = "127.0.0.1" if get_loopback(call.world, call.host) == "::1" else "[::1]"
+    if "etcd" not in call.host.processes or cluster is None or other_loopback in endpoint:
         error = (
             'latest balancer error: connection error: desc = "transport: Error while dialing: '
             f'dial tcp {endpoint.rpartition("//")[2]}: connect: connection refused"'

@@ -39,6 +39,11 @@ async def rke2(call: Invocation) -> int:
         return await _run_server_command(call, arguments)
     if command not in ("etcd-snapshot", "secrets-encrypt"):
         raise UsageError(f"No help topic for '{command}'", 3)
+    option = "--etcd-server" if command == "etcd-snapshot" else "--server"
+    if option in arguments:
+        # The lab's supervisor listens at all of its node's addresses.
+        position = arguments.index(option)
+        del arguments[position : position + 2]
     token = f"{data_dir}/server/token"
     try:
         call.read_file(token)

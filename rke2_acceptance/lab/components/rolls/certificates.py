@@ -33,6 +33,12 @@ def _issue(world: World, host: Host, port: int, generation: int) -> bytes:
     return world.pki.issue_serving_certificate(label, names).certificate
 
 
+def _issue_for_kubelet(world: World, host: Host) -> bytes:
+    """Return the kubelet's client certificate, which expires when `certificate check` says so."""
+    days = get_days_left(world, host)
+    return world.pki.issue_kubelet_client_certificate(host.name, days).certificate
+
+
 @starting_hook
 def write_certificates(world: World, host: Host) -> None:
     """Write the node's current certificates, and make its services serve them."""
@@ -40,8 +46,17 @@ def write_certificates(world: World, host: Host) -> None:
     generation = state.certificate_generations[host.name]
     for port, path in _list_files(host).items():
         host.files.add_file(path, partial(_issue, world, host, port, generation))
+    client_path = f"{host.data_dir}/agent/client-kubelet.crt"
+    host.files.add_file(client_path, partial(_issue_for_kubelet, world, host))
     for port in PROCESS_BY_PORT:
         state.served_generations[host.name, port] = generation
+
+
+@starting_hook
+def _renew_expiring_certificates(world: World, host: Host) -> None:
+    """Renew the certificates that expire soon, as every start of RKE2 does."""
+    if world.faults.certificate_days.get(host.name, _DAYS_WHEN_NEW) <= _RENEWAL_DAYS:
+        del world.faults.certificate_days[host.name]
 
 
 def get_served_certificate(world: World, host: Host, port: int) -> bytes | None:

@@ -1,0 +1,60 @@
+"""Finds the members that etcd still counts although they belong to no current server."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.etcd.etcd import find_member_nodes
+from rke2_acceptance.queries.results import Unknown
+
+if TYPE_CHECKING:
+    from rke2_acceptance.components.etcd.etcd import Member, Membership
+    from rke2_acceptance.inventory.cluster import Cluster
+
+
+@dataclass(frozen=True, slots=True)
+class LeftoverMember:
+    """A member of no known server, or the dead predecessor of a server's current member.
+
+    Attributes:
+        responds: Whether any server reports it as healthy.
+        is_removable: Whether it is down, while all servers agree and have a healthy member.
+    """
+
+    member: Member
+    responds: bool
+    is_removable: bool
+
+    def is_named_in(self, text: str) -> bool:
+        """Return whether a message contains the member's ID or one of its client URLs."""
+        names = (f"member {self.member.id:x} ", *self.member.client_urls)
+        return any(name in text for name in names if name)
+
+
+def list_leftover_members(membership: Membership, cluster: Cluster) -> list[LeftoverMember]:
+    """Return the leftover members, or none if the servers do not agree on who the members are."""
+    views = membership.views
+    reported = [view.member_list for view in views if not isinstance(view.member_list, Unknown)]
+    if len(set(reported)) != 1:
+        return []
+    members = reported[0].members
+    healthy_urls = {
+        probe.endpoint
+        for view in views
+        if not isinstance(view.health, Unknown)
+        for probe in view.health
+        if probe.healthy
+    }
+    healthy = [member for member in members if healthy_urls.intersection(member.client_urls)]
+    served = {name for member in healthy for name in find_member_nodes(member, cluster)}
+    are_servers_healthy = len(reported) == len(views) and all(view.node in served for view in views)
+    leftovers = []
+    for member in members:
+        owners = find_member_nodes(member, cluster)
+        responds = member in healthy
+        if not owners or (not responds and served.issuperset(owners)):
+            # A learner fails the health probe while it is joining, and does not count for quorum.
+            is_removable = are_servers_healthy and not responds and not member.learner
+            leftovers.append(LeftoverMember(member, responds, is_removable))
+    return leftovers

@@ -36,7 +36,7 @@ test: .venv/.stamp ## run the quick selftests, which need only Python
 thorough: .venv/.stamp ## run the long selftests: every drill scenario, and runs that are killed at every step
 	@.ci/step 'thorough selftests' $(selftests) $(long_workers) -m 'thorough and not external'
 
-external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible, promtool or systemd
+external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible, uv, promtool or systemd
 	@.ci/step 'external selftests' $(selftests) $(quick_workers) -m external
 
 test-rest: .venv/.bench ## run the long and the external selftests in one session
@@ -60,8 +60,9 @@ bench: .venv/.bench ## compare round trips, time and memory with testinfra and A
 	@.ci/step 'benchmarks' .ci/bench
 
 docs: .venv/.stamp ## generate the pages of gates, limits, alerts and the API, and the inventory's schema, from the code
-	@.ci/step 'docs/gates.md' $(python) docs/gate_list.py
-	@.ci/step 'docs/api.md' $(python) docs/api_reference.py
+	@.ci/step 'docs/runbook/gates.md' $(python) docs/gate_list.py
+	@.ci/step 'docs/roll-gates.md' $(python) docs/roll_gate_list.py
+	@.ci/step 'docs/development/api.md' $(python) docs/api_reference.py
 	@.ci/step 'docs/limits.md' $(python) docs/limit_list.py
 	@.ci/step 'docs/alerts.md' $(python) docs/alert_list.py
 	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.inventory.schema.json_schema

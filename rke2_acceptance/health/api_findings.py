@@ -28,11 +28,6 @@ def needs_api(check: Check) -> Check:
     return run
 
 
-def workload_cause(workload: object) -> str:
-    """Return the cause that all findings about the workload `namespace/name` share."""
-    return f"workload {workload}"
-
-
 def build_object_finding(
     code: str, kind: str, name: Reference, message: str, **fields: Any
 ) -> Finding:

@@ -12,6 +12,11 @@ ETCD_QUORUM_CAUSE: Final = "etcd quorum"
 """etcd has no quorum or no leader, so the Kubernetes API fails too."""
 
 
+def workload_cause(workload: object) -> str:
+    """Return the cause that all findings about the workload `namespace/name` share."""
+    return f"workload {workload}"
+
+
 def etcd_member_cause(node: str) -> str:
     """Return the cause that stands for an unhealthy etcd member on that node."""
     return f"etcd member {node}"

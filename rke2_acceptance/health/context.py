@@ -18,6 +18,8 @@ from rke2_acceptance.applylog.health.history import (
 )
 from rke2_acceptance.applylog.health.results import LEFT_OUT, RESULTS, serialize_finding
 from rke2_acceptance.health import policy, removed_parts, rolls
+from rke2_acceptance.health.sandboxes import attribute_to_cni
+from rke2_acceptance.health.scaling import excuse_scaling
 from rke2_acceptance.health.skipped import excuse_skipped
 from rke2_acceptance.inventory.health_checks import (
     explain_left_out,
@@ -280,10 +282,13 @@ class HealthContext(Context):
             ]
             findings += self._removals
         findings = [policy.unify_unreachable(finding, self.cluster) for finding in findings]
+        findings = [policy.share_cause_between_nodes(finding) for finding in findings]
         findings = [policy.remove_needless_sudo(finding, self.cluster) for finding in findings]
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = [excuse_skipped(finding, self.skipped, self.roll) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]
+        findings = [excuse_scaling(finding, self, self.measure_duration) for finding in findings]
+        findings = attribute_to_cni(findings, self)
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         return _prepare_findings(policy.merge_findings(findings), self.history, self.now)
 

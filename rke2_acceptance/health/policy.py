@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 TENANTS: Final = "tenants"
 """The kind and the cause of the warning that summarizes a check's findings about tenants."""
+# Rancher's agents belong to the platform too.
+_NEVER_TENANTS: Final = frozenset({"", "kube-system", "cattle-system", "cattle-fleet-system"})
 _MAX_DETAILS: Final = 20
 _MAX_COMMANDS: Final = 3
 
@@ -41,7 +43,11 @@ def classify_message(
         observed = finding.observed
         if finding.where not in {"", where} and finding.where not in observed:
             observed = f"{finding.where}: {observed}"
-        causes = (*fields.get("symptom_of", ()), *([node_cause(node)] if node else ()))
+        causes = (
+            *fields.get("symptom_of", ()),
+            *finding.symptom_of,
+            *([node_cause(node)] if node else ()),
+        )
         yield finding.copy_with(
             code=code,
             where=where,
@@ -85,6 +91,17 @@ def unify_unreachable(finding: Finding, cluster: Cluster) -> Finding:
     return finding
 
 
+def share_cause_between_nodes(finding: Finding) -> Finding:
+    """Drop a cause that only repeats the node and the message of an UNKNOWN finding.
+
+    The same obstacle on several nodes, such as sudo asking for a password, is then one problem.
+    """
+    message = finding.observed.removeprefix(f"{finding.where}: ")
+    if finding.level is Level.UNKNOWN and finding.cause == f"{finding.where}: {message}":
+        return finding.copy_with(observed=message, cause="")
+    return finding
+
+
 def remove_needless_sudo(finding: Finding, cluster: Cluster) -> Finding:
     """Remove sudo from the commands for nodes whose login is root, as they may not have it."""
     as_root = tuple(f"on {node.name}: " for node in cluster.nodes if not node.login.sudo)
@@ -115,7 +132,7 @@ def summarize_tenants(findings: Iterable[Finding], platform: Sequence[str] | Non
         is_tenant = (
             platform is not None
             and finding.level is not Level.UNKNOWN
-            and finding.namespace not in {"", "kube-system"}
+            and finding.namespace not in _NEVER_TENANTS
             and not any(fnmatchcase(finding.namespace, pattern) for pattern in platform)
         )
         (tenants if is_tenant else platform_findings).append(finding)

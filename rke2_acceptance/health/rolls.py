@@ -40,7 +40,7 @@ _CAUSED_BY_RESTART: Final = frozenset(
     "H15.rollout H16.not-ready H16.heartbeat H16.cordoned H16.condition H16.flapping H17.not-ready "
     "H17.crash-loop H17.restarts H17.terminating H17.static-pod H20.attachment H20.driver "
     "H24.stopped H25.error H25.warning H25.node H25.pod-network H25.hubble-port H30.unavailable "
-    "H24.configuration H34.unreachable H35.not-ready".split()
+    "H24.configuration H34.unreachable H35.not-ready H16.taint H17.sandbox".split()
 )
 _CAUSED_BY_REPLACEMENT: Final = frozenset({"H15.inventory", "H16.missing", "H37.node-gone"})
 # The subject of these findings is the member that reports a problem, which may be another's.
@@ -110,13 +110,13 @@ def apply_roll(finding: Finding, ctx: _Context) -> Finding:
     roll = ctx.roll
     if roll is None or finding.urgency is Urgency.CLUSTER_DOWN or finding.waived:
         return finding
-    suspects = _list_suspects(finding, ctx.cluster)
+    suspects = list_suspects(finding, ctx.cluster)
     if suspects and suspects <= _list_changing_nodes(roll, ctx.limits, ctx.now):
         name = min(suspects)
         if finding.level is Level.UNKNOWN:
             return _excuse_unchecked_node(finding, ctx, roll, name)
         is_replaced = roll.kind is RollKind.REPLACE and finding.code in _CAUSED_BY_REPLACEMENT
-        if is_replaced or _is_caused_by_restart(finding, name):
+        if is_replaced or is_caused_by_restart(finding, name):
             return excuse(finding, roll, f"{name} is being changed")
     is_waiting = finding.code in _CHART_CODES and _are_charts_waiting(roll, ctx)
     if is_waiting and is_about_chart_installer(finding, cast("Context", ctx)):
@@ -152,7 +152,7 @@ def is_about_chart_installer(finding: Finding, ctx: Context) -> bool:
     return False
 
 
-def _list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
+def list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
     """Return the nodes whose outage the finding describes, or is put down to."""
     causes = {finding.cause, *finding.symptom_of}
     suspects = {
@@ -166,7 +166,7 @@ def _list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
     return suspects | ({finding.where} & {node.name for node in cluster.nodes})
 
 
-def _is_caused_by_restart(finding: Finding, name: str) -> bool:
+def is_caused_by_restart(finding: Finding, name: str) -> bool:
     """Return whether draining and restarting the node would cause a finding of this kind."""
     if finding.code == "H16.condition":
         return finding.cause in {node_cause(name), etcd_member_cause(name)}

@@ -9,7 +9,6 @@ from rke2_acceptance.health.rolls import REPORTED_BY_PEER, excuse, is_excusing
 from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
-from rke2_acceptance.rolls.version import parse_kubernetes_version
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -81,12 +80,10 @@ def list_nodes_left_behind(roll: Roll, cluster: Cluster, nodes: NodeList) -> dic
 
 
 def _runs_target(node: RegisteredNode, target: str | None) -> bool:
-    """Return whether the node is Ready with the target. A Windows kubelet has no `rke2rN`."""
+    """Return whether the node is Ready with the target."""
     if target is None or not node.is_ready:
         return False
-    if node.is_linux:
-        return node.kubelet == target
-    return parse_kubernetes_version(node.kubelet) == parse_kubernetes_version(target)
+    return node.match_version([target]) == target
 
 
 def check_nodes_left_behind(roll: Roll, cluster: Cluster, nodes: NodeList) -> Iterator[Finding]:

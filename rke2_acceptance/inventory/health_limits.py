@@ -94,7 +94,10 @@ class ClusterLimits:
     volume_free_percent: float = 3.0
     """Health: less free space or inodes in a volume fails (kubernetes-mixin's value)."""
     webhook_ca_days: float = 21.0
-    """Health: days that a webhook's CA must have left; cert-manager renews with 30 left."""
+    """Health: days that a webhook's CA must have left; cert-manager renews with 30 left.
+
+    A CA that lives for less than 89 days needs at most a tenth of its lifetime.
+    """
     quota_used_percent: float = 90.0
     """Health: a ResourceQuota that is used beyond this is a warning (KubeQuotaAlmostFull)."""
     quota_overcommit_percent: float = 150.0

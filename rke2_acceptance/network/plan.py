@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.pods.dns import get_kubernetes_service_name
+from rke2_acceptance.components.pods.dns_service import DNS_PORT
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.network import ownership, pods, targets
 from rke2_acceptance.network.busybox import DnsQuestion
@@ -56,7 +57,7 @@ def _plan_probes(sandbox: DryRunSandbox, pod: ProbePod) -> None:
         *(Probe(kind, pod.node, address=make_placeholder("peer-pod")) for kind in PATH_KINDS),
         Probe(Kind.SERVICE, pod.node, address=make_placeholder("service")),
         Probe(Kind.API, pod.node, address=make_placeholder("api-service"), port=targets.API_PORT),
-        Probe(Kind.DNS, pod.node, address=make_placeholder("dns-pod"), port=pods.DNS_PORT),
+        Probe(Kind.DNS, pod.node, address=make_placeholder("dns-pod"), port=DNS_PORT),
         Probe(Kind.RESOLVER, pod.node),
     ]
     question = DnsQuestion(f"{get_kubernetes_service_name(sandbox.cluster)}.")

@@ -8,6 +8,12 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.pods.dns_service import (
+    DNS_PORT,
+    find_dns_services,
+    list_dns_port_names,
+    list_name_servers,
+)
 from rke2_acceptance.inventory.schema.keys import DEFAULT_IMAGES
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.network import busybox
@@ -16,6 +22,7 @@ from rke2_acceptance.network.probes import PORT
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import PodObject
 from rke2_acceptance.queries.kube.pods import Pod, parse_selected_pods
 from rke2_acceptance.queries.kube.services import EndpointSlice, Service
@@ -32,7 +39,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.kube.pod_exec import ExecTarget
     from rke2_acceptance.sandbox.sandbox import Sandbox
 
-DNS_PORT: Final = 53
+# The cost of testing one node must not grow with the number of agents.
+_SERVERS_PATH: Final = (
+    f"{RegisteredNode.path}?labelSelector=node-role.kubernetes.io%2Fcontrol-plane"
+)
 # The kubelet reports these only after a failed attempt, and its next attempt is far off.
 _HOPELESS_REASONS: Final = frozenset(
     {"ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"}
@@ -51,7 +61,11 @@ class ProbePod:
 
 @dataclass(frozen=True, slots=True)
 class DnsEndpoint:
-    """One address of a pod behind the cluster's DNS Service."""
+    """One address of a pod behind the cluster's DNS Service.
+
+    Attributes:
+        pod: The pod's name, or `namespace/name` if it is not in kube-system.
+    """
 
     pod: str
     node: str
@@ -110,22 +124,33 @@ class NetworkObjects(Observer):
 
     @query
     def dns_endpoints(self) -> Query[list[DnsEndpoint]]:
-        """Return the endpoints of every Service in kube-system that has UDP port 53."""
-        services, slices = yield [
-            self.services.subquery("kube-system"),
-            objects.query_list(self.cluster, EndpointSlice, EndpointSlice.path_in("kube-system")),
+        """Return the endpoints of the Services that answer the pods' DNS queries."""
+        endpoints = yield from self._query_dns_endpoints(
+            Service.path_in("kube-system"), EndpointSlice.path_in("kube-system")
+        )
+        # The lists of all namespaces can be long, and DNS is rarely anywhere else.
+        return endpoints or (yield from self._query_dns_endpoints(Service.path, EndpointSlice.path))
+
+    def _query_dns_endpoints(
+        self, services_path: str, slices_path: str
+    ) -> Query[list[DnsEndpoint]]:
+        """Return the DNS endpoints among the Services and EndpointSlices at these paths."""
+        services, slices, servers = yield [
+            objects.query_list(self.cluster, Service, services_path),
+            objects.query_list(self.cluster, EndpointSlice, slices_path),
+            objects.query_list(self.cluster, RegisteredNode, _SERVERS_PATH),
         ]
         port_names = {
-            (service.name, port.name)
-            for service in services
-            for port in service.spec.ports
-            if (port.port, port.protocol) == (DNS_PORT, "UDP")
+            (service.namespace, service.name, port_name)
+            for addresses in list_name_servers(self.cluster, servers)
+            for service in find_dns_services(self.cluster, services, addresses)
+            for port_name in list_dns_port_names(service)
         }
         endpoints = (
             endpoint
             for endpoint_slice in slices
             for port in endpoint_slice.ports or ()
-            if (endpoint_slice.service_name, port.name) in port_names
+            if (endpoint_slice.namespace, endpoint_slice.service_name, port.name) in port_names
             for endpoint in _list_dns_endpoints(endpoint_slice, port.port or DNS_PORT)
         )
         return list(dict.fromkeys(endpoints))
@@ -138,6 +163,8 @@ def _list_dns_endpoints(endpoint_slice: EndpointSlice, port: int) -> Iterator[Dn
             continue
         for address in index_by_family(endpoint.addresses).values():
             pod = endpoint.target_ref.name if endpoint.target_ref else address
+            if endpoint_slice.namespace != "kube-system":
+                pod = f"{endpoint_slice.namespace}/{pod}"
             yield DnsEndpoint(pod, endpoint.node_name, address, port, endpoint.ready)
 
 

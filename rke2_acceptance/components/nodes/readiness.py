@@ -389,13 +389,14 @@ def check_node_matches_inventory(
     # Only the address families that the inventory lists can be compared. A DNS name lists none.
     families = {address.version for address in node.ip_addresses}
     addresses = [ip for ip in map(ip_address, registered_node.addresses) if ip.version in families]
+    addresses = [ip for ip in addresses if not ip.is_link_local] or addresses
     if not set(addresses) <= set(node.ip_addresses):
         observed = f"{node.name} is registered with InternalIP {', '.join(map(str, addresses))}"
         expected = f"expected {', '.join(map(str, node.ip_addresses))}"
         hint = f"on {node.name}: hostname; sudo grep -rl node-ip {RKE2_CONFIG}"
         findings.append(Finding(observed, expected=expected, hint=Diagnose(hint)))
     for name, version in (
-        ("rke2", registered_node.kubelet),
+        ("rke2", registered_node.match_version([cluster.versions.get("rke2", "")])),
         ("kubernetes", registered_node.kubelet.partition("+")[0]),
     ):
         findings += check_version_matches_pin(node.name, name, version, cluster)

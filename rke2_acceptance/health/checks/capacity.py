@@ -12,8 +12,8 @@ from rke2_acceptance.health.api_findings import (
     is_recent,
     needs_api,
     seconds_since,
-    workload_cause,
 )
+from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency

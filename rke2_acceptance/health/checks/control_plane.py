@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from typing import TYPE_CHECKING
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     is_recent,
     needs_api,
-    workload_cause,
 )
-from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, ETCD_QUORUM_CAUSE, workload_cause
 from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -25,12 +25,18 @@ from rke2_acceptance.queries.kube.services import (
     Webhook,
 )
 from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.queries.x509 import parse_certificates
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.queries.kube.model import Reference
+
+# A CA that lives for less than cert-manager's default of 90 days is renewed later than the limit
+# assumes. KubeVirt, for example, renews its CA of 7 days when a fifth of that time is left.
+_SHORT_LIFETIME: Final = timedelta(days=89)
+_SHORT_LIFETIME_RESERVE: Final = 0.1
 
 
 @needs_api
@@ -119,13 +125,16 @@ def _check_ca_bundle(
     ctx: HealthContext, kind: str, name: Reference, webhook: Webhook
 ) -> Iterator[Finding]:
     """Yield a finding if the newest certificate in the webhook's caBundle expires soon."""
-    # The library is slow to import, and most runs that collect this module never need it.
-    from cryptography import x509  # noqa: PLC0415
-
-    certificates = x509.load_pem_x509_certificates(b64decode(webhook.client_config.ca_bundle))
+    bundle = b64decode(webhook.client_config.ca_bundle).decode(errors="replace")
+    certificates = parse_certificates(bundle)
     # After a rotation the bundle holds the old CA as well, so the newest one counts.
-    expiry = max(certificate.not_valid_after_utc for certificate in certificates)
-    if (days := (expiry - ctx.now).total_seconds() / 86400) < ctx.limits.webhook_ca_days:
+    newest = max(certificates, key=lambda certificate: certificate.not_after)
+    expiry = newest.not_after
+    lifetime = max(expiry - newest.not_before, timedelta())
+    limit = ctx.limits.webhook_ca_days
+    if lifetime < _SHORT_LIFETIME:
+        limit = min(limit, _SHORT_LIFETIME_RESERVE * lifetime / timedelta(days=1))
+    if (days := (expiry - ctx.now) / timedelta(days=1)) < limit:
         verb = "expired" if days < 0 else "expires"
         yield build_object_finding(
             "H21.ca-bundle",

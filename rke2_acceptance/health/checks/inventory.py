@@ -28,6 +28,7 @@ _PART_CAUSES: Final = {
     Part.CILIUM: ("workload kube-system/cilium",),
     Part.KUBE_VIP: ("H30.add-on kube-vip",),
     Part.CEPH: ("H20.driver ceph-csi",),
+    Part.RANCHER: ("H30.rancher-agent cattle-system/cattle-cluster-agent",),
     Part.ARGOCD: ("H27.not-installed argocd",),
 }
 
@@ -48,6 +49,17 @@ def _check_discovery(cluster: Cluster) -> Iterator[Finding]:
         yield from classify_message("H37.unknown", "cluster", reason, cluster, level=Level.UNKNOWN)
     for entry in cluster.vanished:
         kind, _, name = entry.partition(" ")
+        if kind == "autoscaled":
+            yield Finding(
+                "this agent is gone, probably because its group was scaled down",
+                code="H37.scaled-down",
+                where=name,
+                level=Level.WARN,
+                urgency=Urgency.AT_RISK,
+                fix=("If no autoscaler removed it, find out who did. It is reported only once.",),
+                notify=False,
+            )
+            continue
         yield Finding(
             f"an earlier run saw this {kind}, and now it is gone",
             code=f"H37.{kind}-gone",
@@ -86,7 +98,7 @@ def _compare_node(ctx: HealthContext, node: Node, reported: RegisteredNode) -> I
     if observed != expected:
         message = f"{node.name} is {observed}"
         yield _build_finding(ctx, "role", node.name, message, expected=f"expected {expected}")
-    addresses = [_normalize_address(text) for text in reported.internal_addresses]
+    addresses = [_normalize_address(text) for text in detection.list_known_addresses(reported)]
     if missing := [str(address) for address in node.ip_addresses if str(address) not in addresses]:
         message = f"{node.name} has the address {' and '.join(addresses) or 'none'}"
         expected = f"expected {' and '.join(missing)}"

@@ -9,6 +9,7 @@ from rke2_acceptance.components.nodes.kubelets import measure_age
 from rke2_acceptance.components.nodes.readiness import NOT_READY_TAINTS
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import build_object_finding, is_recent, needs_api
+from rke2_acceptance.health.scaling import REMOVAL_TAINTS, STARTUP_TAINT
 from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -24,6 +25,19 @@ if TYPE_CHECKING:
 
 # By convention a node's condition names a problem. These endings name the good state instead.
 _GOOD_WHEN_TRUE: Final = re.compile(r"(?<!Not)(Ready|Healthy|Available|Voter|Valid|Up|OK)$")
+# These report a completed step or a feature, so neither of their states is a problem.
+_INFORMATIONAL: Final = re.compile(
+    r"(?<!Not)(Drained|Initialized|Registered|Provisioned|Installed|Configured|Applied|Synced"
+    r"|Updated|Upgraded|UpToDate|Completed?|Succeeded|Enabled|Supported|Schedulable)$"
+    r"|^(SysctlChanged|Swap)$"
+)
+_PLANNED_WORK: Final = re.compile(
+    r"(Maintenance|Drain|Reboot|Upgrade|Update|VMEvent)"
+    r"(Mode|Planned|Scheduled|Required|Requested|Pending|InProgress)"
+)
+_OUT_OF_SERVICE_TAINTS: Final = frozenset(
+    {"node.kubernetes.io/out-of-service", "node.cloudprovider.kubernetes.io/shutdown"}
+)
 _CONDITION_CAUSES: Final = {
     "DiskPressure": causes.full_disk_cause,
     "MemoryPressure": causes.memory_cause,
@@ -71,6 +85,7 @@ def _check_node(ctx: HealthContext, node: RegisteredNode) -> Iterator[Finding]:
         )
     else:
         yield from _check_flapping(ctx, node, ready.changed_at)
+    yield from _check_taints(node)
     if node.spec.unschedulable:
         yield build_object_finding(
             "H16.cordoned",
@@ -82,6 +97,8 @@ def _check_node(ctx: HealthContext, node: RegisteredNode) -> Iterator[Finding]:
             symptom_of=(node_cause(name),),
         )
     for condition in node.status.conditions:
+        if _INFORMATIONAL.search(condition.type):
+            continue
         bad = "False" if _GOOD_WHEN_TRUE.search(condition.type) else "True"
         if condition.type != "Ready" and condition.status == bad:
             cause = _CONDITION_CAUSES.get(condition.type)
@@ -90,9 +107,40 @@ def _check_node(ctx: HealthContext, node: RegisteredNode) -> Iterator[Finding]:
                 "node",
                 node.metadata,
                 f"{name} has the condition {condition}",
+                level=Level.WARN if _PLANNED_WORK.fullmatch(condition.type) else Level.FAIL,
                 cause=cause(name) if cause else "",
                 symptom_of=(node_cause(name),),
             )
+
+
+def _check_taints(node: RegisteredNode) -> Iterator[Finding]:
+    """Yield the taints that keep pods off the node, and that are meant to be temporary."""
+    for taint in node.taints:
+        if taint.key in NOT_READY_TAINTS or taint.effect == "PreferNoSchedule":
+            continue
+        if STARTUP_TAINT.fullmatch(taint.key):
+            state = "has not been initialized"
+            fix = (
+                "Repair the controller that removes this taint, such as the cloud controller "
+                "manager. Removing it by hand does not initialize the node."
+            )
+        elif taint.key in REMOVAL_TAINTS:
+            state = "is waiting to be removed"
+            fix = "Read the autoscaler's log, and look for pods that cannot be evicted."
+        elif taint.key in _OUT_OF_SERVICE_TAINTS:
+            state = "is marked as shut down"
+            fix = "Start the node, and remove the taint once its volumes have been detached."
+        else:
+            continue
+        yield build_object_finding(
+            "H16.taint",
+            "node",
+            node.metadata,
+            f"{node.name} {state}: it has the taint {taint.key}",
+            fix=(fix,),
+            cause=f"taint {taint.key}",
+            symptom_of=(node_cause(node.name),),
+        )
 
 
 def _check_flapping(

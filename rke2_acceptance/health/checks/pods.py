@@ -6,8 +6,10 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.health import causes
-from rke2_acceptance.health.api_findings import is_recent, needs_api, workload_cause
+from rke2_acceptance.health.api_findings import is_recent, needs_api
+from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.resources import measure_growth_since_boot
+from rke2_acceptance.health.sandboxes import check_sandboxes, find_blocking_events
 from rke2_acceptance.inventory.text import format_age, format_count
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level
@@ -91,8 +93,12 @@ def check_pods(ctx: HealthContext) -> Iterator[Finding]:
     problems = [(pod, problem) for pod in pods if (problem := _find_problem(ctx, pod))]
     ctx.record(Measurement("pods", len(pods)))
     ctx.record(Measurement("unhealthy_pods", len(problems), maximum=0))
+    yield from check_sandboxes(ctx)
+    events = find_blocking_events(ctx)
     for pod, (code, message) in problems:
         details = [_describe_container(container) for container in pod.containers]
+        if event := events.get(str(pod)):
+            details.append(event.summary)
         fields: dict[str, Any] = {"details": tuple(filter(None, (pod.reason, *details)))}
         if outside := find_outside_causes(pod, nodes, ctx.skipped):
             fields |= {"symptom_of": outside, "namespace": ""}
@@ -135,8 +141,8 @@ def waits_by_design(ctx: HealthContext, pod: PodSummary) -> bool:
         return True
     return (
         ("anti-affinity" in pod.reason or "free ports" in pod.reason)
-        and len(get_nodes(ctx)) == 1
-        and pod.workload.endswith("/cilium-operator")
+        and any("cilium-operator" in name for name in (pod.workload, *pod.programs))
+        and sum(node.is_linux for node in get_nodes(ctx).values()) == 1
         and any(other.ready and other.workload == pod.workload for other in get_pods(ctx))
     )
 

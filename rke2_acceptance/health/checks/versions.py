@@ -111,7 +111,10 @@ def _is_explained_by_upgrade(finding: Finding, ctx: HealthContext, roll: Roll) -
 def _check_all(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding for each component that does not run the expected version."""
     cluster, nodes = ctx.cluster, ctx.query(Nodes).via_api()
-    kubelets = {node.name: node.kubelet for node in nodes.nodes if node.kubelet}
+    releases = [
+        node.kubelet for node in nodes.nodes if node.is_linux and node.name not in ctx.skipped
+    ]
+    kubelets = {node.name: node.match_version(releases) for node in nodes.nodes if node.kubelet}
     yield from _check_skipped_nodes(ctx, nodes)
     kubelets = {name: kubelet for name, kubelet in kubelets.items() if name not in ctx.skipped}
     versions = sorted(set(kubelets.values()))

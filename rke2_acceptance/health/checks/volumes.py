@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.nodes.kubelets import query_kubelets
@@ -17,15 +18,16 @@ from rke2_acceptance.health.api_findings import (
     is_recent,
     needs_api,
     seconds_since,
-    workload_cause,
 )
+from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.pods import is_starting
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.host.tcp import Ports
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.lists import get_objects, get_pods
+from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
+from rke2_acceptance.queries.kube.lists import get_first_page, get_objects, get_pods
 from rke2_acceptance.queries.kube.model import Reference, decode
 from rke2_acceptance.queries.kube.pods import PodList
 from rke2_acceptance.queries.kube.storage import (
@@ -35,6 +37,7 @@ from rke2_acceptance.queries.kube.storage import (
     StorageClass,
     VolumeAttachment,
 )
+from rke2_acceptance.queries.requests import HttpResponse
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -125,6 +128,7 @@ def _check_monitors(ctx: HealthContext, node: Node) -> Iterator[Finding]:
 @needs_api
 def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the claims that are not bound, and the volumes that cannot be attached or deleted."""
+    yield from _check_longhorn_volumes(ctx)
     modes = {
         storage_class.metadata.name: storage_class.binding
         for storage_class in get_objects(ctx, StorageClass)
@@ -153,6 +157,41 @@ def check_volumes(ctx: HealthContext) -> Iterator[Finding]:
                 f"the volume cannot be {verb}: {error.message}",
                 symptom_of=(node_cause(attachment.spec.node_name), *_STORAGE_CAUSES),
             )
+
+
+@needs_api
+def _check_longhorn_volumes(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield the Longhorn volumes that lack replicas. Their claims stay Bound all the same."""
+    result = get_first_page(ctx, LonghornVolume.path)
+    if isinstance(result, HttpResponse) and result.status == 404:
+        return
+    for volume in get_objects(ctx, LonghornVolume):
+        status = volume.status
+        if volume.deleting or status.robustness not in {"faulted", "degraded"}:
+            continue
+        claim = Reference(status.claim.pvc_name, status.claim.namespace)
+        if status.robustness == "faulted":
+            level = Level.FAIL
+            cause = f"claim {claim}" if claim.name else ""
+            fix = "Bring back a node or disk with one of its replicas. Do not delete any replica."
+        else:
+            # Rebuilding a large replica takes hours, and the volume works meanwhile.
+            age = ctx.measure_duration(f"{volume} is degraded").total_seconds()
+            if status.last_degraded_at:
+                age = seconds_since(ctx, datetime.fromisoformat(status.last_degraded_at))
+            level = get_level_for_age(ctx, age)
+            cause = "degraded Longhorn volumes"
+            fix = "Let Longhorn rebuild the replica, which needs a node with enough free space."
+        yield _build_finding(
+            "H20.replicas",
+            "volumes.longhorn.io",
+            volume.metadata,
+            f"the Longhorn volume is {status.robustness}",
+            level=level,
+            details=(f"it holds the data of the claim {claim}",) if claim.name else (),
+            fix=(fix,),
+            cause=cause,
+        )
 
 
 def _check_volume(ctx: HealthContext, volume: PersistentVolume) -> Iterator[Finding]:

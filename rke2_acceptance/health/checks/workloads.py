@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.control_plane.charts import list_pending_charts
+from rke2_acceptance.components.pods.dns_service import find_dns_services, list_name_servers
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
     get_level_for_age,
@@ -13,28 +14,30 @@ from rke2_acceptance.health.api_findings import (
     is_recent,
     needs_api,
     seconds_since,
-    workload_cause,
 )
-from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE
+from rke2_acceptance.health.causes import ETCD_NOSPACE_CAUSE, workload_cause
 from rke2_acceptance.health.checks.pods import find_outside_causes, is_starting, waits_by_design
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.text import format_age, format_count, format_first_names
-from rke2_acceptance.queries.context import Measurement
+from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import get_endpoints, get_nodes, get_objects, get_pods
 from rke2_acceptance.queries.kube.model import Reference
+from rke2_acceptance.queries.kube.services import Service
 from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, CronJob, DaemonSet, Job, Workload
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.access import IpAddress
+    from rke2_acceptance.queries.kube.model import Condition
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.kube.pods import PodSummary
 
 _COREDNS: Final = "kube-system/rke2-coredns-rke2-coredns"
-# The main workload of each chart that RKE2 bundles.
+# The default name of the main workload of each chart that RKE2 bundles.
 _ADD_ONS: Final = {
     "rke2-calico": "tigera-operator/tigera-operator",
     "rke2-cilium": "kube-system/cilium",
@@ -45,6 +48,11 @@ _ADD_ONS: Final = {
     f"rke2-{name}": f"kube-system/rke2-{name}"
     for name in ("canal", "metrics-server", "multus", "snapshot-controller", "traefik")
 }
+# The other workloads of those charts, which cannot stand in for the main one.
+_AUXILIARY: Final = re.compile(
+    r"autoscaler|node-?local|node-cache|default-?backend|cilium-(operator|envoy|node-init)|hubble"
+    r"|clustermesh|spire|whereabouts|dhcp|dynamic-networks|webhook"
+)
 # The DaemonSet of each CNI as RKE2 installs it, and the names that its own manifests use.
 _CNI_AGENTS: Final = {
     Cni.CANAL: ("kube-system/rke2-canal", r"(rke2-)?canal"),
@@ -91,11 +99,12 @@ def _check_controller(
     name = controller.metadata
     status = controller.status
     gated = sum(waits_by_design(ctx, pod) for pod in pods)
-    problem = _find_problem(controller, available + gated)
+    missed_deadline = _find_missed_deadline(controller, gated)
+    problem = _find_problem(controller, available + gated, missed_deadline)
     if problem is None:
         return
     code, message, level = problem
-    failure = status.find("ReplicaFailure", "True") or status.find("Progressing", "False")
+    failure = status.find("ReplicaFailure", "True") or missed_deadline
     activity = [name.changed_at, *(pod.deletion_due or pod.since for pod in pods)]
     activity += [
         condition.last_update_time or condition.changed_at for condition in status.conditions
@@ -124,7 +133,16 @@ def _check_controller(
     )
 
 
-def _find_problem(controller: Workload, available: int) -> tuple[str, str, Level] | None:
+def _find_missed_deadline(controller: Workload, gated: int) -> Condition | None:
+    """Return the condition Progressing=False, unless only pods that wait by design cause it."""
+    if gated and controller.outdated <= 0 and not controller.has_old_pods:
+        return None
+    return controller.status.find("Progressing", "False")
+
+
+def _find_problem(
+    controller: Workload, available: int, missed_deadline: Condition | None
+) -> tuple[str, str, Level] | None:
     """Return the code, the message and the level of the controller's most serious problem."""
     status = controller.status
     desired = controller.desired
@@ -132,7 +150,7 @@ def _find_problem(controller: Workload, available: int) -> tuple[str, str, Level
         return "H30.unavailable", f"has {available} of {desired} pods available", Level.FAIL
     if controller.has_unobserved_change:
         return "H30.generation", "was changed, but its controller has not reacted", Level.FAIL
-    if status.find("Progressing", "False") or controller.is_rolling_out:
+    if missed_deadline or controller.is_rolling_out:
         return "H30.rollout", "has a rollout that is stuck", Level.FAIL
     if status.number_misscheduled:
         return "H30.misscheduled", "has pods on nodes that should not run them", Level.WARN
@@ -142,16 +160,15 @@ def _find_problem(controller: Workload, available: int) -> tuple[str, str, Level
 @needs_api
 def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the bundled charts whose workload was deleted or scaled to zero."""
-    wanted = {
-        str(controller.metadata): controller.desired
-        for kind in WORKLOAD_KINDS
-        for controller in get_objects(ctx, kind)
-    }
+    controllers = [item for kind in WORKLOAD_KINDS for item in get_objects(ctx, kind)]
     for chart in get_objects(ctx, HelmChart):
-        workload = _ADD_ONS.get(chart.metadata.name)
-        if not workload or wanted.get(workload) or is_recent(ctx, chart.metadata.changed_at):
+        if chart.name not in _ADD_ONS or is_recent(ctx, chart.metadata.changed_at):
             continue
-        state = "is scaled to 0" if workload in wanted else "does not exist"
+        installed = [item for item in controllers if _is_main_workload(item, chart)]
+        if any(item.desired for item in installed):
+            continue
+        workload = str(installed[0]) if installed else _ADD_ONS[chart.name]
+        state = "is scaled to 0" if installed else "does not exist"
         yield Finding(
             f"{workload} {state}, although the chart {chart.metadata.name} is enabled",
             code="H30.add-on",
@@ -162,6 +179,15 @@ def check_add_ons(ctx: HealthContext) -> Iterator[Finding]:
         )
 
 
+def _is_main_workload(controller: Workload, chart: HelmChart) -> bool:
+    """Return whether the workload does the chart's job. The chart's values can rename it."""
+    if str(controller) == _ADD_ONS[chart.name]:
+        return True
+    component = controller.metadata.labels.get("app.kubernetes.io/component", "")
+    names = (controller.name, component, *controller.programs[:1])
+    return controller.release == chart.name and not any(map(_AUXILIARY.search, names))
+
+
 @needs_api
 def check_networking(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding if the CNI or kube-vip is missing. Neither need come from a chart."""
@@ -170,19 +196,58 @@ def check_networking(ctx: HealthContext) -> Iterator[Finding]:
         ctx.leave_out("the CNI's presence", "the CNI is not one that RKE2 bundles")
     elif not cluster.has(Part.CILIUM):
         yield from check_cni_agents(ctx, "H30.add-on", cluster.network.cni)
+    yield from _check_kube_vip(ctx)
+
+
+def _check_kube_vip(ctx: HealthContext) -> Iterator[Finding]:
+    """Yield a finding unless kube-vip has a pod on every Ready server."""
     # kube-vip runs as a DaemonSet or as static pods. Its cloud provider is a Deployment.
-    if cluster.has(Part.KUBE_VIP) and not any(
-        program.startswith("kube-vip")
+    pods = [
+        pod
         for pod in get_pods(ctx)
         if pod.owner in {"DaemonSet", "Node"} and not pod.finished
-        for program in pod.programs
-    ):
-        yield Finding(
-            "kube-vip has no pod, so nothing moves the VIP when a server fails",
-            code="H30.add-on",
-            where="kube-vip",
-            diagnose=("kubectl get daemonsets,pods -A | grep kube-vip",),
-        )
+        if any(program.startswith("kube-vip") for program in pod.programs)
+    ]
+    servers = {name: node for name, node in get_nodes(ctx).items() if node.runs_api_server}
+    is_static = any(pod.owner == "Node" and pod.node in servers for pod in pods)
+    if not (is_static or ctx.cluster.has(Part.KUBE_VIP)):
+        return
+    diagnose = ("kubectl get daemonsets,pods -A -o wide | grep kube-vip",)
+    fix = ("Restore kube-vip's DaemonSet or its static pod's manifest for every server.",)
+    if not pods:
+        message = "kube-vip has no pod, so nothing moves the VIP when a server fails"
+        yield Finding(message, code="H30.add-on", where="kube-vip", diagnose=diagnose, fix=fix)
+        return
+    workloads = {pod.workload for pod in pods}
+    daemon_sets = {
+        str(item): item.desired
+        for item in get_objects(ctx, DaemonSet)
+        if str(item) in workloads and (not is_static or _serves_control_plane(item))
+    }
+    if sum(daemon_sets.values()) >= len(servers):
+        # A pod that a DaemonSet wants and lacks is reported with the other controllers.
+        return
+    served = {pod.node for pod in pods if pod.owner == "Node" or pod.workload in daemon_sets}
+    for name, node in servers.items():
+        if node.is_ready and name not in served:
+            yield Finding(
+                f"{name} has no kube-vip pod, so it cannot take over the VIP",
+                code="H30.unavailable",
+                where=name,
+                diagnose=diagnose,
+                fix=fix,
+                cause="kube-vip",
+                symptom_of=(node_cause(name),),
+            )
+
+
+def _serves_control_plane(kube_vip: DaemonSet) -> bool:
+    """Return whether this kube-vip holds the API's address, and not only those of Services."""
+    return any(
+        variable.name == "cp_enable" and variable.value.lower() in {"true", "t", "1"}
+        for container in kube_vip.spec.template.spec.containers
+        for variable in container.env
+    )
 
 
 def check_cni_agents(ctx: HealthContext, code: str, cni: Cni) -> Iterator[Finding]:
@@ -258,28 +323,83 @@ def check_required_workloads(ctx: HealthContext, code: str, *names: str) -> Iter
 
 @needs_api
 def check_dns(ctx: HealthContext) -> Iterator[Finding]:
-    """Yield a finding unless the cluster's DNS Service has an endpoint with a Ready pod."""
-    services = get_endpoints(ctx)
-    endpoints = [*services.get(_COREDNS, ()), *services.get("kube-system/kube-dns", ())]
-    pods = [pod for pod in get_pods(ctx) if pod.namespace == "kube-system"]
-    running = {pod.name for pod in pods if pod.ready}
-    ready = sum(
-        endpoint.ready and (not endpoint.target_ref or endpoint.target_ref.name in running)
-        for endpoint in endpoints
+    """Yield a finding unless the Service at the pods' DNS address has a Ready pod."""
+    all_services = get_objects(ctx, Service)
+    endpoints = get_endpoints(ctx)
+    running = {(pod.namespace, pod.name) for pod in get_pods(ctx) if pod.ready}
+    counts = []
+    for addresses in list_name_servers(ctx.cluster, get_nodes(ctx).values()):
+        services = find_dns_services(ctx.cluster, all_services, addresses)
+        ready = sum(
+            not endpoint.target_ref or (service.namespace, endpoint.target_ref.name) in running
+            for service in services
+            for endpoint in endpoints.get(str(service), ())
+            if endpoint.ready
+        )
+        counts.append(ready)
+        if not services:
+            yield _describe_missing_dns_service(addresses)
+        elif not ready:
+            yield _describe_unserved_dns_service(ctx, services[0])
+        elif all(address.is_link_local for address in addresses):
+            yield from _check_dns_cache(ctx, addresses[0])
+    ctx.record(Measurement("dns_endpoints", min(counts), minimum=1))
+
+
+def _describe_missing_dns_service(addresses: Sequence[IpAddress]) -> Finding:
+    """Return the finding for name servers that lead to no Service."""
+    return Finding(
+        f"no DNS Service answers at {' or '.join(map(str, addresses))}, "
+        "so pods cannot resolve names",
+        code="H31.no-endpoint",
+        where=_COREDNS,
+        urgency=Urgency.CLUSTER_DOWN,
+        diagnose=("kubectl get services -A",),
+        fix=("Restore the DNS Service, with the address that `cluster-dns` gives to pods.",),
+        cause=workload_cause(_COREDNS),
     )
-    ctx.record(Measurement("dns_endpoints", ready, minimum=1))
-    if not ready:
+
+
+def _describe_unserved_dns_service(ctx: HealthContext, service: Service) -> Finding:
+    """Return the finding for a DNS Service without a ready endpoint."""
+    endpoints = get_endpoints(ctx).get(str(service), ())
+    targets = {endpoint.target_ref.name for endpoint in endpoints if endpoint.target_ref}
+    pods = [pod for pod in get_pods(ctx) if pod.namespace == service.namespace]
+    workload = next((pod.workload for pod in pods if pod.name in targets), str(service))
+    server = "CoreDNS" if "coredns" in workload else "the cluster's DNS"
+    return Finding(
+        f"{server} has no ready endpoint, so pods cannot resolve names",
+        code="H31.no-endpoint",
+        where=str(service),
+        urgency=Urgency.CLUSTER_DOWN,
+        diagnose=(
+            service.metadata.kubectl("describe", "service"),
+            f"kubectl -n {service.namespace} get deployments,pods -o wide",
+        ),
+        cause=workload_cause(workload),
+        # Earlier releases used the bundled name for any DNS Service.
+        waivable_as=(
+            ("H31", _COREDNS),
+            *(("H17", str(pod)) for pod in pods if pod.workload == workload),
+        ),
+    )
+
+
+def _check_dns_cache(ctx: HealthContext, address: IpAddress) -> Iterator[Finding]:
+    """Warn if no DaemonSet serves a link-local name server. A program on each host still may."""
+    if not any(
+        "dns" in name
+        for daemon_set in get_objects(ctx, DaemonSet)
+        if daemon_set.available
+        for name in (daemon_set.name, *daemon_set.programs)
+    ):
         yield Finding(
-            "CoreDNS has no ready endpoint, so pods cannot resolve names",
-            code="H31.no-endpoint",
-            where=_COREDNS,
-            urgency=Urgency.CLUSTER_DOWN,
-            diagnose=(
-                "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns",
-                "kubectl -n kube-system get pods -l k8s-app=kube-dns -o wide",
-            ),
-            cause=workload_cause(_COREDNS),
-            waivable_as=tuple(("H17", str(pod)) for pod in pods if pod.workload == _COREDNS),
+            f"pods send their queries to {address}, but no DaemonSet runs a DNS cache",
+            code="H31.cache",
+            where="node-local DNS",
+            level=Level.WARN,
+            diagnose=("kubectl get daemonsets -A",),
+            fix=("Restore the node-local DNS cache, unless the hosts themselves run one.",),
         )
 
 

@@ -129,8 +129,16 @@ class CiliumEndpoint(Object, frozen=True):
     status: _CiliumEndpointStatus = _CiliumEndpointStatus()
 
 
+class _LonghornClaim(Struct, frozen=True):
+    namespace: str = ""
+    pvc_name: str = ""
+
+
 class _LonghornStatus(Struct, frozen=True):
     robustness: str = ""
+    # Longhorn writes an empty string instead of leaving out a time.
+    last_degraded_at: str = ""
+    claim: _LonghornClaim = field(name="kubernetesStatus", default=_LonghornClaim())
 
 
 class LonghornVolume(Object, frozen=True):

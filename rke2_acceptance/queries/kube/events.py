@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
+import re
+from typing import TYPE_CHECKING, Final
+
 from rke2_acceptance.queries.kube import objects
-from rke2_acceptance.queries.kube.model import Struct, decode_page
+from rke2_acceptance.queries.kube.model import LONG_AGO, Reference, Struct, Time, decode_page
 from rke2_acceptance.queries.query import Observer, Query, query
+
+if TYPE_CHECKING:
+    from datetime import datetime
+
+_SANDBOX_PREAMBLE: Final = re.compile(r'\A.*? network for sandbox \\?"\w+\\?": ')
 
 
 class Events(Observer):
@@ -20,12 +28,29 @@ class Events(Observer):
         return objects.parse_response(result, parse_warning_events)
 
 
+class _InvolvedObject(Reference, frozen=True):
+    uid: str = ""
+
+
 class Event(Struct, frozen=True):
     """An Event."""
 
     type: str = ""
     reason: str = ""
     message: str = ""
+    involved_object: _InvolvedObject = _InvolvedObject()
+    last_timestamp: Time | None = None
+    event_time: Time | None = None
+
+    @property
+    def occurred_at(self) -> datetime:
+        """Return when it last occurred, or `LONG_AGO` if that is not reported."""
+        return self.last_timestamp or self.event_time or LONG_AGO
+
+    @property
+    def summary(self) -> str:
+        """Return its reason and message, without the sandbox's ID, which differs every time."""
+        return f"{self.reason}: {_SANDBOX_PREAMBLE.sub('', self.message)}"
 
 
 def parse_warning_events(text: str) -> tuple[str, ...]:

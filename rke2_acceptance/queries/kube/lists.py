@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from rke2_acceptance.inventory.ownership import is_network_test_namespace
 from rke2_acceptance.queries.kube import objects
+from rke2_acceptance.queries.kube.events import Event
 from rke2_acceptance.queries.kube.model import ObjectT, decode_page
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.pod_model import PodObject
@@ -121,12 +122,39 @@ def get_endpoints(ctx: Context) -> dict[str, list[Endpoint]]:
     return services
 
 
+def get_latest_pod_warnings(ctx: Context) -> dict[str, Event]:
+    """Return the latest warning event of each pod that has one, by `namespace/name`."""
+    selector = quote("type=Warning,involvedObject.kind=Pod", safe="")
+    path = f"/api/v1/events?limit={PAGE_SIZE}&fieldSelector={selector}"
+    request = KubeGet(path, ctx.limits.kubectl)
+    return _summarize_once(ctx, ctx.client.send([request])[request], Event, _keep_latest_events)
+
+
+def _keep_latest_events(events: Iterator[Event]) -> dict[str, Event]:
+    """Return the latest event of each object."""
+    latest: dict[str, Event] = {}
+    for event in events:
+        name = str(event.involved_object)
+        if event.occurred_at >= latest.get(name, event).occurred_at:
+            latest[name] = event
+    return latest
+
+
 def _read_once(ctx: Context, kind: type[ObjectT], summarize: Callable[[Iterator[ObjectT]], T]) -> T:
+    """Return what `summarize` makes of all objects of a kind."""
+    return _summarize_once(ctx, get_first_page(ctx, kind.path), kind, summarize)
+
+
+def _summarize_once(
+    ctx: Context,
+    first_page: Result,
+    kind: type[StructT],
+    summarize: Callable[[Iterator[StructT]], T],
+) -> T:
     """Return what `summarize` makes of a list's objects, which is kept as long as its first page.
 
     The client is no part of the key, because a speculative run uses another one than the real run.
     """
-    first_page = get_first_page(ctx, kind.path)
     key = (first_page, kind, summarize)
     if key not in _LISTS:
         _LISTS[key] = summarize(read_pages(ctx.client, first_page, kind))

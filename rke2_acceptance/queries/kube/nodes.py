@@ -32,7 +32,7 @@ from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
 ARGUMENTS_ANNOTATION: Final = "rke2.io/node-args"
 _ENVIRONMENT_ANNOTATION: Final = "rke2.io/node-env"
@@ -107,6 +107,7 @@ class _Taint(Struct, frozen=True):
     key: str
     effect: str = ""
     value: str = ""
+    time_added: Time | None = None
 
 
 class _NodeSpec(Struct, frozen=True):
@@ -218,7 +219,20 @@ class RegisteredNode(Object, frozen=True):
     @property
     def is_linux(self) -> bool:
         """Return whether it runs Linux. Windows nodes run their network outside of pods."""
-        return self.get_label("kubernetes.io/os") != "windows"
+        return "windows" not in {self.get_label("kubernetes.io/os"), self.status.node_info.system}
+
+    def match_version(self, versions: Iterable[str]) -> str:
+        """Return the kubelet's version in the form in which it compares with these RKE2 versions.
+
+        A Windows kubelet does not report `+rke2rN`, so it matches any release of its version.
+        """
+        if not self.is_linux:
+            for version in versions:
+                if re.split(r"[+-]", version.removeprefix("v"))[0] == self.kubelet.removeprefix(
+                    "v"
+                ):
+                    return version
+        return self.kubelet
 
     def has_role(self, role: str) -> bool:
         """Return whether it has the role `etcd` or `control-plane`, which no kubelet can claim."""

@@ -86,6 +86,17 @@ class Workload(Object, frozen=True):
         return tuple(container.image for container in spec.init_containers + spec.containers)
 
     @property
+    def programs(self) -> tuple[str, ...]:
+        """Return the names of its containers' images, without registry and tag."""
+        return tuple(container.program for container in self.spec.template.spec.containers)
+
+    @property
+    def release(self) -> str:
+        """Return the name of the Helm release that it belongs to, or "" if it names none."""
+        instance = self.metadata.labels.get("app.kubernetes.io/instance", "")
+        return self.metadata.annotations.get("meta.helm.sh/release-name", instance)
+
+    @property
     def desired(self) -> int:
         """Return the number of pods that it should have."""
         return self.spec.replicas

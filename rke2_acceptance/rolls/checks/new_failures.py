@@ -38,6 +38,7 @@ _WORKLOAD_GATES: Final = ("next.addons", "next.workloads", "node.pods", "after.w
 _GATES_BY_CHECK: Final = {
     "H16": ("next.nodes", "after.nodes"),
     "H17": _WORKLOAD_GATES,
+    "H20.replicas": ("next.volumes", "after.volumes"),
     "H30": _WORKLOAD_GATES,
 }
 
@@ -107,7 +108,8 @@ def find_gate_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str |
     if finding.level is Level.UNKNOWN:
         return None
     by_name = {entry: reason for entry, reason in accepted.items() if "=" in entry}
-    return find_acceptance(by_name, _GATES_BY_CHECK.get(finding.check, ()), [finding.where])
+    gates = _GATES_BY_CHECK.get(finding.code) or _GATES_BY_CHECK.get(finding.check, ())
+    return find_acceptance(by_name, gates, [finding.where])
 
 
 @dataclass

@@ -27,7 +27,7 @@ from rke2_acceptance.rolls.checks.workload_states import (
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
@@ -45,6 +45,11 @@ class _Role:
     name: str
     bundled: str
     other: str
+
+    def is_named_by(self, key: str, programs: Iterable[str]) -> bool:
+        """Return whether the name of a workload or of one of its images shows this role."""
+        names = (key.rpartition("/")[2], *programs)
+        return any(re.fullmatch(self.other, name) for name in names)
 
 
 _ROLES: Final = (
@@ -227,7 +232,7 @@ class _Comparison:
         )
 
     def _list_successors(self, key: str, record: WorkloadRecord) -> list[str]:
-        """Return the workloads that have the role of this one, or are new and run its programs."""
+        """Return the workloads that have the role of this one, or are new and do the same job."""
         role = _find_role(key)
         successors = []
         for other, state in self.states.items():
@@ -239,6 +244,11 @@ class _Comparison:
             is_renamed = other not in self.roll.baseline["workloads"] and (
                 other.partition(" ")[2] == key.partition(" ")[2]
                 or (bool(record.programs) and state.programs == record.programs)
+                or any(
+                    candidate.is_named_by(key, record.programs)
+                    and candidate.is_named_by(other, state.programs)
+                    for candidate in _ROLES
+                )
             )
             if has_role or is_renamed:
                 successors.append(other)

@@ -170,6 +170,10 @@ ACTIVITY = {
     "an operator scales up": (database(A, B), database(A, B, PENDING)),
     "an operator's resource is deleted": (database(A, B), []),
     "Traefik replaces nginx": (app(NGINX), app(TRAEFIK, image="traefik:3")),
+    "Traefik replaces a renamed nginx": (
+        app("kube-system/front", image="nginx-ingress-controller:1"),
+        app(TRAEFIK, image="traefik:3"),
+    ),
     "one of two ingress controllers goes": (app(NGINX) + app(TRAEFIK), app(TRAEFIK)),
     "a chart renames its workload": (app("kube-system/old"), app("kube-system/new", image="web:2")),
 }

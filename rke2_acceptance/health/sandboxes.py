@@ -1,0 +1,170 @@
+"""Finds the pods that a broken CNI holds up. Only their events say so, and not their status."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.health.causes import workload_cause
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.kube.lists import get_latest_pod_warnings, get_nodes, get_pods
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from rke2_acceptance.queries.context import Context
+    from rke2_acceptance.queries.kube.events import Event
+    from rke2_acceptance.queries.kube.pods import PodSummary
+
+_SANDBOX_REASONS: Final = frozenset({"FailedCreatePodSandBox", "FailedKillPod"})
+_CREATING: Final = frozenset({"ContainerCreating", "PodInitializing"})
+_CNI_AGENT: Final = re.compile(r".*[/-](canal|calico-node|cilium|flannel(-ds)?)")
+_MULTUS: Final = re.compile(r".*[/-]multus(-ds)?")
+_LACKS_PODS: Final = frozenset(
+    {
+        "H17.not-ready",
+        "H17.terminating",
+        "H19.incomplete",
+        "H21.no-endpoint",
+        "H25.missing",
+        "H30.rollout",
+        "H30.unavailable",
+        "H31.no-endpoint",
+        "H32.running",
+    }
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _CniError:
+    """An error of the CNI that affects every new pod on a node.
+
+    Attributes:
+        pattern: Matches the message of the kubelet's event.
+        needs_restart: Whether restarting the CNI's pod on that node is the repair.
+    """
+
+    pattern: str
+    cause: str
+    fix: str
+    needs_restart: bool = False
+
+
+_ERRORS: Final = (
+    _CniError(
+        r"\b[Uu]nauthorized\b|provide credentials",
+        "the API server rejects the CNI's token",
+        "Restart the CNI's pod on each of these nodes, which writes a new token.",
+        needs_restart=True,
+    ),
+    _CniError(
+        r"no IP addresses available|range is full",
+        "the CNI has no free pod address",
+        "Move pods to other nodes, and look for addresses that deleted pods still hold.",
+    ),
+    _CniError(
+        r"unable to connect to Cilium|subnet\.env|/var/lib/calico/nodename|failed to find plugin",
+        "the CNI's agent has not set up the node",
+        "Read the log of the CNI's pod on each of these nodes, and repair what it reports.",
+    ),
+)
+
+
+def find_blocking_events(ctx: Context) -> dict[str, Event]:
+    """Return the latest warning of each pod that is stuck in its creation or deletion.
+
+    Events only explain pods that are reported anyway, so it is no error if they cannot be read.
+    """
+    try:
+        stuck = [pod for pod in get_pods(ctx) if _is_stuck(ctx, pod)]
+        if not stuck:
+            return {}
+        down = {name for name, node in get_nodes(ctx).items() if not node.is_ready}
+        events = get_latest_pod_warnings(ctx)
+    except InconclusiveError:
+        return {}
+    return {
+        str(pod): event
+        for pod in stuck
+        if pod.node not in down and (event := events.get(str(pod)))
+        # An earlier pod of a StatefulSet had the same name.
+        if event.involved_object.uid in {"", pod.uid}
+    }
+
+
+def _is_stuck(ctx: Context, pod: PodSummary) -> bool:
+    """Return whether the pod has been waiting for its kubelet for longer than is normal."""
+    is_creating = any(
+        container.state.waiting and container.state.waiting.reason in _CREATING
+        for container in pod.containers
+    )
+    if not (pod.deletion_due or (is_creating and not pod.finished and not pod.working)):
+        return False
+    return (ctx.now - (pod.deletion_due or pod.since)).total_seconds() >= ctx.limits.transition
+
+
+def _find_error(event: Event | None) -> _CniError | None:
+    """Return the CNI's error that the event reports, or None if it reports something else."""
+    # A registry that refuses the sandbox's image also says "Unauthorized".
+    if event is None or event.reason not in _SANDBOX_REASONS or "pull image" in event.message:
+        return None
+    return next((error for error in _ERRORS if re.search(error.pattern, event.message)), None)
+
+
+def check_sandboxes(ctx: Context) -> Iterator[Finding]:
+    """Yield a finding about the node for each pod whose network the CNI cannot set up or remove."""
+    events = find_blocking_events(ctx)
+    daemons: dict[str, list[PodSummary]] = {}
+    for pod in get_pods(ctx):
+        if pod.owner == "DaemonSet":
+            daemons.setdefault(pod.node, []).append(pod)
+    for pod in get_pods(ctx):
+        event = events.get(str(pod))
+        if event is None or (error := _find_error(event)) is None:
+            continue
+        # Multus has a token of its own, but also passes on the errors of the plugins that it calls.
+        is_multus = "Multus" in event.message and "ClusterInformation" not in event.message
+        pattern = _MULTUS if is_multus else _CNI_AGENT
+        agents = [agent for agent in daemons.get(pod.node, ()) if pattern.fullmatch(agent.workload)]
+        restarts = [agent.kubectl("delete", "pod") for agent in agents if error.needs_restart]
+        broken_agents = [workload_cause(agent.workload) for agent in agents if not agent.ready]
+        yield Finding(
+            f"new pods get no network, because {error.cause}",
+            code="H17.sandbox",
+            where=pod.node,
+            details=(event.summary,),
+            diagnose=(pod.kubectl("describe", "pod"),),
+            fix=(error.fix, *restarts),
+            cause=error.cause,
+            symptom_of=(node_cause(pod.node), *broken_agents),
+            waivable_as=tuple(
+                (check, name)
+                for check in ("H17", "H17.terminating" if pod.deletion_due else "H17.not-ready")
+                for name in (str(pod), pod.workload)
+            ),
+        )
+
+
+def attribute_to_cni(findings: Sequence[Finding], ctx: Context) -> list[Finding]:
+    """Make the findings about a workload symptoms, if the CNI holds up all of its broken pods."""
+    lacks_pods = any(finding.code in _LACKS_PODS for finding in findings)
+    events = find_blocking_events(ctx) if lacks_pods else {}
+    if not events:
+        return list(findings)
+    errors: dict[str, list[_CniError | None]] = {}
+    for pod in get_pods(ctx):
+        if str(pod) in events or not (pod.ready or pod.finished):
+            error = _find_error(events.get(str(pod)))
+            errors.setdefault(workload_cause(pod.workload), []).append(error)
+
+    def attribute(finding: Finding) -> Finding:
+        pod_errors = errors.get(finding.cause)
+        if finding.code not in _LACKS_PODS or not pod_errors or not all(pod_errors):
+            return finding
+        causes = dict.fromkeys(error.cause for error in pod_errors if error)
+        return finding.copy_with(symptom_of=(*causes, *finding.symptom_of), namespace="")
+
+    return list(map(attribute, findings))

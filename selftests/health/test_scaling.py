@@ -1,0 +1,66 @@
+"""An agent that joins or is scaled down gets a grace period, and no other node does."""
+
+import time
+from datetime import timedelta
+
+import pytest
+
+from selftests.health.cluster_changes import WORKER, condition, put
+from selftests.health.harness import fault
+
+SERVER = "rke-cp02"
+NOT_READY = fault("node-not-ready", node=WORKER)
+
+
+def created(when, node=WORKER):
+    return put("Node", node, {"creationTimestamp": when})
+
+
+def tainted(key, value=""):
+    return put(
+        "Node", WORKER, spec={"taints": [{"key": key, "value": value, "effect": "NoSchedule"}]}
+    )
+
+
+UNINITIALIZED = tainted("node.cloudprovider.kubernetes.io/uninitialized", "true")
+DISRUPTED = tainted("karpenter.sh/disrupted")
+SILENT = put("Node", WORKER, status=condition("Ready", "Unknown", "now-1m"))
+CASES = {
+    "joining": ("PASS", NOT_READY, created("now-1m")),
+    "never became Ready": ("FAIL", NOT_READY, created("now-20m")),
+    "died after joining": ("FAIL", SILENT, created("now-5m")),
+    "joining server": ("FAIL", fault("node-not-ready", node=SERVER), created("now-1m", SERVER)),
+    "being initialized": ("PASS", UNINITIALIZED, created("now-1m")),
+    "never initialized": ("FAIL", UNINITIALIZED, created("now-20m")),
+    "out of service": ("FAIL", tainted("node.kubernetes.io/out-of-service")),
+    "only a candidate": ("FAIL", tainted("DeletionCandidateOfClusterAutoscaler"), SILENT),
+    "long dead": ("FAIL", DISRUPTED, put("Node", WORKER, status=condition("Ready", "Unknown"))),
+    "full disk": ("FAIL", DISRUPTED, put("Node", WORKER, status=condition("DiskPressure", "True"))),
+}
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("name", CASES)
+def test_situation(lab, name):
+    verdict, *changes = CASES[name]
+    result = lab.run("H16", *changes)
+    assert result.findings
+    assert result.verdict == verdict
+
+
+@pytest.mark.parametrize(("age", "level"), [(60, "WARN"), (3600, "FAIL")])
+def test_a_scale_down_is_timed_by_its_taint(lab, age, level):
+    taint = tainted("ToBeDeletedByClusterAutoscaler", str(int(time.time()) - age))
+    result = lab.run("H16", taint, SILENT, fault("node-cordoned", node=WORKER))
+    assert set(result.levels.values()) == {level}
+
+
+def test_a_taint_without_a_time_is_timed_from_the_first_run_that_saw_it(lab):
+    assert lab.run("H16", DISRUPTED, ago=timedelta(minutes=20)).verdict == "PASS"
+    assert lab.run("H16", DISRUPTED).verdict == "FAIL"
+
+
+def test_a_host_that_is_being_removed_is_named_as_not_checked(lab):
+    result = lab.run("H13", DISRUPTED, fault("host-down", host=WORKER))
+    assert result.levels == {f"H13.unknown {WORKER}": "WARN"}
+    assert "not checked" in result.text

@@ -21,12 +21,17 @@ from rke2_acceptance.queries.kube.lists import read_pages, request_list
 from rke2_acceptance.queries.kube.model import decode_page
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.kube.objects import parse_response
-from rke2_acceptance.queries.requests import HostCommand, KubeGet
-from rke2_acceptance.queries.results import ParseError, parse_stdout, require_executed
+from rke2_acceptance.queries.requests import CommandResult, HostCommand, KubeGet
+from rke2_acceptance.queries.results import (
+    ParseError,
+    is_sudo_password_required,
+    parse_stdout,
+    require_executed,
+)
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import CommandResult, Request, Result
+    from rke2_acceptance.queries.requests import Request, Result
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _SEPARATOR: Final = "---"
@@ -161,7 +166,10 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
     except InconclusiveError as error:
         if is_agent:
             raise _build_wrong_role_error(server.name, "an agent", {}) from None
-        hint = Fix("log in as root, or as a user who may use sudo without a password")
+        result = results[settings_request]
+        if not isinstance(result, CommandResult) or is_sudo_password_required(result):
+            raise
+        hint = Fix("log in as root, or as a user who may use sudo")
         raise InconclusiveError(Finding(str(error), hint=hint)) from None
     if is_agent:
         raise _build_wrong_role_error(server.name, "an agent", settings)

@@ -7,13 +7,10 @@ own words or an IP address.
 
 from __future__ import annotations
 
-import glob
 import re
 from collections import Counter
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.health.detection import (
@@ -28,14 +25,15 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
 from rke2_acceptance.queries.results import ParseError, excerpt
+from rke2_acceptance.transport.ssh.config_files import read_config_lines
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from rke2_acceptance.discovery.hosts import HostFacts, LoginServer
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
-_MAX_INCLUDE_DEPTH: Final = 8
 _ALIAS_PATTERN: Final = re.compile(r"\w[\w.:-]*", re.ASCII)
 
 
@@ -71,7 +69,7 @@ def read_aliases(config: Path | None) -> Aliases:
     """Return the aliases in this file, or in the user's own, and in the files that it includes."""
     aliases = Aliases()
     block: list[str] = []
-    for keyword, values in _read_lines(config or Path("~/.ssh/config").expanduser(), depth=0):
+    for keyword, values, _ in read_config_lines(config):
         if keyword == "host":
             block = [value for value in values if _ALIAS_PATTERN.fullmatch(value)]
             aliases.host_names |= {name: name for name in block if name not in aliases.host_names}
@@ -85,23 +83,6 @@ def read_aliases(config: Path | None) -> Aliases:
             unset = (name for name in block if aliases.host_names[name] == name)
             aliases.host_names |= dict.fromkeys(unset, values[0])
     return aliases
-
-
-def _read_lines(path: Path, depth: int) -> Iterator[tuple[str, list[str]]]:
-    """Yield the keyword and the values of each line. ssh itself reports an unreadable file."""
-    text = ""
-    with suppress(OSError, ValueError):
-        text = path.read_text("utf-8", errors="replace") if path.is_file() else ""
-    for keyword, rest in re.findall(r"(?m)^[ \t]*(\w+)[ \t=]+([^#\n]*)", text):
-        values = [value.strip('"') for value in re.findall(r'"[^"]*"|\S+', rest)]
-        if keyword.lower() != "include":
-            yield keyword.lower(), values
-        elif depth < _MAX_INCLUDE_DEPTH:
-            for pattern in values:
-                with suppress(RuntimeError, ValueError):
-                    absolute = Path("~/.ssh").expanduser() / Path(pattern).expanduser()
-                    for included in sorted(glob.glob(str(absolute))):  # noqa: PTH207
-                        yield from _read_lines(Path(included), depth + 1)
 
 
 def build_nodes(server: LoginServer, login: Login, aliases: Aliases) -> list[Node]:

@@ -9,6 +9,7 @@ import hashlib
 import io
 import pickle
 from contextlib import suppress
+from enum import Enum
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -46,6 +47,14 @@ _DATA_CLASSES: Final = {
 }
 
 
+class _DataPickler(pickle.Pickler):
+    """Stores enum members by value. Some Python versions use `getattr`, which is not allowed."""
+
+    def reducer_override(self, obj: object) -> Any:
+        """Return how to rebuild an enum member, and leave every other object to pickle."""
+        return (type(obj), (obj.value,)) if isinstance(obj, Enum) else NotImplemented
+
+
 class _DataUnpickler(pickle.Unpickler):
     """Builds the log's own data classes only, so that a checkpoint cannot name code to run."""
 
@@ -63,7 +72,9 @@ class _DataUnpickler(pickle.Unpickler):
 def save_checkpoint(folder: Path, chain: ChainVerifier, state: object) -> None:
     """Store the state that was reached at the end of the chain. A failure only costs time."""
     with suppress(OSError, LedgerError):
-        payload = pickle.dumps((chain, state))
+        buffer = io.BytesIO()
+        _DataPickler(buffer).dump((chain, state))
+        payload = buffer.getvalue()
         PrivateDirectory(folder).replace(CHECKPOINT_FILE, _compute_digest(payload) + payload)
 
 

@@ -244,6 +244,11 @@ done
         """Return the command prefix that runs a program in the machine as root."""
         return ["nsenter", f"--target={self.init_pid}", "--all", "--wdns=/root", "--"]
 
+    def read_journal(self, program: str) -> str:
+        """Return everything that the program has logged on the machine."""
+        self.check_output("journalctl", "--sync")
+        return self.check_output("journalctl", "--quiet", "--output=cat", f"--identifier={program}")
+
     def read_log_tail(self, unit: str = "") -> str:
         """Return the end of the journal, optionally of one unit, or else of the console log."""
         if self.is_running:

@@ -31,14 +31,18 @@ def read_statuses(result: Mapping[str, Any]) -> dict[str, str]:
     return left_out | {check["id"]: check["status"] for check in result["checks"]}
 
 
-def list_differences(written: Mapping[str, Any], discovered: Mapping[str, Any]) -> list[str]:
+def list_differences(
+    written: Mapping[str, Any],
+    discovered: Mapping[str, Any],
+    known: Mapping[str, tuple[str, str]] = KNOWN_DIFFERENCES,
+) -> list[str]:
     """Return a message for each unexplained difference between two JSON results."""
     expected, observed = read_statuses(written), read_statuses(discovered)
     problems = []
-    for check in dict.fromkeys((*expected, *observed, *KNOWN_DIFFERENCES)):
+    for check in dict.fromkeys((*expected, *observed, *known)):
         statuses = (expected.get(check, "missing"), observed.get(check, "missing"))
-        if check in KNOWN_DIFFERENCES:
-            agrees = statuses == KNOWN_DIFFERENCES[check]
+        if check in known:
+            agrees = statuses == known[check]
         elif check in _HOST_DEPENDENT_CHECKS:
             agrees = set(statuses) <= {"PASS", "WARN", "FAIL"}
         else:

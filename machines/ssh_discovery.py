@@ -127,7 +127,9 @@ def _verify_phase_c(shell: _Shell) -> None:
 def _verify_wrong_address(shell: _Shell) -> None:
     """Let a Node report another machine's address, and require that sudo is never used there."""
     node, witness = _MISREPORTING_NODE.name, topology.WORKERS[0]
-    before = {machine: _read_journal(machine, "sudo") for machine in (_OTHER_MACHINE, witness)}
+    before = {
+        machine: Container(machine).read_journal("sudo") for machine in (_OTHER_MACHINE, witness)
+    }
     with _report_address(_MISREPORTING_NODE, _OTHER_MACHINE.address):
         discovered = shell.run_health("ssh", _SSH_OPTION)["findings"]
         shell.require_exit(1, "init", "init", _SSH_OPTION)
@@ -142,9 +144,9 @@ def _verify_wrong_address(shell: _Shell) -> None:
     # init leaves the node out of the file, and later runs must say that it is missing there.
     if not any(finding["id"] == f"H37.node-added {node}" for finding in from_file):
         problems.append(f"{node} is not reported as missing from the inventory that init wrote")
-    if added := _read_journal(_OTHER_MACHINE, "sudo").removeprefix(before[_OTHER_MACHINE]):
+    if added := Container(_OTHER_MACHINE).read_journal("sudo").removeprefix(before[_OTHER_MACHINE]):
         problems.append(f"sudo was used on {_OTHER_MACHINE.name}:\n{format_tail(added)}")
-    if _read_journal(witness, "sudo") == before[witness]:
+    if Container(witness).read_journal("sudo") == before[witness]:
         problems.append(f"sudo logged nothing on {witness.name}, so its journal proves nothing")
     if problems:
         raise UnexpectedResultError("\n".join(problems))
@@ -177,13 +179,4 @@ def _list_bastion_connections() -> set[str]:
     This includes the connections that did not log in.
     """
     pattern = rf"{re.escape(str(topology.WAN_WORKSTATION.ip))} port (\d+)"
-    return set(re.findall(pattern, _read_journal(topology.BASTION, "sshd")))
-
-
-def _read_journal(machine: Machine, program: str) -> str:
-    """Return everything that the program has logged on the machine."""
-    container = Container(machine)
-    container.check_output("journalctl", "--sync")
-    return container.check_output(
-        "journalctl", "--quiet", "--output=cat", f"--identifier={program}"
-    )
+    return set(re.findall(pattern, Container(topology.BASTION).read_journal("sshd")))

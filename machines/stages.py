@@ -28,6 +28,7 @@ class Stage(StrEnum):
         PODS: On real pods, the overlay and a healthy cluster.
         POD_HEALTH: On real pods, the health command with five broken workloads.
         POD_NETWORK: On real pods, the network command under real faults.
+        HARDENED: On real pods, nodes without TCP forwarding and with a sudo password.
         ROLL_CHECKS: On real pods, a roll that a custom check and the network test stop.
         CONTROLLER: On real pods, an upgrade by the real system-upgrade-controller.
         ALL_FAULTS: The runbook's stages, PLANS and FIRST_SEAL, with every fault of the runbook.
@@ -46,6 +47,7 @@ class Stage(StrEnum):
     PODS = "pods"
     POD_HEALTH = "pod-health"
     POD_NETWORK = "pod-network"
+    HARDENED = "hardened"
     ROLL_CHECKS = "roll-checks"
     CONTROLLER = "controller"
     ALL_FAULTS = "all-faults"

@@ -51,6 +51,12 @@ def require_texts(output: str, texts: Iterable[str]) -> None:
         raise UnexpectedResultError(f"the output lacks {missing}\n{format_tail(output, 60)}")
 
 
+def find_json_object(output: str) -> dict[str, Any]:
+    """Return the JSON object in a command's output, which may have other text around it."""
+    document: dict[str, Any] = json.JSONDecoder().raw_decode(output, output.index("{"))[0]
+    return document
+
+
 def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: str) -> SuiteRun:
     """Run pytest with the arguments in `selection` and save what it prints to `output`.
 

@@ -7,7 +7,7 @@ import json
 import shutil
 from typing import TYPE_CHECKING, Final
 
-from machines import cluster, gobuild, health, lab, layer, topology, upgrade_playbook, workers
+from machines import cluster, dirs, gobuild, health, lab, layer, topology, upgrade_playbook, workers
 from machines.commands import format_tail
 from machines.container import Container
 from machines.steps import run_until_failure
@@ -119,17 +119,19 @@ def _verify_nothing_left(workstation: Workstation) -> None:
     _require_unchanged(before)
 
 
-def _verify_restart(workstation: Workstation) -> None:
+def verify_restart(
+    workstation: Workstation, accepted: Iterable[str] = upgrade_playbook.ACCEPTED_FAILURES
+) -> None:
     """Take the VIP holder through the steps of `maintenance restart`."""
     server = Container(_FIRST)
     server.check_output("rke2", "etcd-snapshot", "save", "--name=pre-restart")
-    (snapshot,) = (server.root / cluster.DATA_DIR.lstrip("/")).glob("*/db/snapshots/pre-restart-*")
-    shutil.copy(snapshot, workstation.snapshot_directory)
+    snapshots = (server.root / cluster.DATA_DIR.lstrip("/")).glob("*/db/snapshots/pre-restart-*")
+    shutil.copy(max(snapshots), dirs.make_private_dir(workstation.snapshot_directory))
     workstation.run_suite(
         "restart-before",
         *("maintenance", "before", "restart", _FIRST.name),
         f"--snapshot-copy={workstation.snapshot_directory}",
-        *(f"--accept={text}" for text in upgrade_playbook.ACCEPTED_FAILURES),
+        *(f"--accept={text}" for text in accepted),
     )
     workstation.run_suite("restart-next", "maintenance", "next", _FIRST.name)
     server.check_output("systemctl", "restart", "--no-block", cluster.SERVER_UNIT)
@@ -211,5 +213,5 @@ _STEPS: Final = {
     ),
     "the playbook finishes the roll, and `upgrade watch` agrees": _verify_play_finishes,
     "the playbook leaves an upgraded cluster alone": _verify_nothing_left,
-    "`maintenance restart` of the VIP holder passes": _verify_restart,
+    "`maintenance restart` of the VIP holder passes": verify_restart,
 }

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import sys
@@ -16,7 +15,7 @@ import yaml
 from machines import dirs, health, layer, network, topology
 from machines.commands import format_tail
 from machines.errors import LabError
-from machines.suite import UnexpectedResultError
+from machines.suite import UnexpectedResultError, find_json_object
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -54,6 +53,7 @@ class Workstation:
 
     directory: Path
     inventory: Path
+    options: tuple[str, ...] = ()
 
     @property
     def snapshot_directory(self) -> Path:
@@ -76,13 +76,11 @@ class Workstation:
 
     def build_suite_command(self, *arguments: str) -> list[str]:
         """Return the command that runs the suite on the lab with these arguments."""
-        return ["rke2-acceptance", *arguments, f"--inventory={self.inventory}"]
+        return ["rke2-acceptance", *arguments, f"--inventory={self.inventory}", *self.options]
 
     def read_status(self) -> dict[str, Any]:
         """Return the state of the roll, as `upgrade status --json` prints it."""
-        output = self.run_suite("status", "upgrade", "status", "--json")
-        status: dict[str, Any] = json.JSONDecoder().raw_decode(output, output.index("{"))[0]
-        return status
+        return find_json_object(self.run_suite("status", "upgrade", "status", "--json"))
 
     @contextmanager
     def start(self, name: str, argv: Sequence[str]) -> Iterator[Process]:

@@ -13,7 +13,7 @@ from machines.console import print_line
 from machines.container import Container
 from machines.pods import stage
 from machines.pods.cluster import list_objects
-from machines.suite import UnexpectedResultError
+from machines.suite import UnexpectedResultError, find_json_object
 from machines.upgrade_playbook import Workstation
 
 if TYPE_CHECKING:
@@ -162,8 +162,7 @@ def _run_network(directory: Path, name: str, status: int) -> dict[str, Any]:
         output = process.require_exit(status, _TIMEOUT_SECONDS)
     if remaining := list_objects("namespaces", _TEST_LABEL):
         raise UnexpectedResultError(f"{remaining[0]['metadata']['name']} was not removed")
-    result: dict[str, Any] = json.JSONDecoder().raw_decode(output, output.index("{"))[0]
-    return result
+    return find_json_object(output)
 
 
 def _require_healthy(directory: Path, name: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from machines import dirs
-from machines.pods import controller, health, network, overlay, roll_checks, stage
+from machines.pods import controller, hardened, health, network, overlay, roll_checks, stage
 from machines.stages import Stage
 
 if TYPE_CHECKING:
@@ -27,6 +27,7 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.PODS: _verify_basics,
     Stage.POD_HEALTH: health.verify_broken_pods,
     Stage.POD_NETWORK: network.verify_all,
+    Stage.HARDENED: hardened.verify_hardened_hosts,
     Stage.ROLL_CHECKS: roll_checks.verify_roll_checks,
     Stage.CONTROLLER: controller.verify_controller,
 }

@@ -28,10 +28,23 @@ if TYPE_CHECKING:
     from rke2_acceptance.session.run import Run
 
 SCREEN: Final[pytest.StashKey[Screen]] = pytest.StashKey()
-_BUFFERED_OUTPUT: Final[pytest.StashKey[tuple[TextIO, StringIO]]] = pytest.StashKey()
+_BUFFERED_OUTPUT: Final[pytest.StashKey[tuple[TextIO, _OutputBuffer]]] = pytest.StashKey()
 _INTERRUPTED: Final[pytest.StashKey[bool]] = pytest.StashKey()
 _PYTEST_OUTPUT_OPTIONS: Final = ("usepdb", "trace", "setupshow", "cov_source", "numprocesses")
 """The options with which a user requests the output of pytest's reporter."""
+
+
+class _OutputBuffer(StringIO):
+    """Keeps writes apart, because redaction limits the size of each and would cut a plan short."""
+
+    def __init__(self, *chunks: str) -> None:
+        super().__init__()
+        self.chunks = list(chunks)
+
+    def write(self, text: str) -> int:
+        """Keep the text, and return its length."""
+        self.chunks.append(text)
+        return len(text)
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
@@ -62,7 +75,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         and config.pluginmanager.hasplugin("terminalreporter")
         and option.reportchars == "fE"
     ):
-        writer, buffer = config.get_terminal_writer(), StringIO()
+        writer, buffer = config.get_terminal_writer(), _OutputBuffer()
         config.stash[_BUFFERED_OUTPUT], writer._file = (writer._file, buffer), buffer
 
 
@@ -82,7 +95,8 @@ def _restore_pytest_output(config: pytest.Config) -> None:
         (file, buffer), writer = config.stash[_BUFFERED_OUTPUT], config.get_terminal_writer()
         del config.stash[_BUFFERED_OUTPUT]
         writer._file = file
-        writer.write(buffer.getvalue())
+        for chunk in buffer.chunks:
+            writer.write(chunk)
 
 
 @contextmanager
@@ -90,7 +104,7 @@ def show_command_output_only(session: pytest.Session) -> Generator[None]:
     """Print the cluster's name and then only the output of a command that runs no gate."""
     config = session.config
     if _BUFFERED_OUTPUT in config.stash:
-        header = StringIO(f"{pytest_report_header(config)[0]}\n")
+        header = _OutputBuffer(f"{pytest_report_header(config)[0]}\n")
         config.stash[_BUFFERED_OUTPUT] = config.stash[_BUFFERED_OUTPUT][0], header
         _restore_pytest_output(config)
     try:

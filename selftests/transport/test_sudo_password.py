@@ -56,6 +56,11 @@ def test_a_command_without_sudo_is_not_bundled_with_privileged_ones(mixed_client
     ]
 
 
+def test_the_home_directory_stays_that_of_the_login(mixed_client):
+    results = run_on_servers(mixed_client, "sudo -n echo ~")
+    assert {result.stdout for result in results} == {b"/home/ubuntu\n"}
+
+
 def test_a_custom_check_can_test_that_sudo_requires_a_password(mixed_client):
     results = run_on_servers(mixed_client, "sudo -n true", is_unprivileged=True)
     assert [result.rc for result in results] == [1, 0, 0]

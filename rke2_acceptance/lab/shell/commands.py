@@ -104,13 +104,13 @@ async def run_ssh_command_batch(
     """
     shell = Shell.login(world, host, host.machine.user)
     if line.startswith(SUDO_WITH_PROMPT):
-        prompt, *_, script = shlex.split(line.removeprefix(SUDO_WITH_PROMPT))
+        prompt, _, _, script, *_ = shlex.split(line.removeprefix(SUDO_WITH_PROMPT))
         async for chunk in _ask_for_sudo_password(host, prompt, stdin, log):
             yield chunk
             if isinstance(chunk, CommandExit):
                 return
-        line = script.removeprefix("exec </dev/null; ")
-        shell = Shell.login(world, host, "root").fork(cwd=shell.cwd)
+        line = script[script.index(COMMAND_PREAMBLE) :]
+        shell = shell.fork(user="root")
     for chunk in await _run_login_scripts(shell, line):
         yield chunk
     if BUNDLED_COMMAND_SUFFIX in line:

@@ -122,9 +122,12 @@ class SudoPassword:
         """Start the command as root on a prepared host, and wait until sudo has let it run."""
         self._require_enabled()
         token = secrets.token_hex(8)
-        script = ("" if keep_stdin_open else "exec </dev/null; ") + COMMAND_PREAMBLE + command
+        # `~` stays the login's home. It is set late, so that root reads no startup file there.
+        setup = "HOME=$1; shift; " + ("" if keep_stdin_open else "exec </dev/null; ")
+        script = setup + COMMAND_PREAMBLE + command
+        shell = f'"$SHELL" -c {shlex.quote(script)} "${{SHELL##*/}}" "$HOME"'
         # sudo prints `%%` as `%`, so a shell that echoes the command line does not show the prompt.
-        session.execute(f'{SUDO_WITH_PROMPT}{token}%%: "$SHELL" -c {shlex.quote(script)}')
+        session.execute(f"{SUDO_WITH_PROMPT}{token}%%: {shell}")
         prompt = f"{token}%:".encode()
         if _wait_for_prompt(session, prompt, deadline):
             self._send_password(session, prompt, deadline)

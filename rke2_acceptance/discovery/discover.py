@@ -59,11 +59,13 @@ class Discovery:
         cluster: The cluster. Its `discovery_errors` say which detections failed.
         uid: The UID of its namespace kube-system.
         unverified: The names of the nodes that were unreachable or were rejected.
+        autoscaled: The names of the agents that an autoscaler may remove.
     """
 
     cluster: Cluster
     uid: str
     unverified: frozenset[str] = frozenset()
+    autoscaled: frozenset[str] = frozenset()
 
 
 def build_seed(host: str, ssh_config: Path | None, *, rehearsal: bool = False) -> Cluster:
@@ -116,8 +118,8 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
     usable = {node.name for node in cluster.nodes if not node.unreachable_reason}
     facts = {name: host_facts for name, host_facts in facts.items() if name in usable}
     unverified = frozenset(node.name for node in cluster.nodes if node.name not in facts)
-    cluster = _detect_parts(cluster, configured_cni, facts, client)
-    return Discovery(cluster, server.cluster_uid, unverified)
+    cluster, installed = _detect_parts(cluster, configured_cni, facts, client)
+    return Discovery(cluster, server.cluster_uid, unverified, installed.autoscaled)
 
 
 def describe_login_server(seed: Cluster, client: RemoteClient) -> Cluster:
@@ -274,8 +276,8 @@ def _apply_server_settings(
 
 def _detect_parts(
     cluster: Cluster, configured_cni: Cni | None, facts: dict[str, HostFacts], client: RemoteClient
-) -> Cluster:
-    """Return the cluster with its CNI, its parts and its VIP.
+) -> tuple[Cluster, detection.Installed]:
+    """Return the cluster with its CNI, its parts and its VIP, and what was found to run in it.
 
     If a detection fails, `discovery_errors` keeps the checks of all parts from being left out.
     """
@@ -301,7 +303,7 @@ def _detect_parts(
     # If kube-vip was given a name, the API's certificate may be valid only for that name.
     own_endpoint = Endpoint(str(installed.kube_vip or vip)) if vip else None
     endpoint = (None if endpoint_error else joined) or own_endpoint
-    return replace(
+    cluster = replace(
         cluster,
         network=replace(cluster.network, cni=cni, vip=vip, endpoint=endpoint),
         parts=frozenset(found),
@@ -309,6 +311,7 @@ def _detect_parts(
         # A VIP stays the endpoint while it is down, and its own checks report that.
         endpoint_error=None if endpoint == joined else endpoint_error,
     )
+    return cluster, installed
 
 
 def _bypass_endpoint_if_down(cluster: Cluster, client: RemoteClient) -> Finding | None:

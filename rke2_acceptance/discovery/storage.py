@@ -113,10 +113,12 @@ class _Memory(msgspec.Struct, frozen=True):
     Attributes:
         seen: Every node and part that a run has seen, as `node NAME` or `part NAME`.
         inventories: The latest inventory for each login through which the cluster was discovered.
+        autoscaled: The names of the agents that an autoscaler may remove.
     """
 
     seen: tuple[str, ...] = ()
     inventories: dict[str, str] = {}
+    autoscaled: tuple[str, ...] = ()
 
 
 def get_cluster_name(discovery: Discovery, reports: Path) -> str:
@@ -153,6 +155,11 @@ def remember(discovery: Discovery, reports: Path, forget: Collection[str]) -> Cl
             for entry in memory.seen
             if entry not in present and entry.partition(" ")[2] not in forget
         ]
+        scaled_down = [node for node in memory.autoscaled if f"node {node}" in missing]
+        missing = [entry for entry in missing if entry.removeprefix("node ") not in scaled_down]
+        autoscaled = discovery.autoscaled.union(
+            memory.autoscaled if cluster.discovery_errors else ()
+        )
         key = _get_login_key(cluster)
         if discovery.unverified and key in memory.inventories:
             with suppress(InventoryError):
@@ -160,7 +167,9 @@ def remember(discovery: Discovery, reports: Path, forget: Collection[str]) -> Cl
                     cluster, discovery.unverified, memory.inventories[key]
                 )
         inventories = {} if cluster.discovery_errors else {key: inventory}
-        updated = _Memory((*present, *missing), memory.inventories | inventories)
+        updated = _Memory(
+            (*present, *missing), memory.inventories | inventories, tuple(sorted(autoscaled))
+        )
         directory.replace(_FILE_NAME, msgspec.json.encode(updated))
     except (OSError, LedgerError, msgspec.DecodeError) as error:
         problem = Finding(
@@ -170,9 +179,10 @@ def remember(discovery: Discovery, reports: Path, forget: Collection[str]) -> Cl
         )
         return replace(cluster, discovery_errors=(*cluster.discovery_errors, problem))
     # A part that could not be looked for is not known to be gone.
-    vanished = (
+    vanished = [
         entry for entry in missing if entry.startswith("node ") or not cluster.discovery_errors
-    )
+    ]
+    vanished += (f"autoscaled {node}" for node in scaled_down)
     return replace(cluster, vanished=tuple(vanished))
 
 

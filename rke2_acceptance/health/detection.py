@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, urlsplit
 
 from rke2_acceptance.components.nodes.rancher import detect_rancher
+from rke2_acceptance.health.scaling import list_autoscaled_nodes
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE, Cni, Part
@@ -293,11 +294,13 @@ class Installed:
         cnis: The plugins that have a DaemonSet. There are several during a migration.
         parts: Those of `WORKLOAD_PARTS` that are installed, whether or not they are healthy.
         kube_vip: The address that kube-vip holds for the API, or a DNS name that leads to it.
+        autoscaled: The names of the agents that an autoscaler may remove.
     """
 
     cnis: tuple[Cni, ...]
     parts: frozenset[Part]
     kube_vip: IPv4Address | str | None
+    autoscaled: frozenset[str] = frozenset()
 
     def get_cni(self, configured: Cni | None) -> Cni:
         """Return the CNI, given the one that RKE2 is configured to install.
@@ -351,6 +354,7 @@ def detect_installed(cluster: Cluster, client: Client) -> Installed:
         cnis=tuple(cni for name, cni in _CNI_BY_DAEMON_SET.items() if name in daemon_set_names),
         parts=frozenset(filter(present.get, present)) | detect_rancher(nodes, workloads),
         kube_vip=kube_vip,
+        autoscaled=list_autoscaled_nodes(nodes, workloads),
     )
 
 

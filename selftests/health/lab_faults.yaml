@@ -4,6 +4,7 @@
 # parameters. `with` is more of the scenario, which must be green without the fault. `later` runs
 # health 20 minutes later, because the state is a normal transition at first.
 breaking:
+  longhorn-degraded: {finds: H20.replicas, parameters: {robustness: faulted}}
   # Hosts and services.
   host-down: {finds: H13.unknown, parameters: rke-platform02}
   node-dead: {finds: H16.not-ready, parameters: rke-platform02}
@@ -136,6 +137,10 @@ exceptions:
 # Faults that do not break a running cluster.
 not_breaking:
   - reason: >-
+      It needs a cluster that Rancher manages, which the default lab is not.
+      selftests/discovery/test_rancher.py covers these.
+    faults: [rancher-agent-stopped, rancher-owns-plans]
+  - reason: >-
       Health only reads, so it sends no traffic over the pod network. The network test reports
       these, and its own selftests cover them.
     faults:
@@ -174,8 +179,7 @@ not_breaking:
       The cluster works, but it is at another version, or it is not safe to change one of its nodes
       now. The gates of a roll report that.
     faults:
-      [rke2-version, etcd-version, node-upgraded, removed-api-in-use, drain-forbidden,
-       longhorn-degraded]
+      [rke2-version, etcd-version, node-upgraded, removed-api-in-use, drain-forbidden]
   - reason: This is a setting of the lab or the inventory, or a building block of scenarios.
     faults: [limit, pace, accepted, file-on-host]
   - reason: This is a precondition of the bring-up, on the bastion or on Proxmox.

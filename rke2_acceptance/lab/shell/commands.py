@@ -147,16 +147,21 @@ async def _run_bundle(
 ) -> AsyncIterator[OutputChunk | CommandExit]:
     """Run each command of a bundle, and yield their output with the markers between them."""
     streams = Streams()
+    status = CommandExit(0)
     for command in line.split(BUNDLED_COMMAND_SUFFIX)[:-1]:
         async for chunk in run_ssh_command(shell.world, shell.host, command, log, shell=shell):
-            if isinstance(chunk, CommandExit):
+            if isinstance(chunk, CommandExit) and shell.has_exited:
+                status = chunk
+            elif isinstance(chunk, CommandExit):
                 streams.out += f"{EXIT_STATUS_MARKER}{chunk.rc}\n".encode()
                 streams.err += f"{EXIT_STATUS_MARKER}0\n".encode()
             else:
                 (streams.err if chunk.is_stderr else streams.out).extend(chunk.data)
+        if shell.has_exited:
+            break
     for chunk in _drain_streams(streams):
         yield chunk
-    yield CommandExit(0)
+    yield status
 
 
 async def _run_login_scripts(shell: Shell, command_line: str) -> list[OutputChunk]:

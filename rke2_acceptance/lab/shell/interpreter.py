@@ -47,6 +47,7 @@ class Shell:
     arguments: list[str] = field(default_factory=list)
     status: int = 0
     substitution_status: int = 0
+    has_exited: bool = False
     errexit: bool = False
     nounset: bool = False
     pipefail: bool = False
@@ -86,6 +87,7 @@ class Shell:
         try:
             return await command(self, streams)
         except ShellExitError as exit_request:
+            self.has_exited = True
             return exit_request.rc
         finally:
             trapped, self.exit_trap = self.exit_trap, ""

@@ -83,7 +83,8 @@ def check_node_certificates(ctx: HealthContext, node: Node) -> Iterator[Finding]
     if expiries:
         first = min(expiries.values())
         names = [name for name, expiry in expiries.items() if (expiry - first).days == 0]
-        name = f"{names[0]}, like {len(names) - 1} more," if names[1:] else names[0]
+        others = format_count(len(names) - 1, "more certificate")
+        name = f"{names[0]} (and {others})" if names[1:] else names[0]
         yield from _check_renewable(ctx, "H1.expiry", node, name, first)
     # RKE2 exits 0 whatever it finds, and leaves out the files that it cannot read.
     if missing := sorted(list_required_files(node).keys() - expiries.keys()):

@@ -285,7 +285,9 @@ def _describe_leftover(ctx: HealthContext, leftover: LeftoverMember, report: Fin
     member = leftover.member
     server = ctx.cluster.etcd_nodes[0]
     etcdctl = f"on {server.name}: {format_etcdctl_for(ctx.query(Installation), server)}"
-    if not member.started:
+    if report.check == "H8":
+        state = "does not report its status"
+    elif not member.started:
         state = "has not started"
     elif member.learner:
         state = "is a learner"
@@ -299,7 +301,6 @@ def _describe_leftover(ctx: HealthContext, leftover: LeftoverMember, report: Fin
         f"etcd has an extra member, which {state}",
         code=report.code,
         where="etcd",
-        expected="expected one member for each server",
         details=(format_member(member),),
         diagnose=(f"{etcdctl} member list -w table",),
         fix=tuple(fix),

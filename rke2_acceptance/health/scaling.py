@@ -46,7 +46,7 @@ def list_autoscaled_nodes(
     has_autoscaler = any(
         "cluster-autoscaler" in name
         for workload in workloads
-        if workload.desired
+        if workload.desired and not _scales_dns(workload)
         for name in (workload.name, *workload.programs)
     )
     return frozenset(
@@ -58,6 +58,11 @@ def list_autoscaled_nodes(
         or node.get_annotation("cluster.x-k8s.io/owner-kind") in {"MachineSet", "MachinePool"}
         or any(taint.key in _AUTOSCALER_TAINTS for taint in node.taints)
     )
+
+
+def _scales_dns(workload: Workload) -> bool:
+    """Return whether it is RKE2's autoscaler of CoreDNS, whose image has a misleading name."""
+    return "dns" in workload.name or "hardened-cluster-autoscaler" in workload.programs
 
 
 def excuse_scaling(

@@ -1,12 +1,19 @@
 """An agent that joins or is scaled down gets a grace period, and no other node does."""
 
 import time
+from dataclasses import replace
 from datetime import timedelta
 
+import msgspec
 import pytest
 
+from rke2_acceptance.discovery.discover import Discovery
+from rke2_acceptance.discovery.storage import remember
+from rke2_acceptance.health.scaling import list_autoscaled_nodes
+from rke2_acceptance.queries.kube.nodes import RegisteredNode
+from rke2_acceptance.queries.kube.workloads import Deployment
 from selftests.health.cluster_changes import WORKER, condition, put
-from selftests.health.harness import fault
+from selftests.health.harness import fault, load_example
 
 SERVER = "rke-cp02"
 NOT_READY = fault("node-not-ready", node=WORKER)
@@ -64,3 +71,34 @@ def test_a_host_that_is_being_removed_is_named_as_not_checked(lab):
     result = lab.run("H13", DISRUPTED, fault("host-down", host=WORKER))
     assert result.levels == {f"H13.unknown {WORKER}": "WARN"}
     assert "not checked" in result.text
+
+
+def test_only_agents_that_a_controller_manages_count_as_autoscaled():
+    metadata = {
+        "server": {"labels": {"node-role.kubernetes.io/etcd": "true"}},
+        "plain": {},
+        "karpenter": {"labels": {"karpenter.sh/nodepool": "default"}},
+        "pool": {"annotations": {"cluster.x-k8s.io/owner-kind": "MachineSet"}},
+        "pinned": {"annotations": {"cluster-autoscaler.kubernetes.io/scale-down-disabled": "true"}},
+    }
+    nodes = [
+        msgspec.convert({"metadata": {"name": name, **fields}}, RegisteredNode)
+        for name, fields in metadata.items()
+    ]
+    autoscaler = msgspec.convert({"metadata": {"name": "aws-cluster-autoscaler"}}, Deployment)
+    template = {"spec": {"containers": [{"image": "rancher/hardened-cluster-autoscaler:v1"}]}}
+    dns_autoscaler = msgspec.convert({"metadata": {}, "spec": {"template": template}}, Deployment)
+    assert list_autoscaled_nodes(nodes, [dns_autoscaler]) == {"karpenter", "pool"}
+    assert list_autoscaled_nodes(nodes, [autoscaler]) == {"karpenter", "pool", "plain"}
+
+
+def test_a_scale_down_warns_once_and_a_lost_node_keeps_failing(lab, tmp_path):
+    cluster = load_example("load-balancer")
+    reports = tmp_path / "reports"
+    remember(Discovery(cluster, "1234abcd", autoscaled=frozenset({"agent-4"})), reports, ())
+    smaller = Discovery(replace(cluster, nodes=cluster.nodes[:-2]), "1234abcd")
+
+    result = lab.run("H37", discovered=True, vanished=remember(smaller, reports, ()).vanished)
+
+    assert result.levels == {"H37.node-gone agent-3": "FAIL", "H37.scaled-down agent-4": "WARN"}
+    assert remember(smaller, reports, ()).vanished == ("node agent-3",)

@@ -14,31 +14,31 @@ from typing import Final
 from bench.browser import Browser, start_browser
 
 _IMAGES: Final = Path(__file__).with_name("images")
-_FAILING_SCENARIO: Final = "lab/scenarios/c-two-holders.yaml"
+_TUTORIAL_LAB: Final = ("--lab-inventory=load-balancer", "--scenario=health/old-certificates")
 _WIDTH: Final = 1240
 
 
 def main() -> None:
-    """Rehearse phases 0 to C, once with a fault, and take both pictures."""
+    """Take the pictures of the tutorial's health report and of a drill."""
     with tempfile.TemporaryDirectory(prefix="rke2-pictures-") as work_dir, start_browser() as tab:
         reports = Path(work_dir) / "reports"
+        health = _run_suite(reports, "-m", "health", *_TUTORIAL_LAB, status=1)
+        _save_screenshot(tab, health, "health", height=900)
         _run_suite(
             reports, "-m", "gate_0 or gate_b", "--attest=0.3=seen in the repository's settings"
         )
-        failed = _run_suite(
-            reports, "-m", "gate_c and not drill", f"--scenario={_FAILING_SCENARIO}", status=1
-        )
         _run_suite(reports, "-m", "gate_c and not drill")
         drill = _run_suite(reports, "--gate=C.5", "--authorize=rehearsal")
-        _save_screenshot(tab, failed, "report", height=900)
         _save_screenshot(tab, drill, "drill", height=860)
 
 
 def _run_suite(reports: Path, *arguments: str, status: int = 0) -> Path:
     """Run the suite on the lab, require the exit status, and return the path of its report."""
     before = set(reports.glob("*/2*.html"))
-    command = [sys.executable, "-m", "pytest", "--lab", f"--reports={reports}", *arguments]
-    process = subprocess.run([*command, "--operator=rehearsal", "-q"], check=False, timeout=300)
+    program = Path(sys.executable).with_name("rke2-acceptance")
+    command = [str(program), "--lab", "--operator=rehearsal", "-q", *arguments]
+    # With the default reports directory, no temporary path appears in the pictures.
+    process = subprocess.run(command, cwd=reports.parent, check=False, timeout=300)
     if process.returncode != status:
         raise SystemExit(f"the run exited with status {process.returncode}, expected {status}")
     (report,) = set(reports.glob("*/2*.html")) - before

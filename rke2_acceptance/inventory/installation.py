@@ -54,13 +54,6 @@ def find_project_root() -> Path:
     return current
 
 
-def find_scenario(name: str) -> Path:
-    """Return the path of a scenario, falling back to the bundled `lab/scenarios/` files."""
-    path = Path(name)
-    is_bundled = path.parts[:2] == ("lab", "scenarios") and (SUITE_DIR / path).is_file()
-    return SUITE_DIR / path if is_bundled and not path.exists() else path
-
-
 def get_reports_directory() -> str:
     """Return the default reports directory, which is in the project root.
 

@@ -29,17 +29,24 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import WETOPI, log_lines, suite
 
 GUIDE: Final = ROOT / "docs" / "runbook" / "bringing-up.md"
-PLACEHOLDERS: Final = {"<id>": "C.5", "<fsid>": CEPH_FSID, "NAME": "Ada"}
+REFERENCE_PAGES: Final = sorted(set(PAGES) - {ROOT / "README.md", ROOT / "docs" / "tutorial.md"})
+"""The pages whose commands test_installation.py does not run."""
+PLACEHOLDERS: Final = {
+    "=roll_checks.py": "=docs/examples/roll_checks.py",
+    "<id>": "C.5",
+    "<fsid>": CEPH_FSID,
+    "NAME": "Ada",
+}
 """The manual's placeholders, and the values that the tests use for them."""
 OPTIONS_WITHOUT_PLAN: Final = ("--ping", "--clear-latch", "--release-lock")
 """Options that contact hosts without running a gate, so `--plan` does not apply to them."""
 
 
-def list_commands(program):
+def list_commands(program, pages=PAGES):
     """Return the manual's commands that run the program, without duplicates."""
     by_argv = {
         command.argv: command
-        for page in PAGES
+        for page in pages
         for command in find_commands(page)
         if command.argv[0] == program
     }
@@ -78,7 +85,7 @@ def test_pytest_command_is_accepted(command, tmp_path):
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("command", list_commands("rke2-acceptance"), ids=str)
+@pytest.mark.parametrize("command", list_commands("rke2-acceptance", REFERENCE_PAGES), ids=str)
 def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
     checks = tmp_path / "my-checks"
     checks.mkdir()

@@ -1,17 +1,28 @@
-"""The wheel works in an empty directory, even next to another package named `fixtures`."""
+"""The README and the tutorial work as printed, from an installed package in an empty directory."""
 
+import re
+import shlex
+import shutil
+import signal
 import subprocess
+import sys
 import sysconfig
-import venv
-import zipfile
+import tomllib
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from hatchling.builders.wheel import WheelBuilder
 
+from rke2_acceptance.inventory.examples import TEMPLATES, list_inventories, list_scenarios
 from selftests.project.tree import ROOT
 from selftests.session.suite import environment, log_lines
 
+README = (ROOT / "README.md").read_text("utf-8")
+TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text("utf-8")
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+RELEASE = f"rke2-acceptance {PROJECT['version']}"
+LIBRARIES = Path(sysconfig.get_path("purelib"))
 CUSTOM_CHECKS = """
 import fixtures, pytest
 from fixtures.session.marks import gate
@@ -22,84 +33,190 @@ def test_a(host): running(host, "keepalived")
 """
 
 
-def install_wheel(wheel, home):
-    """Install the wheel into a new environment, and return its `bin` directory.
+@dataclass
+class Step:
+    """A page's command, with the exit status and the part of its output that the page states."""
 
-    The environment links to this one's libraries, so nothing is downloaded, but not to the
-    checkout.
+    command: str
+    status: int = 0
+    quoted_output: str = ""
+
+
+def read_steps(page):
+    """Return every line of the page's code blocks. A `text` block quotes the previous command."""
+    steps = []
+    for language, block in re.findall(r"(?ms)^```(\w*)\n(.*?)^```$", page):
+        if language == "text":
+            steps[-1].quoted_output = block
+            continue
+        for line in block.replace("\\\n", "").splitlines():
+            command, _, comment = line.partition(" # ")
+            steps.append(Step(command.strip(), status=int(comment == "exits 1")))
+    return steps
+
+
+class Shell:
+    """Runs commands in a new, empty directory, with `bin_dir` first in the PATH."""
+
+    def __init__(self, directory, bin_dir):
+        directory.mkdir()
+        self.directory = directory
+        self.variables = environment()
+        self.variables["PATH"] = f"{bin_dir}:{self.variables['PATH']}"
+        self.variables.pop("PYTHONPATH", None)
+
+    def run(self, command, status=0):
+        """Run a command, require its exit status, and return its output."""
+        if command.startswith("export "):
+            name, _, value = shlex.split(command)[1].partition("=")
+            self.variables[name] = value
+            return ""
+        process = subprocess.run(command, timeout=600, check=False, **self._get_options())
+        assert process.returncode == status, f"{command}\n{process.stdout}"
+        assert "Warning" not in process.stdout
+        return process.stdout
+
+    def follow(self, step):
+        """Run a step, and compare its output with the quotation, in which `…` is any text."""
+        output = self.run(step.command, step.status)
+        quoted = " ".join(step.quoted_output.split())
+        pattern = ".*".join(re.escape(part.strip()) for part in quoted.split("…"))
+        assert re.search(pattern, " ".join(output.split())), f"{step.command}\n{output}"
+
+    @contextmanager
+    def start_lab(self, command):
+        """Run the lab as in a second terminal, and yield the path of its SSH configuration."""
+        with subprocess.Popen(f"exec {command}", **self._get_options()) as lab:
+            try:
+                output = ""
+                while "Ctrl-C" not in output:
+                    line = lab.stdout.readline()
+                    assert line, output
+                    output += line
+                yield re.search(r"(?m)^ssh_config: (.+)", output)[1]
+            finally:
+                lab.send_signal(signal.SIGINT)
+                lab.communicate(timeout=60)
+        assert lab.returncode == 0
+
+    def _get_options(self):
+        return {
+            "shell": True,
+            "cwd": self.directory,
+            "env": self.variables,
+            "stdin": subprocess.DEVNULL,
+            "stdout": subprocess.PIPE,
+            "stderr": subprocess.STDOUT,
+            "text": True,
+        }
+
+
+def install_as_in_the_readme(home):
+    """Run the README's first command on a commit of the working tree; return the environment.
+
+    uv builds and installs the wheel. So that nothing is downloaded, it leaves out the
+    dependencies, and the new environment links to this one's libraries but not to the checkout.
     """
-    venv.create(home, symlinks=True)
-    (site,) = home.glob("lib/*/site-packages")
-    for path in Path(sysconfig.get_path("purelib")).iterdir():
-        if "rke2_acceptance" not in path.name and path.name != "fixtures":
+    shell = Shell(home / "repository", Path(sys.executable).parent)
+    assert shutil.which("uv", path=shell.variables["PATH"]), "`make external` installs uv"
+    excludes = home / "excludes.txt"
+    excludes.write_text("\n".join(re.match(r"[\w-]+", name)[0] for name in PROJECT["dependencies"]))
+    shell.variables |= {
+        "GIT_CONFIG_GLOBAL": "/dev/null",
+        "PYTHONPATH": str(LIBRARIES),
+        "UV_CACHE_DIR": str(home / "cache"),
+        "UV_EXCLUDE": str(excludes),
+        "UV_NO_BUILD_ISOLATION": "1",
+        "UV_NO_CONFIG": "1",
+        "UV_OFFLINE": "1",
+        "UV_PYTHON": sys.executable,
+        "UV_TOOL_BIN_DIR": str(home / "bin"),
+        "UV_TOOL_DIR": str(home / "tools"),
+    }
+    shell.run("git init")
+    shell.run(f"git --work-tree={shlex.quote(str(ROOT))} add --all -- ':!selftests'")
+    shell.run("git -c user.name=test -c user.email=test@example.com commit --quiet --message=Test")
+    shell.run(read_steps(README)[0].command.replace("REPOSITORY_URL", shell.directory.as_uri()))
+
+    venv = home / "tools" / "rke2-acceptance"
+    (site,) = venv.glob("lib/*/site-packages")
+    check_installed_files(site)
+    for path in LIBRARIES.iterdir():
+        is_library = "rke2_acceptance" not in path.name and path.name != "fixtures"
+        if is_library and not (site / path.name).exists():
             (site / path.name).symlink_to(path)
+    # The suite must work next to another package of this name.
     (site / "fixtures").mkdir()
     (site / "fixtures" / "__init__.py").write_text("THEIRS = True\n")
-    pip = [
-        home / "bin" / "python",
-        "-m",
-        "pip",
-        "install",
-        "--no-index",
-        "--no-deps",
-        "--no-compile",
-        wheel,
-    ]
-    subprocess.run(pip, cwd=home, check=True, capture_output=True)
-    return home / "bin"
+    return venv
 
 
-@pytest.mark.thorough
-def test_the_installed_wheel_runs_gates_and_writes_the_log(tmp_path):
-    (wheel,) = WheelBuilder(str(ROOT)).build(directory=str(tmp_path), versions=["standard"])
-    with zipfile.ZipFile(wheel) as archive:
-        top_level_names = {
-            name.partition("/")[0] for name in archive.namelist() if ".dist-info/" not in name
-        }
-        assert {
-            "rke2_acceptance/inventory/schema/inventory.schema.json",
-            "rke2_acceptance/suite/inventories/examples/load-balancer.yaml",
-        } <= set(archive.namelist())
+def check_installed_files(site):
+    top_level_names = {path.name for path in site.glob("[a-z]*") if path.suffix != ".dist-info"}
     assert top_level_names == {"rke2_acceptance"}
-    bin_dir, work_dir = install_wheel(wheel, tmp_path / "env"), tmp_path / "empty"
-    work_dir.mkdir()
+    package = site / "rke2_acceptance"
+    assert (package / "inventory" / "schema" / "inventory.schema.json").is_file()
+    for example in (TEMPLATES | list_inventories() | list_scenarios()).values():
+        assert (package / "suite" / example.relative_to(ROOT)).is_file()
 
-    def run(status, *arguments, program="rke2-acceptance"):
-        process = subprocess.run(
-            [bin_dir / program, *arguments],
-            cwd=work_dir,
-            env=environment(),
-            capture_output=True,
-            text=True,
-            timeout=180,
-            check=False,
-        )
-        output = process.stdout + process.stderr
-        assert process.returncode == status, output
-        assert "Warning" not in output
-        return output
 
-    assert "commands:" in run(0, "--help")
-    assert run(0, "--version").startswith("rke2-acceptance 0.")
-    assert "etcd-quota" in run(0, "list")
-    assert "VIP failover" in run(0, "explain", "C.5")
-    assert "rke-cp01" in run(0, "ping", "--lab")
-    assert "keepalived" in run(0, "plan", "C.5", "--lab")
-    assert "no target" in run(4, "-m", "gate_c")
-    assert "next    rke2-acceptance -" in run(1, "--lab", "--reports", "other", "tests/phase_b")
-    sign_offs = ("--authorize=Ana", "--operator=Ana", "--attest=0.3=it was looked at")
-    assert "C.6" in run(0, "run", "0", "b", "c", "--lab", *sign_offs)
-    assert "next: rke2-acceptance " in run(0, "status")
-    run(0, "log", "verify")
-    health = ("health", "--lab", "snapshots", "etcd-quota", "nodes", "--reports=other/health")
-    assert "3 of 3 checks PASS" in run(0, *health)
-    assert log_lines(work_dir / "reports")[0]["commit"].startswith("rke2-acceptance 0.")
-    assert {path.name for path in work_dir.iterdir()} == {".pytest_cache", "other", "reports"}
-    assert "ssh-refused" in run(0, "lab", "faults")
+def follow_the_readme(shell):
+    for step in read_steps(README)[1:]:
+        needs_no_cluster = re.match(r"export |rke2-acceptance (explain|examples)", step.command)
+        if not needs_no_cluster and "--lab" not in step.command:
+            step.command = step.command.replace("my-server", "server-1")
+            step.command += " --lab --lab-inventory=${RKE2_INVENTORY:-load-balancer}"
+        shell.follow(step)
 
-    (work_dir / "test_own.py").write_text(CUSTOM_CHECKS)
-    (work_dir / "test_twin.py").write_text("def test_other_package(): assert 1 == 2")
-    (work_dir / "helper.py").write_text("def running(h, unit): assert h.service(unit).is_running")
-    output = run(1, "--lab", "test_own.py", "test_twin.py", "-v")
+
+def follow_the_tutorial(shell):
+    with_lab, without_lab = TUTORIAL.split("Now stop the lab")
+    start, *steps = read_steps(with_lab)
+    with shell.start_lab(start.command) as ssh_config:
+        for step in steps:
+            step.command = step.command.replace("PRINTED_PATH", ssh_config)
+            shell.follow(step)
+    for step in read_steps(without_lab):
+        shell.follow(step)
+
+
+def run_the_runbook(shell):
+    assert shell.run("rke2-acceptance --version").strip() == RELEASE
+    assert "VIP failover" in shell.run("rke2-acceptance explain C.5")
+    assert "no target" in shell.run("rke2-acceptance -m gate_c", status=4)
+    blocked = shell.run("rke2-acceptance --lab --reports other tests/phase_b", status=1)
+    assert "next    rke2-acceptance -" in blocked
+    lab = "--lab --lab-inventory=inventories/examples/load-balancer.yaml"
+    assert "C.6" in shell.run(f"rke2-acceptance run c {lab} --authorize=tester")
+    assert "rke2-acceptance " in shell.run(f"rke2-acceptance status {lab}")
+    shell.run("rke2-acceptance log verify")
+    assert log_lines(shell.directory / "other")[0]["commit"].startswith(RELEASE)
+    created = {path.name for path in shell.directory.iterdir()}
+    assert created == {".pytest_cache", "other", "reports"}
+
+
+def run_custom_checks(shell):
+    files = {
+        "test_own.py": CUSTOM_CHECKS,
+        "test_twin.py": "def test_other_package(): assert 1 == 2",
+        "helper.py": "def running(h, unit): assert h.service(unit).is_running",
+    }
+    for name, text in files.items():
+        (shell.directory / name).write_text(text)
+    output = shell.run("rke2-acceptance --lab test_own.py test_twin.py -v", status=1)
     assert "5 selected: 1 FAIL, 4 PASS" in output
-    assert "4 of 4 checks PASS" in run(0, "-m", "pytest", "--lab", "test_own.py", program="python")
+    assert "4 of 4 checks PASS" in shell.run("python -m pytest --lab test_own.py")
+
+
+@pytest.mark.external
+def test_the_installed_package_does_what_the_readme_and_the_tutorial_say(tmp_path, subtests):
+    """This is one test, because each worker would otherwise install and compile the package."""
+    venv = install_as_in_the_readme(tmp_path)
+    with subtests.test("README"):
+        follow_the_readme(Shell(tmp_path / "readme", tmp_path / "bin"))
+    with subtests.test("tutorial"):
+        follow_the_tutorial(Shell(tmp_path / "tutorial", tmp_path / "bin"))
+    with subtests.test("runbook"):
+        run_the_runbook(Shell(tmp_path / "runbook", tmp_path / "bin"))
+    with subtests.test("custom checks"):
+        run_custom_checks(Shell(tmp_path / "custom", venv / "bin"))

@@ -1,6 +1,7 @@
 """The manual's links, paths and examples are valid, and it documents every check and key."""
 
 import re
+import tomllib
 
 import pytest
 import yaml
@@ -9,6 +10,7 @@ from docs import alert_list, api_reference, gate_list, limit_list, roll_gate_lis
 from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.project.tree import ROOT, read_inventory_pages
 
+GENERATORS = [alert_list, api_reference, gate_list, limit_list, roll_gate_list]
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 PAGES = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in FILES}
 EXAMPLE = (ROOT / "inventories" / "wetopi.yaml").read_text("utf-8")
@@ -41,9 +43,7 @@ def test_mentioned_make_targets_exist():
         assert page != "README.md" or {"rehearse", "check"} <= mentioned
 
 
-@pytest.mark.parametrize(
-    "generator", [alert_list, api_reference, gate_list, limit_list, roll_gate_list]
-)
+@pytest.mark.parametrize("generator", GENERATORS)
 def test_generated_page_is_up_to_date(generator):
     assert generator.TARGET.read_text("utf-8") == generator.render(), "run `make docs`"
 
@@ -86,3 +86,30 @@ def test_each_key_of_the_inventory_is_explained():
     for table in ("versions", "controller", "operations", "commits", "names", "images"):
         cells = " ".join(row.split(" | ")[0] for row in rows if row.startswith(f"| `{table}."))
         assert set(example[table]) <= set(re.findall(r"\.([\w-]+)`", cells))
+
+
+def test_the_tutorial_is_under_8_kb():
+    assert (ROOT / "docs" / "tutorial.md").stat().st_size < 8_000
+
+
+def test_the_first_part_is_under_160_kb_without_generated_pages():
+    pages = set((ROOT / "docs").glob("*.md")) - {generator.TARGET for generator in GENERATORS}
+    assert sum(page.stat().st_size for page in pages) < 160_000
+
+
+@pytest.mark.parametrize("part", ["docs", "docs/runbook", "docs/development"])
+def test_each_part_lists_all_its_pages(part):
+    names = {page.name for page in (ROOT / part).glob("*.md")} - {"README.md"}
+    assert {name for name in names if f"]({name})" not in PAGES[f"{part}/README.md"]} == set()
+
+
+def test_the_source_names_no_page_by_an_earlier_path():
+    names = {path.name for path in FILES}
+    for source in (ROOT / "rke2_acceptance").rglob("*.py"):
+        for page in re.findall(r"docs/[\w/-]+\.md", source.read_text("utf-8")):
+            assert page in PAGES or page.rpartition("/")[2] not in names, source
+
+
+def test_the_changelog_has_a_dated_section_for_this_version():
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["version"]
+    assert re.search(rf"(?m)^## {re.escape(version)} \(\d{{4}}-\d\d-\d\d\)$", PAGES["CHANGELOG.md"])

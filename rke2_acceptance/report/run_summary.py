@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.state.gate_status import CriterionState, list_gate
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
-from rke2_acceptance.inventory.text import format_count, format_times
+from rke2_acceptance.inventory.text import format_count, format_duration, format_times
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.report import advice
@@ -32,6 +32,7 @@ from rke2_acceptance.report.network import describe_passed_network
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
+    from datetime import datetime
 
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.applylog.state.gate_status import DoneProgress, GateStatus
@@ -137,7 +138,9 @@ def build_run_cards(
         )
     if roll_run and not cards:
         verdicts = list({record.key: record.verdict for record in records}.values())
-        summary = _format_pass_summary(records, verdicts, "gate") if records else ""
+        summary = (
+            _format_pass_summary(records, verdicts, "gate", roll_run.started) if records else ""
+        )
         return [roll_cards.build_roll_success_card(roll_run, log, summary)]
     return cards or [_build_success_card(records, log)]
 
@@ -161,7 +164,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
     card = Card(
         CardStatus.ALL_PASSED,
         "",
-        _format_pass_summary(records, list(verdicts.values()), noun),
+        _format_pass_summary(records, list(verdicts.values()), noun, records[0].started),
         selection=selection,
     )
     is_complete = (
@@ -200,16 +203,16 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
 
 
 def _format_pass_summary(
-    records: Sequence[GateRecord], verdicts: Sequence[Verdict], noun: str
+    records: Sequence[GateRecord], verdicts: Sequence[Verdict], noun: str, started: datetime
 ) -> str:
     """Return a sentence such as `7 of 8 gates PASS in 3 s, 1 ATTESTED.`."""
     others = format_verdict_counts(verdict for verdict in verdicts if verdict is not Verdict.PASS)
     # `watch` spends most of its time between gates, so the sum of their times would be too small.
-    start = min((record.started.timestamp() for record in records), default=0)
-    end = max((record.started.timestamp() + record.seconds for record in records), default=0)
-    seconds = max(1, round(end - start))
+    ends = ((record.started - started).total_seconds() + record.seconds for record in records)
+    seconds = max(1, round(max(ends)))
+    duration = f"{seconds} s" if seconds < 600 else format_duration(seconds)
     total = format_count(len(verdicts), noun)
-    summary = f"{verdicts.count(Verdict.PASS)} of {total} PASS in {seconds} s"
+    summary = f"{verdicts.count(Verdict.PASS)} of {total} PASS in {duration}"
     return f"{summary}, {others}." if others else f"{summary}."
 
 

@@ -201,7 +201,8 @@ def _summarize(findings: Iterable[Finding], main_finding: Finding | None = None)
         else:
             also = f" (also {format_first_names(subjects[1:], 3)})" if subjects[1:] else ""
             lines.append(f"{group[0].headline}{also}")
-    return lines
+    # Several checks can report the same unreachable node.
+    return unique_nonempty(lines)
 
 
 def _get_kind(finding: Finding) -> tuple[str, str]:

@@ -4,6 +4,7 @@ import importlib
 from pathlib import Path
 
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.project import coverage
 from selftests.project.stop_clauses import CLAUSES
 
@@ -32,13 +33,12 @@ def test_every_scenario_is_replayed():
     assert not unused, "no test in selftests/scenarios replays these"
 
 
-def test_scenarios_expect_something_of_gates_only():
+def test_scenarios_expect_something_of_gates_and_checks_only():
     undone = {f"{gate.id}.undo" for gate in GATES if gate.drill}
     # The replay of a roll's scenario fails if its gate does not exist.
     steps = ("before.", "next.", "node.", "after.", "watch.")
-    assert {gate for gate in coverage.verdicts() if not gate.startswith(steps)} <= IDS | undone | {
-        "network"
-    }
+    known = IDS | undone | {check.id for check in CHECKS} | {"network"}
+    assert {gate for gate in coverage.verdicts() if not gate.startswith(steps)} <= known
 
 
 def test_the_stop_clauses_list_exactly_the_existing_gates():

@@ -1,85 +1,22 @@
-"""The `rke2-acceptance` command. It dispatches to a subcommand, or passes its arguments to pytest.
+"""The `rke2-acceptance` command.
 
 PYTEST_DONT_REWRITE: the command imports this package before pytest starts.
 """
 
-from __future__ import annotations
-
-import os
 import sys
-from pathlib import Path
-from pkgutil import resolve_name
-
-from rke2_acceptance.cli.usage import (
-    SUBCOMMANDS,
-    UsageError,
-    format_overview,
-    format_unknown_command,
-    wants_help,
-)
-from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME, SUITE_DIR
 
 _INTERRUPTED_STATUS = 2
-_USAGE_ERROR_STATUS = 4
 
 
 def main() -> int:
-    """Run what the command line asks for, and return the exit status."""
-    COMMAND.use_installed_command()
+    """Run the command, and return its exit status even if Ctrl-C arrives during the imports."""
     try:
-        status = _dispatch(sys.argv[1:])
-        sys.stdout.flush()
-    except UsageError as error:
-        print(f"ERROR: {error}", file=sys.stderr)
-        return _USAGE_ERROR_STATUS
+        from rke2_acceptance.cli.dispatch import run_command_line
+
+        return run_command_line()
     except (KeyboardInterrupt, RuntimeError, ImportError) as error:
         # Python 3.11 and extension modules wrap an interrupt that arrives during an import.
         if not any(isinstance(cause, KeyboardInterrupt) for cause in (error, error.__context__)):
             raise
         print("Interrupted.", file=sys.stderr)
         return _INTERRUPTED_STATUS
-    except BrokenPipeError:
-        # The reader has gone, as in `list | head`. Python would flush again at exit, and complain.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return 1
-    return status
-
-
-def _dispatch(arguments: list[str]) -> int:
-    """Run the subcommand that the first argument names, or else pytest with all arguments."""
-    first, *rest = arguments or [""]
-    if first == "help" and not _contains_tests(Path(first)):
-        return _dispatch([*rest[:1], "--help"])
-    if first in SUBCOMMANDS and (first in {"log", "lab"} or not _contains_tests(Path(first))):
-        return _call(SUBCOMMANDS[first].function, rest)
-    if _is_unknown_word(first) and "--pyargs" not in rest:
-        raise UsageError(format_unknown_command(first))
-    if wants_help(arguments):
-        print(format_overview())
-        return 0
-    if arguments in (["--version"], ["-V"]):
-        from importlib.metadata import version
-
-        print(COMMAND_NAME, version(COMMAND_NAME))
-        return 0
-    return _call("session.commands.launcher:main", arguments)
-
-
-def _call(function: str, arguments: list[str]) -> int:
-    """Import a function only now, so that each subcommand loads no more than it needs."""
-    status: int = resolve_name(f"rke2_acceptance.{function}")(arguments)
-    return status
-
-
-def _contains_tests(directory: Path) -> bool:
-    """Return whether pytest would find test files there. Such a path wins over a subcommand."""
-    return any(any(directory.rglob(pattern)) for pattern in ("test_*.py", "*_test.py"))
-
-
-def _is_unknown_word(argument: str) -> bool:
-    """Return whether an argument is no option, and neither is a path nor looks like one."""
-    if not argument or argument.startswith(("-", "@")) or argument.endswith(".py"):
-        return False
-    if "/" in argument or "::" in argument:
-        return False
-    return not (os.path.lexists(argument) or os.path.lexists(SUITE_DIR / argument))

@@ -6,8 +6,9 @@ import pytest
 
 from rke2_acceptance.network.diagnosis import Symptom, diagnose
 from rke2_acceptance.network.evidence import Evidence
-from rke2_acceptance.network.findings import _FIXES, build_findings
+from rke2_acceptance.network.findings import build_findings
 from rke2_acceptance.network.probes import Kind, Probe, ProbeResult
+from rke2_acceptance.queries.finding_catalog import find_entry
 
 NODES = ("a", "b", "c", "d")
 PASSED = ProbeResult(("",))
@@ -43,4 +44,4 @@ def test_a_dns_service_without_pods_is_not_blamed_on_a_firewall(has_pod):
 
 
 def test_every_symptom_has_a_repair():
-    assert _FIXES.keys() == set(Symptom)
+    assert all(find_entry(f"network.{symptom}") for symptom in Symptom)

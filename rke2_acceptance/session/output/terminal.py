@@ -161,9 +161,10 @@ class _InterruptObserver:
         self._config.stash[_INTERRUPTED] = excinfo.type is KeyboardInterrupt
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    """Observe interrupts through an object, because their hook is not given the configuration."""
-    config.pluginmanager.register(_InterruptObserver(config))
+def pytest_plugin_registered(plugin: object) -> None:
+    """Observe interrupts before `pytest_configure`, which starts the lab and runs discovery."""
+    if isinstance(plugin, pytest.Config):
+        plugin.pluginmanager.register(_InterruptObserver(plugin))
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -178,5 +179,9 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> Generator[
     yield
     if SCREEN in config.stash:
         config.stash[SCREEN].print_summary()
-    elif interrupted and _BUFFERED_OUTPUT in config.stash:
+
+
+def pytest_unconfigure(config: pytest.Config) -> None:
+    """Acknowledge an interrupt that came before the run started, as during discovery."""
+    if config.stash.get(_INTERRUPTED, False) and SCREEN not in config.stash:
         print("Interrupted.", file=sys.stderr)

@@ -45,6 +45,8 @@ def main():
         )
     import_module("rke2_acceptance.lab.child_process")._spawn_lab = ForkedLab
     _load_report_templates()
+    # Reading the suite's own words for the redactor would take a fifth of each run.
+    import_module("rke2_acceptance.applylog.redaction.suite_text")._load_vocabulary()
     gc.freeze()
     for line in sys.stdin:
         print(json.dumps(_run_pytest(**json.loads(line))), flush=True)

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import json
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import count
@@ -103,13 +104,19 @@ class Runners:
     @property
     def last_run(self):
         """Return the ID of the run that wrote the last line."""
-        return str(self.lines[-1]["run"])
+        return self._read_last_run()[-1]["run"]
+
+    def _read_last_run(self):
+        """Return the lines of the last run, without parsing those of the many earlier ones."""
+        texts = (self.reports / "lab/apply-log.jsonl").read_text("utf-8").split("\n")[:-1]
+        run = json.loads(texts[-1])["run"]
+        lines = (json.loads(text) for text in texts if run in text)
+        return [line for line in lines if line["run"] == run]
 
     def last_lines(self, kind, **fields):
         """Return the last run's lines that have this kind and these fields."""
-        lines = self.lines
-        wanted = {"run": lines[-1]["run"], "kind": kind, **fields}
-        return (line for line in lines if wanted.items() <= line.items())
+        wanted = {"kind": kind, **fields}
+        return (line for line in self._read_last_run() if wanted.items() <= line.items())
 
     def steps(self, gate):
         """Return the step lines that the gate's drill wrote in the last run."""
@@ -134,7 +141,7 @@ class Runners:
 
         Also assert that the line was written before the last run did any work of its own.
         """
-        run_lines = [line for line in self.lines if line["run"] == self.last_run]
+        run_lines = self._read_last_run()
         inspection = next(
             line
             for line in run_lines

@@ -1,7 +1,7 @@
 """The suite's own fixed text, which is public and which redaction therefore never removes.
 
 The text is read from the compiled modules, so a new message is covered as soon as it is written.
-It is loaded only when something is about to be redacted, which most runs never need.
+It is loaded only when something is about to be redacted.
 """
 
 from __future__ import annotations
@@ -71,7 +71,9 @@ def _occurs_in_literals(text: str, *, whole_words: bool) -> bool:
 @cache
 def _load_vocabulary() -> frozenset[str]:
     """Return every word in this package's string literals, in lower case."""
-    return frozenset(word.lower() for word in re.findall(r"[A-Za-z]+", _load_literals()))
+    # Most words are repeated, and splitting is much faster than the regular expression.
+    distinct = " ".join(set(_load_literals().split()))
+    return frozenset(map(str.lower, re.findall(r"[A-Za-z]+", distinct)))
 
 
 @cache

@@ -55,7 +55,7 @@ _EXAMPLES: Final = (
     ("explain H6.no-copy", "see what a finding means"),
     ("network --ssh my-server", "test the pod network"),
     ("init --ssh my-server", "write cluster.yaml"),
-    ("upgrade check --ssh my-server --to=v1.36.4+rke2r1", "see if it can be upgraded"),
+    ("upgrade check --ssh my-server", "see if it can be upgraded"),
 )
 
 
@@ -81,7 +81,7 @@ def format_overview() -> str:
             "  --version   print the version",
             "",
             "examples:",
-            *(f"  {COMMAND_NAME} {example:<51}# {purpose}" for example, purpose in _EXAMPLES),
+            *(f"  {COMMAND_NAME} {example:<44}# {purpose}" for example, purpose in _EXAMPLES),
             "",
             "Without a command, the arguments go to pytest, as in `-m health`.",
         ]

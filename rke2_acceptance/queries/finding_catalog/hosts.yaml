@@ -153,8 +153,8 @@ H7.alarm:
 H8.no-leader:
   meaning: An etcd member has no leader, so it cannot serve the API.
   repair: >-
-    Start the stopped members, and allow TCP 2380 between the servers. Do not remove a member or
-    reset the cluster.
+    Unless a restore is under way, start the stopped members, and allow TCP 2380 between the
+    servers. Do not remove a member or reset the cluster.
 
 H8.diverged:
   meaning: >-
@@ -222,8 +222,8 @@ H9.proposals:
 H10.stopped:
   meaning: etcd is not running on a server that should have a member.
   repair: >-
-    Repair what the journal of rke2-server reports, and start the unit if it is stopped. Stop no
-    other server until this member is back.
+    Repair what the journal of rke2-server reports. Start the unit unless it was stopped for
+    maintenance or a restore. Stop no other server until this member is back.
 
 H10.quorum:
   meaning: Too few etcd members are running and connected to elect a leader, so the API is down.

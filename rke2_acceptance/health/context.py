@@ -287,8 +287,11 @@ class HealthContext(Context):
         findings = [policy.attribute_to_drill(finding, self.running_drills) for finding in findings]
         findings = [excuse_skipped(finding, self.skipped, self.roll) for finding in findings]
         findings = [rolls.apply_roll(finding, self) for finding in findings]
-        findings = [excuse_scaling(finding, self, self.measure_duration) for finding in findings]
-        findings = attribute_to_cni(findings, self)
+        if find_check(self.check):
+            findings = [
+                excuse_scaling(finding, self, self.measure_duration) for finding in findings
+            ]
+            findings = attribute_to_cni(findings, self)
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)
         return _prepare_findings(policy.merge_findings(findings), self.history, self.now)
 

@@ -125,7 +125,7 @@ def _check_all(ctx: HealthContext) -> Iterator[Finding]:
             "H15.mixed", "nodes", message, "Finish the upgrade, one node at a time."
         )
     if not cluster.versions.keys() & {"rke2", "kubernetes"}:
-        reason = "no version is pinned, so the nodes are compared with each other"
+        reason = "none is pinned, so the nodes only have to agree"
         ctx.leave_out("the expected version", reason)
     etcd = ctx.query(EtcdStatus).via_all_servers
     checks = {"nodes": lambda: check_nodes_match_inventory(nodes, cluster.nodes, cluster)}

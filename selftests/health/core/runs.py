@@ -7,8 +7,16 @@ from datetime import timedelta
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
+from rke2_acceptance.queries.requests import NoResponse
 from selftests.applylog.log_builder import AT, IDENTITY, LogBuilder
 from selftests.components.world import wetopi
+
+
+class OfflineClient:
+    """A client that gets no response to any request."""
+
+    def send(self, requests):
+        return {request: NoResponse(request, "offline", AT, 0.0) for request in requests}
 
 
 class Runs:
@@ -25,7 +33,9 @@ class Runs:
         """Run `body(ctx)` as that check, so many hours after the start, and return its row."""
         now = AT + timedelta(hours=hours)
         history, drills = self.log.health.get(identity, check), self.log.health.count_drills(check)
-        ctx = HealthContext(self.cluster, None, check, now, {}, {}, history, drills, self.running)
+        ctx = HealthContext(
+            self.cluster, OfflineClient(), check, now, {}, {}, history, drills, self.running
+        )
         verdict = Verdict.UNKNOWN
         with suppress(InconclusiveError):
             try:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import signal
 from collections import Counter
 from typing import TYPE_CHECKING, Any
@@ -42,11 +41,6 @@ def pytest_collection_modifyitems(items):
             if counts[test] % _SAMPLE_STEP:
                 item.add_marker(pytest.mark.thorough)
             counts[test] += 1
-
-
-def pytest_collection_finish():
-    """Keep the garbage collector from scanning the collected tests again and again."""
-    gc.freeze()
 
 
 @pytest.fixture(scope="session", autouse=True)

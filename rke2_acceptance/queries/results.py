@@ -50,7 +50,7 @@ _SUDO_REFUSED_PATTERN = re.compile(
     r"^(?:sudo: (?!unable to resolve host)|Sorry, user |sudo-rs: )", re.MULTILINE
 )
 _PROGRAM_PATTERN = re.compile(
-    r"(?:sudo -n |env |\w+=\S* )*+(?:\S*/)?(?!timeout|sh )([\w-]+)(?: [^;&|]*)?"
+    r"(?>sudo -n |env |\w+=\S* )*+(?:\S*/)?(?!timeout|sh )([\w-]+)(?: [^;&|]*)?"
 )
 _NOISE_PATTERN = re.compile(
     r'^(?:\{"level":|[EWI]\d{4} |command terminated with exit code|Defaulted container )'

@@ -51,7 +51,7 @@ _REVIEW_PATH_PATTERN: Final = re.compile(
     r"|/apis/authentication\.k8s\.io/[^/]+/(?:tokenreviews|selfsubjectreviews)"
 )
 _SUPPORTS_DRY_RUN: Final = re.compile(
-    rf"{_API_PREFIX_PATTERN}(?:/namespaces/[^/]+)?+(?:/[^/]+(?:/[^/]+"
+    rf"{_API_PREFIX_PATTERN}(?>/namespaces/[^/]+)?+(?:/[^/]+(?:/[^/]+"
     r"(?:/(?:status|scale|eviction|binding|resize|ephemeralcontainers|approval))?)?)?"
 )
 

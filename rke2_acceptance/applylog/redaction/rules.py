@@ -24,8 +24,8 @@ from rke2_acceptance.applylog.redaction.suite_text import (
 # These tokens are recognized by their issuers' prefixes.
 _VENDOR_TOKEN = re.compile(
     # A JSON Web Token, also where a terminal wrapped it.
-    r"\b(?:eyJ[\w-]++(?:\n[\w-]{16,}+)*+\.[\w-]++(?:\n[\w-]{16,}+)*+"
-    r"(?:\.[\w-]*+(?:\n[\w-]{16,}+(?![\w-]*[ \t:=]))*+)*+"
+    r"\b(?:eyJ[\w-]++(?>\n[\w-]{16,}+)*+\.[\w-]++(?>\n[\w-]{16,}+)*+"
+    r"(?>\.[\w-]*+(?>\n[\w-]{16,}+(?![\w-]*[ \t:=]))*+)*+"
     r"|gh[pousr]_[A-Za-z0-9]{16,}+|github_pat_\w{16,}+|gl(?:pat|rt|dt|ft|cbt|ptt|agent|soat)-[\w-]{16,}+"
     r"|xox[abeprs]-[A-Za-z0-9-]{10,}+|(?:AKIA|ASIA)[0-9A-Z]{16}\b|AGE-SECRET-KEY-1[A-Z0-9]++"
     r"|hv[bsr]\.[\w-]{20,}+|npm_[A-Za-z0-9]{30,}+|pypi-[\w-]{20,}+|dckr_pat_[\w-]{10,}+"
@@ -84,20 +84,20 @@ _SECRET_XML_ELEMENT = re.compile(
     r"(?!\[redacted\]<)[^<>]++"
 )
 
-_HEADER_CELL = r"[\w.()/%#-]++(?: [\w.()/%#-]++)*+"
-_UPPERCASE_HEADER_CELL = r"[A-Z][A-Z0-9_()/-]*+(?: [A-Z0-9_()/-]++)*+"
+_HEADER_CELL = r"[\w.()/%#-]++(?> [\w.()/%#-]++)*+"
+_UPPERCASE_HEADER_CELL = r"[A-Z][A-Z0-9_()/-]*+(?> [A-Z0-9_()/-]++)*+"
 _HEADER_PATTERNS = {
     # These match the header lines of kubectl tables, psql tables and CSV files.
     "gap": re.compile(
-        rf"(?m)^[ \t]*+{_UPPERCASE_HEADER_CELL}(?:(?: "
+        rf"(?m)^[ \t]*+{_UPPERCASE_HEADER_CELL}(?>(?: "
         rf"{{2,}}|\t++){_UPPERCASE_HEADER_CELL})++[ \t]*$"
     ),
     "|": re.compile(
-        rf"(?m)^[ \t]*+(?:\|[ \t]*+)?{_HEADER_CELL}[ \t]*+(?:\|[ \t]*+{_HEADER_CELL}[ "
+        rf"(?m)^[ \t]*+(?:\|[ \t]*+)?{_HEADER_CELL}[ \t]*+(?>\|[ \t]*+{_HEADER_CELL}[ "
         rf"\t]*+)++\|?[ \t]*$"
     ),
-    ",": re.compile(r"(?m)^\"?[\w.-]++\"?(?:,\"?[\w.-]++\"?)++$"),
-    ";": re.compile(r"(?m)^\"?[\w.-]++\"?(?:;\"?[\w.-]++\"?)++$"),
+    ",": re.compile(r"(?m)^\"?[\w.-]++\"?(?>,\"?[\w.-]++\"?)++$"),
+    ";": re.compile(r"(?m)^\"?[\w.-]++\"?(?>;\"?[\w.-]++\"?)++$"),
 }
 _SECRET_COLUMN = re.compile(rf"(?i)\"?[\w .()/%#-]{{0,64}}{SECRET_NAME_PATTERN}\"?")
 _SECRET_KEYWORD = re.compile(rf"(?i){SECRET_NAME_PATTERN}")
@@ -188,7 +188,7 @@ REDACTION_RULES = (
     *_OPTION_RULES,
     _build_prefix_rule(
         r"(?i)(authorization\\{0,7}[\"']?\s{0,4}[:=]\s{0,4}\\{0,7}[\"']?"
-        r"(?:(?:basic|bearer|token|digest|negotiate)\s{1,4})?+)(?!\[redacted\])[^\s\"'\\,]++"
+        r"(?>(?:basic|bearer|token|digest|negotiate)\s{1,4})?+)(?!\[redacted\])[^\s\"'\\,]++"
     ),
     _build_prefix_rule(r"(://[^\s/:@\"'<>]{0,256}+:)[^\s/\"'<>]{1,1024}", suffix="@"),
     _build_prefix_rule(r"(://)[A-Za-z0-9_-]{20,256}+", suffix="@"),

@@ -23,6 +23,7 @@ def redactor():
         "! delete an exposed Secret: m1 -> the Kubernetes API DELETE /api/v1/x",
         "! uncordon vault-secrets1: m1 $ kubectl uncordon vault-secrets1",
         "vault-secrets1: a command timed out after 5 s",
+        "add --accept='H6.token=snapshots: REASON' --accept='H6.token=m1: REASON'",
         f"C.3[{LIKE_A_BOOTSTRAP_TOKEN}]",
     ],
 )
@@ -31,7 +32,13 @@ def test_text_about_a_host_is_kept(redactor, text):
 
 
 @pytest.mark.parametrize(
-    "text", ["agent-token: Zq8x7w6v5u", "token: open Zq8x7w6v5u", "password: Zq8x7w6v5u -> old"]
+    "text",
+    [
+        "H6.token=Zq8x7w6v5u",
+        "agent-token: Zq8x7w6v5u",
+        "token: open Zq8x7w6v5u",
+        "password: Zq8x7w6v5u -> old",
+    ],
 )
 def test_a_secret_is_hidden_whatever_the_hosts_are_called(redactor, text):
     assert "Zq8x7w6v5u" not in redactor.redact_text(text)

@@ -223,11 +223,16 @@ def require_executed(result: Result) -> CommandResult:
         raise InconclusiveError(f"{format_request(result.request)} did not return a command result")
     missing = result.rc != 0 and _SUDO_COMMAND_NOT_FOUND.search(result.stderr_text)
     if result.rc != 0 and _SUDO_REFUSED_PATTERN.search(result.stderr_text) and not missing:
-        host, detail = result.request.host, f"was not run; sudo reported {stderr_reason(result)}"
+        host = result.request.host
         if is_sudo_password_required(result):
             hint = build_sudo_password_hint("the login user")
-            observed = "sudo requires a password"
-            raise _inconclusive_error(result, observed, detail, hint, cause=f"{host}: {observed}")
+            observed = f"{host}: sudo requires a password"
+            # The command is left out, because it is only the first of many that were refused.
+            details = [f"sudo reported {stderr_reason(result)}"]
+            raise InconclusiveError(
+                Finding(observed, where=host, details=details, hint=hint, cause=observed)
+            )
+        detail = f"was not run; sudo reported {stderr_reason(result)}"
         raise _inconclusive_error(
             result, "sudo refused to run a command", detail, Diagnose(f"on {host}: sudo -n -l")
         )
@@ -297,10 +302,10 @@ def _get_program_name(output: CommandResult) -> str:
 
 
 def _inconclusive_error(
-    output: CommandResult, observed: str, detail: str, hint: str, *, cause: str = ""
+    output: CommandResult, observed: str, detail: str, hint: str
 ) -> InconclusiveError:
     """Build an `InconclusiveError` about a command, with the command and `detail` as details."""
     host, detail_line = output.request.host, f"{format_request(output.request)} {detail}"
     return InconclusiveError(
-        Finding(f"{host}: {observed}", where=host, details=[detail_line], hint=hint, cause=cause)
+        Finding(f"{host}: {observed}", where=host, details=[detail_line], hint=hint)
     )

@@ -14,6 +14,7 @@ from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.text import format_age
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
+from rke2_acceptance.queries.json_models import parse_optional_time
 from rke2_acceptance.queries.kube.lists import get_nodes
 
 if TYPE_CHECKING:
@@ -132,7 +133,7 @@ def _list_removal_times(node: RegisteredNode) -> list[datetime]:
     times = [node.metadata.deletion_due, not_ready.since if not_ready else None]
     for taint in node.spec.taints:
         if taint.key in REMOVAL_TAINTS:
-            times.append(taint.time_added)
+            times.append(parse_optional_time(taint.time_added))
             if _UNIX_TIME.fullmatch(taint.value):
                 times.append(datetime.fromtimestamp(int(taint.value), UTC))
     return [time for time in times if time]

@@ -13,7 +13,7 @@ import pytest
 
 from machines.__main__ import _build_parser as build_machines_parser
 from machines.faults import FAULTS
-from rke2_acceptance import cli
+from rke2_acceptance.cli import dispatch
 from rke2_acceptance.cli.usage import SUBCOMMANDS
 from rke2_acceptance.components.preconditions.proxmox import require_inaccessible_vms_attested
 from rke2_acceptance.gates import GATES, Phase
@@ -108,9 +108,9 @@ def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
         case ["lab", *lab_arguments]:
             build_lab_parser().parse_args(lab_arguments)
         case ["log" | "status", *_]:
-            assert cli._dispatch([*arguments, f"--reports={reports}"]) == EXIT_NO_LOG
+            assert dispatch._dispatch([*arguments, f"--reports={reports}"]) == EXIT_NO_LOG
         case _:
-            assert cli._dispatch(arguments) == 0
+            assert dispatch._dispatch(arguments) == 0
 
 
 def test_the_manual_shows_every_subcommand():

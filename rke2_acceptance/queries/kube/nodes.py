@@ -107,7 +107,7 @@ class _Taint(Struct, frozen=True):
     key: str
     effect: str = ""
     value: str = ""
-    time_added: Time | None = None
+    time_added: str | None = None
 
 
 class _NodeSpec(Struct, frozen=True):
@@ -228,9 +228,8 @@ class RegisteredNode(Object, frozen=True):
         """
         if not self.is_linux:
             for version in versions:
-                if re.split(r"[+-]", version.removeprefix("v"))[0] == self.kubelet.removeprefix(
-                    "v"
-                ):
+                upstream = re.split(r"[+-]", version.removeprefix("v"))[0]
+                if upstream == self.kubelet.removeprefix("v"):
                     return version
         return self.kubelet
 

@@ -12,11 +12,13 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.query import Observer, Query, Uncached, or_unknown, query
 from rke2_acceptance.queries.requests import CommandResult
 from rke2_acceptance.queries.results import ParseError, Unknown
+from rke2_acceptance.transport.adaptation import PathLookupClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -96,6 +98,9 @@ class Listeners(Observer):
         """
         # RKE2 always binds the API server to all addresses.
         if port == self.cluster.network.api_port:
+            return None
+        # As with paths, the runbook's gates assume the defaults, and send only what they plan.
+        if self.cluster.has(Part.RUNBOOK_SITE) and not isinstance(self.client, PathLookupClient):
             return None
         sources = yield (
             self._query_running_settings(node),

@@ -33,6 +33,8 @@ LATCH = "/home/ubuntu/.rke2-acceptance/lab/latch"
 LIMITS = {
     "outage_watch": 0.1,
     "sampler_baseline": 0.1,
+    # This lab shares its process with the test, and can stall for seconds on a busy machine.
+    "sampler_request": 6.0,
     "vip_holds": 0.05,
     "vip_poll": 0.03,
     "reconnect_backoff": 0.1,

@@ -71,16 +71,23 @@ def _pop_assignments(arguments: list[str]) -> dict[str, str]:
 
 
 async def sudo(call: Invocation) -> int:
-    """Emulate sudo 1.9's `sudo [-n] [-u USER] COMMAND …`.
+    """Emulate sudo 1.9's `sudo [-n|-S] [-u USER] COMMAND …`.
 
     The login user needs no password unless a fault requires one.
     """
-    flags, usage = "-n|--non-interactive -E -H -i -l -v -k", "\nusage: sudo -h | -K | -k | -V"
+    flags = "-n|--non-interactive -E -H -S -i -l -v -k"
+    usage = "\nusage: sudo -h | -K | -k | -V"
     options = call.parse_options(
         flags, "-u|--user", INVALID_OPTION_TEMPLATE + usage, stop_at_first=True
     )
-    user, arguments = options.get("-u") or "root", options.positional
-    if not call.host.sudo and call.user != "root":
+    user = options.get("-u") or "root"
+    arguments = options.positional
+    needs_password = not call.host.sudo and call.user != "root"
+    if needs_password and "-S" in options:
+        typed = (await call.streams.stdin.read()).decode(errors="replace").partition("\n")[0]
+        if not typed or typed != call.host.sudo_password:
+            return call.fail("sudo: 1 incorrect password attempt")
+    elif needs_password:
         if "-n" not in options:
             call.print_error(
                 "sudo: a terminal is required to read the password; either use the -S option to "

@@ -90,9 +90,9 @@ def _find_copy(
         roll.note(f"{name} is in S3. Its size there was compared, but not its hash.")
         return sanitize(upload, _MAX_LOCATION_LENGTH), ()
     if hosts and not (local and roll.options.get("snapshot_copy")):
-        hint = _format_copy_command(cluster, original, hosts[0], path)
+        hint = _format_copy_command(roll, original, hosts[0], path)
     elif local:
-        hint = _format_copy_command(cluster, original, None, str(local))
+        hint = _format_copy_command(roll, original, None, str(local))
     else:
         hint = "run the suite on another machine and copy it there, or set `etcd-s3` for RKE2"
     findings = [finding for copy in found for finding in check_copy_matches(original, copy)]
@@ -135,15 +135,29 @@ def read_local_file(path: Path) -> SnapshotFile | Unknown | None:
 
 
 def _format_copy_command(
-    cluster: Cluster, original: SnapshotFile, host: str | None, path: str
+    roll: RollContext, original: SnapshotFile, host: str | None, path: str
 ) -> str:
     """Return the advice to copy the snapshot to a private file on a host or on the workstation."""
-    sudo = ["sudo"] if cluster.node(original.host).login.sudo else []
-    read = shlex.join([*_build_ssh_command(cluster, original.host), *sudo, "cat", original.path])
+    cluster = roll.cluster
+    read = _format_read_command(roll, original)
     directory = quote_path(path.rpartition("/")[0] or "/")
     write = f"umask 077 && mkdir -p {directory} && cat > {quote_path(path)}"
     write = shlex.join([*_build_ssh_command(cluster, host), write]) if host else f"({write})"
     return f"on {WORKSTATION}: {read} | {write}"
+
+
+def _format_read_command(roll: RollContext, file: SnapshotFile) -> str:
+    """Return a command for the workstation that prints a file which only root can read."""
+    ssh = _build_ssh_command(roll.cluster, file.host)
+    if not roll.cluster.node(file.host).login.sudo:
+        return shlex.join([*ssh, "cat", file.path])
+    # A terminal on the host would corrupt the file, so sudo has to read the password from stdin.
+    with_password = shlex.join([*ssh, "sudo", "-S", "cat", file.path])
+    if password_file := roll.options.get("sudo_password_file"):
+        return f"{with_password} < {quote_path(str(password_file))}"
+    if roll.options.get("ask_sudo_password"):
+        return f"python3 -c 'import getpass; print(getpass.getpass())' | {with_password}"
+    return shlex.join([*ssh, "sudo", "cat", file.path])
 
 
 def _build_ssh_command(cluster: Cluster, host: str) -> list[str]:

@@ -105,6 +105,9 @@ def parse_request(config: pytest.Config, command: str, action: str) -> RollReque
         raise pytest.UsageError(f"{command} {action}: {mistake}")
     kind = RollKind.UPGRADE if command == "upgrade" else given.get("--kind")
     reason = given.get("--reason")
+    options = {name[2:].replace("-", "_"): given.get(name) for name in GATE_OPTIONS}
+    options["ask_sudo_password"] = config.option.ask_sudo_password
+    options["sudo_password_file"] = config.option.sudo_password_file
     return RollRequest(
         command,
         action,
@@ -114,7 +117,7 @@ def parse_request(config: pytest.Config, command: str, action: str) -> RollReque
         drains="--drain" in given or kind == RollKind.REPLACE,
         acceptances=tuple(given.get("--accept", ())),
         reason="" if reason is None else parse_required_text(reason, "--reason"),
-        options={name[2:].replace("-", "_"): given.get(name) for name in GATE_OPTIONS},
+        options=options,
         skips=dict(map(_parse_skip, given.get("--skip", ()))),
     )
 

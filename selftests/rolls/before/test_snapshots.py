@@ -199,3 +199,21 @@ def test_the_advice_makes_the_gates_pass(start_lab, example):
     command = finding.hint.removeprefix("on the workstation: ")
     subprocess.run(["sh", "-c", command], check=True, timeout=60, stdin=subprocess.DEVNULL)
     assert not check(lab).failures
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("asks", [False, True])
+def test_the_advice_to_copy_supplies_the_sudo_password(lab, tmp_path, asks):
+    password = tmp_path / "sudo password"
+    password.write_text("lab-secret\n")
+    save(lab, "rke-cp01")
+    options = {"ask_sudo_password": True} if asks else {"sudo_password_file": str(password)}
+    copies = tmp_path / "copies"
+    context = lab.build_context(snapshot_copy=str(copies), **options)
+    (finding,) = context.evaluate(snapshots.check_snapshot_copy)
+    lab.apply(fault("sudo-asks"))
+    command = ["sh", "-c", finding.hint.removeprefix("on the workstation: ")]
+    # Without a controlling terminal, the prompt reads stdin.
+    typed = password.read_bytes() if asks else b""
+    subprocess.run(command, check=True, timeout=60, input=typed, start_new_session=True)
+    assert [path.read_bytes() for path in copies.iterdir()] == [CONTENT]

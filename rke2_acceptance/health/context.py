@@ -146,6 +146,7 @@ class HealthContext(Context):
         roll: The open upgrade or maintenance, which excuses the findings that it explains.
         hosts: The only nodes on which checks of single nodes run, or None for all nodes.
         skipped: The nodes that the open roll skips, whose findings are excused.
+        changed: The nodes that the calling roll has changed, which get no time to join or leave.
     """
 
     previous_facts: Mapping[str, Any]
@@ -155,6 +156,7 @@ class HealthContext(Context):
     roll: Roll | None = None
     hosts: Collection[str] | None = None
     skipped: Collection[str] = ()
+    changed: Collection[str] = ()
     _removals: list[Finding] = field(default_factory=list)
 
     @classmethod
@@ -289,7 +291,8 @@ class HealthContext(Context):
         findings = [rolls.apply_roll(finding, self) for finding in findings]
         if find_check(self.check):
             findings = [
-                excuse_scaling(finding, self, self.measure_duration) for finding in findings
+                excuse_scaling(finding, self, self.measure_duration, self.changed)
+                for finding in findings
             ]
             findings = attribute_to_cni(findings, self)
         findings = policy.summarize_tenants(findings, self.cluster.platform_namespaces)

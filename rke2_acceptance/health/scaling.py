@@ -18,7 +18,7 @@ from rke2_acceptance.queries.json_models import parse_optional_time
 from rke2_acceptance.queries.kube.lists import get_nodes
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Collection, Iterable
     from datetime import timedelta
 
     from rke2_acceptance.queries.context import Context
@@ -67,7 +67,10 @@ def _scales_dns(workload: Workload) -> bool:
 
 
 def excuse_scaling(
-    finding: Finding, ctx: Context, measure_duration: Callable[[str], timedelta]
+    finding: Finding,
+    ctx: Context,
+    measure_duration: Callable[[str], timedelta],
+    changed_by_roll: Collection[str],
 ) -> Finding:
     """Return the finding as a warning if only agents that are joining or leaving are behind it."""
     if finding.level is Level.WARN or finding.urgency is Urgency.CLUSTER_DOWN:
@@ -75,6 +78,9 @@ def excuse_scaling(
     suspects = sorted(list_suspects(finding, ctx.cluster))
     names_server = any(node.name in suspects for node in ctx.cluster.control_planes)
     if not suspects or names_server or not ctx.limits.transition:
+        return finding
+    # A node that a roll has replaced is new too, and must be usable before the next one goes.
+    if any(name in changed_by_roll for name in suspects):
         return finding
     if finding.level is Level.FAIL and not is_caused_by_restart(finding, suspects[0]):
         return finding

@@ -23,6 +23,7 @@ from rke2_acceptance.queries.prefetch import (
     prefetch,
 )
 from rke2_acceptance.queries.query import Query
+from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -121,6 +122,11 @@ class RollContext(Context):
         client.prefetch([])
         now = prefetch(client, checks, include_secrets=True)
         findings: list[Finding] = []
+        changed = {
+            name
+            for name, progress in self.state.nodes.items()
+            if progress.status is not NodeStatus.PENDING
+        }
         consistency_facts: Mapping[str, Any] = {}
         for check_id in check_ids:
             if explain_left_out(cluster, check_id) and not cluster.discovery_errors:
@@ -129,7 +135,8 @@ class RollContext(Context):
             checked = cluster if has_grace else without_grace
             ctx = self.add_history(HealthContext.without_history(checked, client, check_id))
             ctx = replace(ctx, now=now, hosts=hosts, roll=self.state if excuse_roll else None)
-            findings += registry.run_health_check(replace(ctx, skipped=self.state.skipped), node)
+            ctx = replace(ctx, skipped=self.state.skipped, changed=changed)
+            findings += registry.run_health_check(ctx, node)
             if check_id == "H8":
                 consistency_facts = ctx.facts
         if not any(finding.code == "H10.quorum" for finding in findings):

@@ -76,11 +76,9 @@ def excuse_scaling(
     if finding.level is Level.WARN or finding.urgency is Urgency.CLUSTER_DOWN:
         return finding
     suspects = sorted(list_suspects(finding, ctx.cluster))
-    names_server = any(node.name in suspects for node in ctx.cluster.control_planes)
-    if not suspects or names_server or not ctx.limits.transition:
-        return finding
-    # A node that a roll has replaced is new too, and must be usable before the next one goes.
-    if any(name in changed_by_roll for name in suspects):
+    # A node that a roll has replaced is new too, but must be usable before the next one goes.
+    excluded = {*changed_by_roll, *(node.name for node in ctx.cluster.control_planes)}
+    if not suspects or excluded.intersection(suspects) or not ctx.limits.transition:
         return finding
     if finding.level is Level.FAIL and not is_caused_by_restart(finding, suspects[0]):
         return finding

@@ -39,7 +39,10 @@ def test_a_fault_has_a_one_line_summary_and_applies_at_every_phase(name):
     assert not fault.summary.endswith(".")
     assert fault.parameter_usage
     _, *parameters = inspect.signature(fault.function).parameters.values()
-    if all(parameter.name in SAMPLES for parameter in parameters):
+    if name == "rancher-agent-stopped":
+        with pytest.raises(FaultError, match="this cluster has no Rancher system agent"):
+            world_at("g", name)
+    elif all(parameter.name in SAMPLES for parameter in parameters):
         arguments = {
             parameter.name: SAMPLES[parameter.name]
             for parameter in parameters

@@ -84,8 +84,8 @@ async def sudo(call: Invocation) -> int:
     arguments = options.positional
     needs_password = not call.host.sudo and call.user != "root"
     if needs_password and "-S" in options:
-        typed = (await call.streams.stdin.read()).decode(errors="replace").partition("\n")[0]
-        if not typed or typed != call.host.sudo_password:
+        password = (await call.streams.stdin.read()).decode(errors="replace").partition("\n")[0]
+        if not password or password != call.host.sudo_password:
             return call.fail("sudo: 1 incorrect password attempt")
     elif needs_password:
         if "-n" not in options:

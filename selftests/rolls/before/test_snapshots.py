@@ -214,6 +214,6 @@ def test_the_advice_to_copy_supplies_the_sudo_password(lab, tmp_path, asks):
     lab.apply(fault("sudo-asks"))
     command = ["sh", "-c", finding.hint.removeprefix("on the workstation: ")]
     # Without a controlling terminal, the prompt reads stdin.
-    typed = password.read_bytes() if asks else b""
-    subprocess.run(command, check=True, timeout=60, input=typed, start_new_session=True)
+    stdin = password.read_bytes() if asks else b""
+    subprocess.run(command, check=True, timeout=60, input=stdin, start_new_session=True)
     assert [path.read_bytes() for path in copies.iterdir()] == [CONTENT]

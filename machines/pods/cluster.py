@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from machines import cluster, topology, workers
+from machines import cluster, gobuild, topology, workers
 from machines.console import progress_step
 from machines.container import Container
 from machines.errors import LabError
@@ -43,6 +43,7 @@ def check_pods_healthy() -> list[str]:
     """Return the problems of the agents, the nodes, the charts, the pods and DNS."""
     try:
         jobs = list_objects("jobs", "--namespace=kube-system")
+        pods = list_objects("pods", "--namespace=kube-system")
     except LabError as error:
         return [str(error)]
     completed = {job["metadata"]["name"] for job in jobs if job["status"].get("succeeded")}
@@ -51,6 +52,14 @@ def check_pods_healthy() -> list[str]:
         for name in _CHARTS
         if f"helm-install-{name}" not in completed
     ]
+    # A kubelet registers a static pod that started before the API only at its next periodic sync.
+    names = {pod["metadata"]["name"] for pod in pods}
+    problems += (
+        f"the API does not list the {program} pod of {server.name}"
+        for server in topology.CONTROL_PLANES
+        for program in ("etcd", *gobuild.STATIC_POD_PROGRAMS)
+        if f"{program}-{server.name}" not in names
+    )
     return problems or workers.check_workers_healthy()
 
 

@@ -21,7 +21,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 PLAYBOOK: Final = dirs.PROJECT_ROOT / "docs" / "examples" / "upgrade.yml"
-ACCEPTED_FAILURES: Final = ("cilium: the lab has no Cilium", "hubble: the lab has no Hubble")
+ACCEPTED_FAILURES: Final = (
+    "cilium: the lab has no Cilium",
+    "H25.unknown: the lab has no Cilium",
+    "H26.unknown: the lab has no Hubble",
+)
 _PROGRAMS_DIR: Final = Path(sys.executable).parent
 _TIMEOUT_SECONDS: Final = 1200.0
 

@@ -34,12 +34,13 @@ _DEADLINES_WITH_FAULTS: _Table = (
     (1.5, ("encryption_settles", "hubble_growth")),
     (1.6, ("outage_window",)),
     (2.0, ("worker_registered", "reboot_residue", "argocd_sync", "roll_recovery")),
+    (2.0, ("sampler_request", "sampler_blind")),
     (3.0, ("dns_lookup", "trial_settles", "vip_failover", "server_stop", "cluster_reset", "drain")),
     (3.0, ("cilium_status", "replicas_back", "nodes_ready", "pvc_bound", "argocd_self_heal")),
     (3.0, ("roll_node",)),
     (4.0, ("reboot",)),
     (5.0, ("dns_pod_ready", "dns_utils_ready", "api_port_open", "snapshot_save")),
-    (5.0, ("peer_rejoin", "pod_ready", "hubble")),
+    (5.0, ("peer_rejoin", "pod_ready", "hubble", "sampler_blind_total")),
     (6.0, ("roll_idle",)),
     (10.0, ("trial_removal", "snapshot_copy")),
     (15.0, ("connectivity_test", "network_pod_ready", "network_accept")),
@@ -56,7 +57,6 @@ _FIXED_PERIODS: _Table = (
     (0.5, ("vip_holds", "network_probe")),
     (1.0, ("netpol_probe", "ceph_port", "persist_failure", "journal_quiet", "ready_holds")),
     (1.8, ("outage_watch",)),
-    (2.0, ("sampler_request",)),
     (60.0, ("trial_lives",)),
 )
 _INTERVALS: _Table = (

@@ -106,8 +106,8 @@ def parse_request(config: pytest.Config, command: str, action: str) -> RollReque
     kind = RollKind.UPGRADE if command == "upgrade" else given.get("--kind")
     reason = given.get("--reason")
     options = {name[2:].replace("-", "_"): given.get(name) for name in GATE_OPTIONS}
-    options["ask_sudo_password"] = config.option.ask_sudo_password
-    options["sudo_password_file"] = config.option.sudo_password_file
+    for name in ("ask_sudo_password", "sudo_password_file"):
+        options[name] = config.getoption(name)
     return RollRequest(
         command,
         action,

@@ -89,7 +89,7 @@ def test_a_server_without_tls_is_a_rejection(kube, get):
 
 
 def test_a_hang_at_any_stage_times_out(kube, get):
-    client = kube.client()
+    client = kube.connected_client()
     kube.site.bastion.forwards[VIP, 6443] = None
     assert_no_response(get(client=client, limit=0.3))
     kube.forward_vip_to(RawServer([silent]))

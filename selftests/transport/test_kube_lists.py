@@ -1,5 +1,7 @@
 """Tests that long lists are read page by page and merged."""
 
+import asyncio
+import itertools
 import json
 from urllib.parse import parse_qs, urlsplit
 
@@ -142,18 +144,25 @@ def test_pages_share_one_limit_and_one_connection(kube):
     assert (len(api.requests), api.accepted) == (4, 1)
 
 
+def test_a_list_with_too_many_pages_is_an_error():
+    pages = Pages(*[0] * 2002)
+    with pytest.raises(TransportError, match="it has more than 2000 pages"):
+        fetch_all_pages(pages.fetch, "/api/v1/nodes", CAP)
+
+
 def test_endless_pages_time_out(kube):
-    count = 0
+    """A timeout that restarted with each page would leave only the limit on pages to end this."""
+    tokens = itertools.count(1)
 
     async def page(received):
-        nonlocal count
-        count += 1
-        metadata = {"resourceVersion": "7", "continue": str(count)}
+        # The pause keeps even a fast machine from reaching the limit on pages first.
+        await asyncio.sleep(0.01)
+        metadata = {"resourceVersion": "7", "continue": str(next(tokens))}
         await received.respond({"metadata": metadata, "items": []})
 
+    client = kube.connected_client()
     kube.serve(page)
-    assert_no_response(kube.get("/api/v1/pods", limit=2), "2 s")
-    assert count > 1
+    assert_no_response(kube.get("/api/v1/pods", limit=2, client=client), "2 s")
 
 
 def test_six_thousand_pods_are_read_without_unused_fields():

@@ -13,6 +13,7 @@ import yaml
 
 from rke2_acceptance.cli.arguments import print_help
 from rke2_acceptance.cli.usage import UsageError, wants_help
+from rke2_acceptance.inventory.document import FastSafeLoader
 from rke2_acceptance.inventory.examples import (
     TEMPLATES,
     find_example,
@@ -107,6 +108,4 @@ def _read_first_comment(path: Path) -> str:
 
 
 def _read_scenario_title(path: Path) -> str:
-    # libyaml, where it is available, reads all scenarios about ten times faster.
-    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-    return str(yaml.load(path.read_bytes(), loader)["name"])  # noqa: S506 both loaders are safe
+    return str(yaml.load(path.read_bytes(), FastSafeLoader)["name"])  # noqa: S506

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
+from rke2_acceptance.inventory.document import YAML_ERRORS, FastSafeLoader
 from rke2_acceptance.inventory.health_checks import find_check
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
@@ -29,9 +30,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.lab.model.world import World
 
 _MAX_FILE_BYTES = 1 << 20
-_Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-
-
 _TYPE_DESCRIPTIONS = {dict: "a mapping", list: "a list", str: "text", bool: "a boolean"}
 
 _RELATIVE_TIME_PATTERN: Final = re.compile(r"now([+-]\d{1,5})([smhd])")
@@ -65,7 +63,17 @@ class LocatedValue:
     def to_python(self, expected_type: type | None = None) -> Any:
         """Return the value as plain Python data; raise unless it has the expected type."""
         loader: Any = yaml.SafeLoader("")
-        value = loader.construct_document(self.node)
+        try:
+            # Deep construction refuses a value that contains itself through an alias.
+            value = loader.construct_object(self.node, deep=True)
+        except yaml.MarkedYAMLError as error:
+            raise self.build_error(f"cannot be read: {error.problem}") from None
+        except RecursionError:
+            raise self.build_error("is nested too deeply") from None
+        except YAML_ERRORS:
+            raise self.build_error(
+                "has an invalid date, number or boolean; if it is meant as text, put it in quotes"
+            ) from None
         if expected_type and type(value) is not expected_type:
             actual = (
                 "nothing" if value is None else _TYPE_DESCRIPTIONS.get(type(value), f"`{value}`")
@@ -122,12 +130,16 @@ def _read_located_yaml(path: Path) -> LocatedValue:
     """Read a YAML file and return its document; raise `ScenarioError` if it is invalid."""
     try:
         text = _read_regular_file(path)
-        node = yaml.compose(text, Loader=_Loader)
+        node = yaml.compose(text, Loader=FastSafeLoader)
     except (OSError, UnicodeDecodeError) as error:
         reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
         raise ScenarioError(f"{path}: the scenario cannot be read: {reason}") from None
     except RecursionError:
         raise ScenarioError(f"{path}: not a scenario: it is nested too deeply") from None
+    except yaml.reader.ReaderError as error:
+        line = text.count("\n", 0, text.find(chr(error.character))) + 1
+        problem = f"found the character U+{error.character:04X}, expected printable text"
+        raise ScenarioError(f"{path}:{line}: not YAML: {problem}") from None
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark else 1

@@ -114,6 +114,8 @@ def test_an_invalid_admin_certificate_is_reported_with_its_dates(kube, start, en
         b"clusters: hush\nusers: hush\n",
         b"[hush]",
         b"&a [*a]",
+        b"users: !!bool hush",
+        b"users: !!timestamp hush",
     ],
 )
 def test_a_malformed_rke2_yaml_is_reported_without_its_content(kube, content):

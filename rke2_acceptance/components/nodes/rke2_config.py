@@ -15,6 +15,7 @@ from rke2_acceptance.components.nodes.config_filter import (
     build_filter_for_keys,
     build_filter_for_other_keys,
 )
+from rke2_acceptance.inventory.document import YAML_ERRORS
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2_CONFIG
@@ -94,7 +95,7 @@ def _load_mapping(text: str) -> dict[Any, Any]:
     try:
         document: Any = yaml.safe_load(text)
         tokens = list(yaml.scan(text))
-    except (yaml.YAMLError, ValueError, OverflowError, RecursionError, TypeError, AttributeError):
+    except YAML_ERRORS:
         raise ParseError("not YAML") from None
     # The filter on the node may have removed an alias's anchor, or part of a value as a comment.
     if any(isinstance(token, yaml.AliasToken) for token in tokens):

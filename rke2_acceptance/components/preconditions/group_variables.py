@@ -11,6 +11,7 @@ import yaml
 
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
+from rke2_acceptance.inventory.document import YAML_ERRORS
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, combine_findings
 from rke2_acceptance.queries.host.files import quote_path
@@ -77,7 +78,7 @@ def parse_group_variables(text: str) -> dict[str, VariableValue | None]:
     """
     try:
         root = yaml.compose(text, Loader=yaml.SafeLoader)
-    except (yaml.YAMLError, ValueError, OverflowError, RecursionError):
+    except YAML_ERRORS:
         raise ParseError("not YAML") from None
     if not isinstance(root, yaml.MappingNode):
         raise ParseError("not a mapping of variables")

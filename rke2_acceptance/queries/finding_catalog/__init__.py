@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import yaml
 
+from rke2_acceptance.inventory.document import FastSafeLoader
 from rke2_acceptance.inventory.health_checks import find_check
 
 if TYPE_CHECKING:
@@ -50,11 +51,10 @@ class CatalogEntry:
 @cache
 def load_catalog() -> Mapping[str, CatalogEntry]:
     """Return the entries by code. A kind that all health checks share has no check in its key."""
-    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     return {
         code: CatalogEntry(**fields)
         for path in sorted(Path(__file__).parent.glob("*.yaml"))
-        for code, fields in yaml.load(path.read_bytes(), loader).items()  # noqa: S506
+        for code, fields in yaml.load(path.read_bytes(), FastSafeLoader).items()  # noqa: S506
     }
 
 

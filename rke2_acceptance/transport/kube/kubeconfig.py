@@ -15,9 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import yaml
-
-from rke2_acceptance.inventory.document import load_yaml
+from rke2_acceptance.inventory.document import YAML_ERRORS, load_yaml
 from rke2_acceptance.queries.findings import Fix
 from rke2_acceptance.queries.x509 import parse_certificate
 from rke2_acceptance.transport.errors import TransportError
@@ -88,7 +86,7 @@ def _load_yaml(content: bytes) -> dict[str, Any]:
     """Parse a kubeconfig as a YAML mapping, without quoting its content in errors."""
     try:
         config = load_yaml(content)
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
+    except YAML_ERRORS as error:
         mark = getattr(error, "problem_mark", None)
         line = f" at line {mark.line + 1}" if mark else ""
         raise _build_malformed_error(f"it is not valid YAML{line}") from None

@@ -9,8 +9,15 @@ from rke2_acceptance.components.nodes.rke2_config import (
     merge_rke2_configs,
     parse_rke2_config,
 )
+from rke2_acceptance.queries.results import ParseError
 
 CONFIG_DIR = "/etc/rancher/rke2"
+
+
+@pytest.mark.parametrize("value", ["!!bool maybe", "!!int ''", "!!timestamp soon", "2026-13-45"])
+def test_a_value_that_yaml_cannot_convert_is_a_parse_error(value):
+    with pytest.raises(ParseError, match="not YAML"):
+        parse_rke2_config(f"tls-san: {value}\n")
 
 
 def test_config_files_are_listed_in_load_order():

@@ -43,7 +43,7 @@ def describe_passed_network(record: GateRecord) -> tuple[str, dict[str, list[str
     windows = list(map(str, as_list(record.facts.get("windows_nodes"))))
     left_out = [
         not paths and "traffic between nodes, because there is only one",
-        not dns_pods and "single DNS pods, because no Service in kube-system leads to any",
+        not dns_pods and "single DNS pods, because no Service at the DNS address leads to any",
         windows and f"the Windows nodes {format_first_names(windows, 5)}",
     ]
     rows = {

@@ -9,7 +9,8 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.network import pods
 from rke2_acceptance.queries.requests import KubeChange, KubeExec, KubeGet
 from rke2_acceptance.sandbox.removal import NamespaceToRemove
-from selftests.health.harness import fault, merge, reply
+from selftests.health.cluster_changes import pod, put
+from selftests.health.harness import delete, fault, merge, reply
 from selftests.network.harness import connect, create_sandbox, run_network, run_on
 
 pytestmark = pytest.mark.sampled
@@ -23,8 +24,8 @@ TEST_LABELS = {
 }
 
 
-def pod_reply(pod, stdout="", **fields):
-    return {"replies": [{"pod": f"*/{pod}", "command": "wait", "stdout": stdout, **fields}]}
+def pod_reply(name, stdout="", **fields):
+    return {"replies": [{"pod": f"*/{name}", "command": "wait", "stdout": stdout, **fields}]}
 
 
 def test_a_healthy_cluster_passes_with_every_pair_tested(tmp_path):
@@ -47,6 +48,30 @@ def test_dual_stack_is_tested_over_both_families(tmp_path):
     outcome = run_network(tmp_path, example="dual-stack")
     assert outcome.findings == []
     assert outcome.matrix.families == [4, 6]
+
+
+@pytest.mark.parametrize(
+    ("faults", "summary"),
+    [([], []), ([fault("coredns-pod-silent")], [f"FAIL network.dns-pod {NODE}"])],
+)
+def test_a_self_installed_dns_is_tested(tmp_path, faults, summary):
+    labels = {"app": "resolver"}
+    ports = [{"name": "dns", "port": 53, "protocol": "UDP"}]
+    spec = {"clusterIP": "10.68.0.10", "selector": labels, "ports": ports}
+    status = {"podIP": "10.64.4.99", "podIPs": [{"ip": "10.64.4.99"}]}
+    owner = {"labels": {"kubernetes.io/service-name": "resolver"}}
+    endpoint = {"addresses": ["10.64.4.99"], "nodeName": NODE, "targetRef": {"name": "resolver-1"}}
+    outcome = run_network(
+        tmp_path,
+        delete("Service", namespace="kube-system", name="rke2-coredns-rke2-coredns"),
+        put("Service", "dns/resolver", spec=spec),
+        put("EndpointSlice", "dns/resolver-a", owner, ports=ports, endpoints=[endpoint]),
+        pod("dns/resolver-1"),
+        put("Pod", "dns/resolver-1", {"labels": labels}, spec={"nodeName": NODE}, status=status),
+        *faults,
+    )
+    assert outcome.summary == summary
+    assert outcome.facts["dns_pods"] == 1
 
 
 def test_a_cordoned_node_is_tested(tmp_path):

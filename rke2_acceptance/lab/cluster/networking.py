@@ -171,7 +171,7 @@ def send_datagram_from_pod(
         return PodConnectionOutcome.DROPPED
     if network.loses_round_trip(node, pod["spec"].get("nodeName", ""), f"udp/{address}/{port}"):
         return PodConnectionOutcome.DROPPED
-    if port == _DNS_PORT and has_labels(pod, _DNS_LABELS) and is_pod_ready(pod):
+    if port == _DNS_PORT and _is_dns_pod(world, pod) and is_pod_ready(pod):
         is_answered = not _is_silent_dns_pod(world, pod) and _is_delivered(
             world, pod, source, "udp"
         )
@@ -181,13 +181,24 @@ def send_datagram_from_pod(
     return PodConnectionOutcome.REFUSED if is_answered else PodConnectionOutcome.DROPPED
 
 
+def _is_dns_pod(world: World, pod: KubeObject) -> bool:
+    """Return whether the pod is RKE2's CoreDNS, or a replacement behind the cluster's address."""
+    if has_labels(pod, _DNS_LABELS):
+        return True
+    service = _find_service_by_address(world.objects, world.layout.cluster_dns_ip)
+    if service is None or service["metadata"]["namespace"] != pod["metadata"]["namespace"]:
+        return False
+    selector = service["spec"].get("selector")
+    return bool(selector) and has_labels(pod, selector)
+
+
 def _is_silent_dns_pod(world: World, pod: KubeObject) -> bool:
     """Return whether a fault keeps this CoreDNS pod from answering."""
     for node in world.pod_network.silent_dns_nodes:
         names = (
             other["metadata"]["name"]
-            for other in world.objects.iterate("Pod", "kube-system")
-            if has_labels(other, _DNS_LABELS) and node in {"", other["spec"].get("nodeName")}
+            for other in world.objects.iterate("Pod", pod["metadata"]["namespace"])
+            if _is_dns_pod(world, other) and node in {"", other["spec"].get("nodeName")}
         )
         if min(names, default="") == pod["metadata"]["name"]:
             return True

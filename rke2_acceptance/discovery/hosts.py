@@ -15,7 +15,7 @@ from rke2_acceptance.components.nodes.rke2_config import KeySelection, merge_rke
 from rke2_acceptance.health.detection import parse_host, parse_path, read_paths
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.queries.kube.kubectl import build_kubectl_get, parse_kubectl_result
 from rke2_acceptance.queries.kube.lists import read_pages, request_list
 from rke2_acceptance.queries.kube.model import decode_page
@@ -185,10 +185,12 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
     except InconclusiveError as error:
         if settings.get("disable-apiserver", [""])[-1] == "true":
             raise _build_wrong_role_error(server.name, "an etcd-only server", {}) from None
+        failure = Finding(str(error))
         reason = Finding(
             f"the Kubernetes API on {server.name} did not list the nodes",
-            details=[Finding(str(error)).observed],
-            hint=Diagnose(f"on {server.name}: sudo journalctl -u rke2-server -n 50"),
+            details=[failure.observed],
+            diagnose=[f"on {server.name}: sudo journalctl -u rke2-server -n 50"],
+            fix=failure.fix,
         )
         raise ApiUnavailableError(reason, facts.machine_id) from None
 

@@ -58,7 +58,8 @@ class DeclaredGate:
         self, instance: Instance, cluster: Cluster, node: Node | None
     ) -> str | None:
         """Return why the gate does not apply here, or None if it does."""
-        if reason := explain_missing_parts(self.gate.requires, filter(cluster.has, Part)):
+        possible_parts = Part if cluster.is_undiscovered else filter(cluster.has, Part)
+        if reason := explain_missing_parts(self.gate.requires, possible_parts):
             return reason
         if self.only_if and not self.only_if[0](instance, cluster):
             return self.only_if[1]

@@ -111,13 +111,12 @@ def _mark_api_down(cluster: Cluster, reason: Finding, scope: str) -> Cluster:
 def pytest_collection(session: pytest.Session) -> bool | None:
     """Write the inventory instead of collecting tests, and do not ping an unknown cluster."""
     config = session.config
-    errors = config.stash[CLUSTER].discovery_errors
-    is_undiscovered = all(node.unreachable_reason for node in config.stash[CLUSTER].nodes)
-    if not (config.option.write_inventory or (config.option.ping and is_undiscovered)):
+    cluster = config.stash[CLUSTER]
+    if not (config.option.write_inventory or (config.option.ping and cluster.is_undiscovered)):
         return None
     with terminal.show_command_output_only(session):
         if config.option.ping:
-            print_problems(config, errors)
+            print_problems(config, cluster.discovery_errors)
         config.stash[COMMAND_FAILED] = config.option.ping or not run_init_command(config)
     return True
 

@@ -139,7 +139,9 @@ class RollContext(Context):
             findings += registry.run_health_check(ctx, node)
             if check_id == "H8":
                 consistency_facts = ctx.facts
-        if not any(finding.code == "H10.quorum" for finding in findings):
+        is_reported = any(finding.code == "H10.quorum" for finding in findings)
+        # A failed discovery has asked no member, so it is no reason to suspect etcd.
+        if not is_reported and not cluster.is_undiscovered:
             findings += _check_quorum(consistency_facts)
         return findings
 

@@ -101,6 +101,8 @@ def check_access(roll: RollContext) -> Query[Findings]:
 
 def announce_outages(roll: RollContext) -> None:
     """Say for which nodes `next` requires that an outage of the API is acknowledged."""
+    if roll.cluster.is_undiscovered:
+        return
     for name in roll.state.list_nodes(NodeStatus.PENDING):
         if reason := explain_outage(roll.cluster, roll.cluster.node(name)):
             advice = (

@@ -201,7 +201,8 @@ class AdminCertificate:
             raise TransportError(
                 f"the certificate in {self.where} {state}",
                 f"valid from {self.not_before:%F %R}Z to {self.not_after:%F %R}Z",
-                hint=f"is it {now:%F %R}Z, as this machine says?\n{self.renewal_hint}",
+                diagnose=[f"is it {now:%F %R}Z, as this machine says?"],
+                fix=self.renewal_hint.splitlines(),
             )
 
     @property

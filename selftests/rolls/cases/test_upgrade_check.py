@@ -78,6 +78,25 @@ def test_one_login_is_enough(tmp_path):
 
 
 @pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("fault", "advice"),
+    [
+        ({"api-refused": "server-1"}, "journalctl -u rke2-server"),
+        ("admin-certificate-expired", "RKE2 renews an expired certificate"),
+        ("sudo-asks", "--ask-sudo-password"),
+    ],
+)
+def test_nothing_is_claimed_about_a_cluster_that_was_not_discovered(tmp_path, fault, advice):
+    scenario = tmp_path / "scenario.yaml"
+    scenario.write_text(json.dumps({"name": "test", "faults": [fault]}))
+    ended = run(tmp_path, "upgrade", "--ssh=server-1", f"--scenario={scenario}")
+    assert ended.status == 1, ended.screen
+    assert advice in ended.text
+    for claim in (" PASS ", "has no agents", "only etcd member", "quorum"):
+        assert claim not in ended.text
+
+
+@pytest.mark.thorough
 def test_the_plan_has_no_change_and_no_snapshot(tmp_path):
     ended = run(tmp_path, "upgrade", "--to=v1.37.1+rke2r1", "--plan")
     assert ended.status == 0, ended.screen

@@ -172,7 +172,7 @@ EXPECTATIONS_BY_FAULT: Final[dict[str, tuple[Expectation, ...]]] = {
         Expectation(
             "refused",
             READ_ONLY_SELECTION,
-            exit_codes=frozenset({4}),
+            exit_codes=frozenset({3}),
             expected_texts=("No space left on device",),
         ),
     ),

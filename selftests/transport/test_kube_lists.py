@@ -1,7 +1,6 @@
 """Tests that long lists are read page by page and merged."""
 
 import asyncio
-import itertools
 import json
 from urllib.parse import parse_qs, urlsplit
 
@@ -152,17 +151,20 @@ def test_a_list_with_too_many_pages_is_an_error():
 
 def test_endless_pages_time_out(kube):
     """A timeout that restarted with each page would leave only the limit on pages to end this."""
-    tokens = itertools.count(1)
+    count = 0
 
     async def page(received):
+        nonlocal count
+        count += 1
         # The pause keeps even a fast machine from reaching the limit on pages first.
         await asyncio.sleep(0.01)
-        metadata = {"resourceVersion": "7", "continue": str(next(tokens))}
+        metadata = {"resourceVersion": "7", "continue": str(count)}
         await received.respond({"metadata": metadata, "items": []})
 
     client = kube.connected_client()
     kube.serve(page)
     assert_no_response(kube.get("/api/v1/pods", limit=2, client=client), "2 s")
+    assert count > 1
 
 
 def test_six_thousand_pods_are_read_without_unused_fields():

@@ -42,6 +42,7 @@ _ONE_SETTING_PER_LINE: Final = ";".join(
         r"s/(^|\n)[ \t]*[#\x3b][^\n]*//g",
         r"s/\\\n/ /g",
         r"s/\n[ \t]+/\n/g",
+        r"s/\nExec(Condition|StartP|Stop|Reload)[^\n]*//g",
         r's/[ \t]+["\x27]?(-|RKE2?_)/\n\1/g',
         r's/([A-Z]=|Environment=)["\x27]?(--|RKE2?_)/\1\n\2/g',
     )

@@ -129,7 +129,7 @@ def _format_section(title: str, findings: Sequence[OpenFinding]) -> list[str]:
 
 def _quote(text: str) -> str:
     """Return the text as inline code, in which it can neither mention people nor form a link."""
-    escaped = html.escape(to_single_line(text).replace("`", "'"), quote=False).replace(
+    escaped = html.escape(to_single_line(redact(text)).replace("`", "'"), quote=False).replace(
         "@", "@\u200b"
     )
     return f"`{escaped[:_MAX_LINE_LENGTH]}{'…' * (len(escaped) > _MAX_LINE_LENGTH)}`"

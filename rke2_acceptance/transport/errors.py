@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.text import join_lines, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
 
@@ -23,7 +23,7 @@ def to_printable_line(raw_text: str | bytes, max_length: int = _DEFAULT_MAX_LENG
     Text beyond `max_length` characters is replaced with an ellipsis.
     """
     text = raw_text if isinstance(raw_text, str) else raw_text.decode(errors="backslashreplace")
-    return sanitize(" ".join(text.split()), max_length)
+    return sanitize(join_lines(text, max_length), max_length)
 
 
 def format_command(command: str) -> str:

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 from msgspec import structs
 
+from rke2_acceptance.inventory.text import redact_start
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import commands, json_models
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
@@ -86,10 +87,9 @@ def format_argocd_hint(cluster: Cluster, *arguments: str) -> str:
 def quote_error(message: str) -> str:
     """Quote an error message, keeping both ends of a long one.
 
-    Each layer of Argo CD adds a prefix, so the cause comes last. Words are never cut in two,
-    because redaction could not recognize half of a credential.
+    Each layer of Argo CD adds a prefix, so the cause comes last.
     """
-    text = _ERROR_PREFIXES.sub("", message).strip()
+    text = _ERROR_PREFIXES.sub("", redact_start(message, len(message))).strip()
     if len(text) > _HEAD_LENGTH + _TAIL_LENGTH:
         head, tail = text[:_HEAD_LENGTH].rpartition(" ")[0], text[-_TAIL_LENGTH:].partition(" ")[2]
         text = f"{head} … {tail}"

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.inventory.text import format_first_names
+from rke2_acceptance.inventory.text import format_first_names, shorten
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries import commands
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
@@ -157,7 +157,7 @@ class ConnectivityParser:
         """Parse one line and return the current progress text. Unknown lines are ignored."""
         # Progress dots are printed without a newline, so they precede the next line.
         if text := _ANSI_ESCAPE.sub("", line).lstrip(". \t").rstrip():
-            self._report.last_line = text[:_MAX_LINE_LENGTH]
+            self._report.last_line = shorten(text, _MAX_LINE_LENGTH)
             if self._parse_report_line(text, self._report):
                 self._in_report = True
             else:
@@ -185,7 +185,7 @@ class ConnectivityParser:
             report.failed = tuple(dict.fromkeys([*report.failed, match["name"]]))
         elif self._in_report and (match := _FAILED_ACTION.fullmatch(text)):
             if len(report.failed_actions) < _MAX_FAILED_ACTIONS:
-                report.failed_actions += (match["what"][:_MAX_LINE_LENGTH],)
+                report.failed_actions += (shorten(match["what"], _MAX_LINE_LENGTH),)
         else:
             return False
         return True
@@ -210,9 +210,9 @@ class ConnectivityParser:
         elif _SINGLE_NODE.match(text):
             report.single_node = True
         elif text.startswith("⚠"):
-            report.warnings[text[:_MAX_LINE_LENGTH]] = None
+            report.warnings[shorten(text, _MAX_LINE_LENGTH)] = None
         elif not report.tests and text.startswith(("✨", "⌛", "🔭", "🔥")):
-            self.progress = text[1:].lstrip("\ufe0f ")[:_MAX_LINE_LENGTH]
+            self.progress = shorten(text[1:].lstrip("\ufe0f "), _MAX_LINE_LENGTH)
 
 
 def build_connectivity_command(cluster: Cluster) -> HostCommand:

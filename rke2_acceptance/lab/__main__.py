@@ -150,6 +150,8 @@ async def _serve_as_child_process(lab: Lab) -> None:
     _send_to_parent(inventory=str(inventory.resolve()), port=lab.port)
     await asyncio.wait({control_task})
     await lab.stop()
+    for warning in lab.list_warnings():
+        _send_to_parent(warning=warning)
 
 
 async def _handle_control_messages(lab: Lab) -> None:
@@ -237,7 +239,7 @@ async def _run_in_foreground(lab: Lab, *, control: bool) -> None:
     for task in tasks:
         task.cancel()
     await lab.stop()
-    print("\nlab: ended")
+    print("", *lab.list_warnings(), "lab: ended", sep="\n")
 
 
 if __name__ == "__main__":

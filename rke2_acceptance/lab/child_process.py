@@ -101,9 +101,12 @@ class LabProcess:
         if not reply.get("ok"):
             raise LabProcessError(f"the lab could not apply {description}: {reply.get('error')}")
 
-    def stop(self) -> None:
-        """Stop the lab and wait for it to exit."""
-        _stop_process(self.process)
+    def stop(self) -> list[str]:
+        """Stop the lab, wait for it to exit, and return its warnings."""
+        # After an interruption, the answer to a control message may come first.
+        *complete_lines, _ = _stop_process(self.process).split(b"\n")
+        messages = map(json.loads, complete_lines)
+        return [message["warning"] for message in messages if "warning" in message]
 
 
 def _spawn_lab(arguments: Sequence[str], stderr_file: IO[bytes]) -> subprocess.Popen[bytes]:
@@ -142,8 +145,8 @@ def _read_message(process: subprocess.Popen[bytes], timeout: float) -> dict[str,
     return dict(json.loads(line))
 
 
-def _stop_process(process: subprocess.Popen[bytes]) -> None:
-    """Close the process's stdin and wait for it to exit, killing it after a timeout."""
+def _stop_process(process: subprocess.Popen[bytes]) -> bytes:
+    """Close the process's stdin and return its remaining output. Kill it after a timeout."""
     assert process.stdin is not None
     with contextlib.suppress(OSError):
         process.stdin.close()
@@ -152,8 +155,10 @@ def _stop_process(process: subprocess.Popen[bytes]) -> None:
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
-    if process.stdout is not None:
-        process.stdout.close()
+    if process.stdout is None or process.stdout.closed:
+        return b""
+    with process.stdout:
+        return process.stdout.read()
 
 
 def _read_error(stderr_file: IO[bytes]) -> str:

@@ -1,6 +1,7 @@
 """The `--lab` option, which starts the embedded lab and applies phases as an operator would."""
 
 import os
+import sys
 
 import pytest
 
@@ -75,7 +76,7 @@ def pytest_rke2_roll_step_starting(
 
 @pytest.hookimpl(trylast=True)
 def pytest_unconfigure(config: pytest.Config) -> None:
-    """Stop the lab after all other plugins have finished with it."""
+    """Stop the lab after all other plugins have finished with it, and print its warnings."""
     if child := config.stash.get(_LAB_PROCESS_KEY, None):
         del config.stash[_LAB_PROCESS_KEY]
-        child.stop()
+        sys.stderr.writelines(f"{warning}\n" for warning in child.stop())

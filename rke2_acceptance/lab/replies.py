@@ -70,6 +70,7 @@ class CannedReply:
         repeat: How often stdout and stderr are sent, so that a flood needs little memory.
         cut: The connection that drops after the output, instead of an exit status.
         signal: The name of the signal that kills the command, instead of an exit status.
+        location: The file, line and key path of the reply in its scenario.
     """
 
     command: re.Pattern[str]
@@ -83,6 +84,7 @@ class CannedReply:
     repeat: int = 1
     cut: CutLocation | None = None
     signal: str | None = None
+    location: str = field(default="", compare=False)
     use_count: int = field(default=0, compare=False)
 
     def matches_host_command(self, host: str, line: str) -> bool:

@@ -55,10 +55,15 @@ class LocatedValue:
     node: yaml.Node
     key_path: str
 
+    @property
+    def location(self) -> str:
+        """Return this value's file, line and key path."""
+        line = f"{self.path}:{self.node.start_mark.line + 1}"
+        return f"{line}: {self.key_path}" if self.key_path else line
+
     def build_error(self, problem: str) -> ScenarioError:
-        """Return a `ScenarioError` that names this value's file, line and key path."""
-        where = f"{self.key_path}: " if self.key_path else ""
-        return ScenarioError(f"{self.path}:{self.node.start_mark.line + 1}: {where}{problem}")
+        """Return a `ScenarioError` that names this value's location."""
+        return ScenarioError(f"{self.location}: {problem}")
 
     def to_python(self, expected_type: type | None = None) -> Any:
         """Return the value as plain Python data; raise unless it has the expected type."""
@@ -313,6 +318,7 @@ def _parse_reply(located: LocatedValue) -> CannedReply:
         rc=fields.get_value("rc", 0, int),
         times=fields.get_value("times", None, int),
         after=_parse_delay(fields["after"]) if "after" in fields else 0.0,
+        location=located.location,
     )
 
 

@@ -73,6 +73,7 @@ class Lab:
             self._fixed_phase = Phase.G
         self.world = self._build_world(self._fixed_phase or self._read_applied_phase())
         self.port = 0
+        self._applied_scenarios = list(settings.scenarios)
         self._ssh_servers: SshServers | None = None
 
     async def start(self) -> Path:
@@ -159,8 +160,19 @@ class Lab:
     def apply_scenario(self, scenario: Scenario) -> None:
         """Inject a scenario's faults into the running cluster, and update the SSH files."""
         scenario.apply(self.world)
+        self._applied_scenarios.append(scenario)
         self.world.timeline.notify_watchers()
         inventory.write_host_files(self.world, self.run_directory, self.port)
+
+    def list_warnings(self) -> list[str]:
+        """Return a warning for each reply of a scenario that has not answered any command."""
+        return [
+            f"lab: warning: {reply.location} never matched a command, so it had no effect. "
+            f"Compare it with the commands in {self.run_directory / 'commands.jsonl'}"
+            for scenario in self._applied_scenarios
+            for reply in scenario.replies
+            if not reply.use_count
+        ]
 
     def reset_world(self) -> None:
         """Rebuild the simulated cluster in its current phase, as if it was repaired by hand."""

@@ -67,6 +67,7 @@ def replay_in_process(path, directory, phase, applied_before=frozenset()):
                 outcomes[key] = run_gate(client, gate, node, applied_before, _ALL_PASSED)
         finally:
             client.close()
+    assert lab.list_warnings() == []
     verdicts = {key: outcome.verdict for key, outcome in outcomes.items()}
     unexpected = {
         key: outcome.text

@@ -47,6 +47,7 @@ def replay(reports, scenario, selection, *options):
     arguments += ["-m", selection] if selection else []
     result = suite("--lab", f"--reports={reports}", *arguments)
     lines = _read_log(reports)[previous_line_count:]
+    assert "lab: warning:" not in result.screen, result.screen
     _assert_fits_screen(result.screen)
     replayed = Replay(
         rc=result.status,

@@ -10,6 +10,9 @@ COMMAND_PREAMBLE = (
     "echo rke2-acceptance:'answer'; echo rke2-acceptance:'answer' >&2; "
 )
 
+SUDO_CHECK = "sudo -n true </dev/null; [ $? != 1 ] || exit 1; "
+"""The start of a host's first command line with sudo. If sudo refuses, the rest is not run."""
+
 SUDO_WITH_PROMPT = "exec sudo -k -S -p "
 """The start of a command line that lets sudo ask for a password. The prompt follows it."""
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import asyncssh
 
-from rke2_acceptance.inventory.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER
+from rke2_acceptance.inventory.preamble import COMMAND_PREAMBLE, OUTPUT_START_MARKER, SUDO_CHECK
 from selftests.transport.loop import BACKGROUND
 
 if TYPE_CHECKING:
@@ -156,6 +156,7 @@ class _Server(asyncssh.SSHServer):
     async def _serve(self, process):
         host = self._host
         command = process.command or ""
+        command = command.removeprefix(SUDO_CHECK)
         if command.startswith(COMMAND_PREAMBLE):
             command = command.removeprefix(COMMAND_PREAMBLE)
             try:

@@ -5,6 +5,7 @@ import os
 import pytest
 
 from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import is_sudo_password_required
 from rke2_acceptance.session.sudo_password import load_password_file
 from rke2_acceptance.transport.ssh.sudo import SudoPassword
 from selftests.transport.hardened import list_hosts_that_ran, serve_hardened_lab
@@ -81,6 +82,32 @@ def test_a_wrong_password_is_tried_once_until_its_file_changes(tmp_path):
     assert [result.rc for result in results] == [0, 0, 0]
     (record,) = reports.iterdir()
     assert list_hosts_that_ran(tmp_path, REFUSED_ATTEMPT) == [record.read_text()]
+
+
+def test_a_password_is_used_without_first_trying_sudo_without_it(tmp_path):
+    with serve_hardened_lab(tmp_path, "sudo-asks") as connect:
+        results = run_on_servers(connect(SudoPassword(PASSWORD)), "sudo -n id -un")
+    assert [result.stdout for result in results] == [b"root\n"] * 3
+    assert sorted(list_hosts_that_ran(tmp_path, "sudo ")) == list(SERVERS)
+
+
+@pytest.mark.parametrize("is_bundled", [False, True])
+def test_without_a_password_each_host_refuses_only_once(tmp_path, is_bundled):
+    privileged = [
+        HostCommand(host, f"sudo -n echo {number} 2>/dev/null; sudo -n id", 30)
+        for host in SERVERS
+        for number in range(10)
+    ]
+    unprivileged = HostCommand(SERVERS[0], "id -un", 30)
+    with serve_hardened_lab(tmp_path, "sudo-asks") as connect:
+        client = connect()
+        if is_bundled:
+            client.prefetch([*privileged, unprivileged])
+        results = client.send([*privileged, unprivileged])
+    assert all(is_sudo_password_required(results[request]) for request in privileged)
+    assert results[unprivileged].stdout == b"ubuntu\n"
+    assert sorted(list_hosts_that_ran(tmp_path, "sudo ")) == list(SERVERS)
+    assert not list_hosts_that_ran(tmp_path, "sudo -n id")
 
 
 @pytest.mark.parametrize("answer", [True, False, None])

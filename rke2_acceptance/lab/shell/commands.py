@@ -9,6 +9,7 @@ from rke2_acceptance.inventory.preamble import (
     BUNDLED_COMMAND_SUFFIX,
     COMMAND_PREAMBLE,
     EXIT_STATUS_MARKER,
+    SUDO_CHECK,
     SUDO_WITH_PROMPT,
 )
 from rke2_acceptance.lab.command_log import CommandLog
@@ -111,6 +112,16 @@ async def run_ssh_command_batch(
                 return
         line = script[script.index(COMMAND_PREAMBLE) :]
         shell = shell.fork(user="root")
+    elif line.startswith(SUDO_CHECK):
+        streams = Streams()
+        await shell.run_line(SUDO_CHECK, streams)
+        for output in _drain_streams(streams):
+            yield output
+        if shell.has_exited:
+            log.write(host.name, SUDO_CHECK, 1, [])
+            yield CommandExit(1)
+            return
+        line = line.removeprefix(SUDO_CHECK)
     for chunk in await _run_login_scripts(shell, line):
         yield chunk
     if BUNDLED_COMMAND_SUFFIX in line:

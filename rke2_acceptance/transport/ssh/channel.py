@@ -297,7 +297,7 @@ class CommandExecution:
     max_bytes: int
     on_stdout: Callable[[bytes], object] = do_nothing
     guard: str = ""
-    start_command: Callable[..., None] = Channel.start_command
+    start_command: Callable[..., object] = Channel.start_command
     _stdout: bytearray = field(default_factory=bytearray)
     _stderr: bytearray = field(default_factory=bytearray)
     _received_bytes: int = 0

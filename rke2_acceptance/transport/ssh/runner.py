@@ -36,7 +36,12 @@ from rke2_acceptance.transport.errors import (
 )
 from rke2_acceptance.transport.routes import list_credential_hosts
 from rke2_acceptance.transport.ssh.channel import Channel, CommandExecution
-from rke2_acceptance.transport.ssh.sudo import SudoPassword, uses_sudo
+from rke2_acceptance.transport.ssh.sudo import (
+    PasswordlessSudo,
+    SudoPassword,
+    SudoRefusedError,
+    uses_sudo,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -206,6 +211,7 @@ class HostRunner:
                     transport.cluster, node, transport.get_cluster_ca, transport.machine_ids
                 )
         self._sessions = threading.Semaphore(_MAX_SESSIONS)
+        self._sudo = PasswordlessSudo(name)
 
     @property
     def route(self) -> Route:
@@ -247,7 +253,7 @@ class HostRunner:
                 connection = self.get_connection(Deadline(request.limit))
                 reading = guard.start_reading(connection) if guard else None
                 ca_check = "" if reads_ca else self._prepare_ca_check(connection, request)
-                start_command = self._choose_starter(connection, request, deadline)
+                start_command = self._choose_starter(connection, request, deadline, ca_check)
             with transport.acquire_command_slot(self._sessions, deadline, interruptions):
                 try:
                     session = connection.open_session(deadline)
@@ -261,13 +267,28 @@ class HostRunner:
                         guard.require_machine_id(reading)
                         on_error.pop_all()
                 max_bytes = transport.cluster.limits.read_cap_bytes
-                result = CommandExecution(
-                    session, request, deadline, max_bytes, on_stdout, ca_check, start_command
-                ).run()
+                result = self._execute(
+                    CommandExecution(
+                        session, request, deadline, max_bytes, on_stdout, ca_check, start_command
+                    )
+                )
             if guard and not reads_ca:
                 guard.require_ca(connection, result)
             return result
         raise AssertionError
+
+    def _execute(self, execution: CommandExecution) -> CommandResult:
+        """Return the command's result, or sudo's refusal if that kept it from running."""
+        try:
+            result = execution.run()
+        except SudoRefusedError:
+            if password := self._transport.sudo_password:
+                password.require_confirmed(self._transport.cluster, self._name)
+            if execution.guard or self._sudo.refusal is None:
+                raise
+            return replace(self._sudo.refusal, request=execution.request)
+        self._sudo.observe(result)
+        return result
 
     def _prepare_ca_check(self, connection: SshConnection, request: HostCommand) -> str:
         """Return the check of the CA that has to precede the command, or run it now."""
@@ -293,11 +314,17 @@ class HostRunner:
         return password if is_required else None
 
     def _choose_starter(
-        self, connection: SshConnection, request: HostCommand, deadline: Deadline
-    ) -> Callable[..., None]:
+        self,
+        connection: SshConnection,
+        request: HostCommand,
+        deadline: Deadline,
+        ca_check: str = "",
+    ) -> Callable[..., object]:
         """Return the function that starts the command, with the sudo password if it needs that."""
         if uses_sudo(request) and (password := self._get_required_password(connection)):
             return partial(password.start_command, deadline=deadline)
+        if uses_sudo(request) or uses_sudo(HostCommand(self._name, ca_check, request.limit)):
+            return partial(self._sudo.start_command, deadline=deadline)
         return Channel.start_command
 
     def start_transfer(

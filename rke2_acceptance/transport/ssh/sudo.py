@@ -6,6 +6,9 @@ they do not extend to a subshell. A command line that uses sudo therefore runs a
 
 The password is written only in response to sudo's prompt, and only before the command's start
 marker, so nothing that a command prints can ask for it.
+
+With pam_faillock, some versions of sudo count a refused `sudo -n` as a failed login. So it is never
+used to find out whether a host needs the password, and a host that refuses it is not asked again.
 """
 
 from __future__ import annotations
@@ -17,11 +20,12 @@ import threading
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rke2_acceptance.inventory.limits import format_timeout
-from rke2_acceptance.inventory.preamble import COMMAND_PREAMBLE, SUDO_WITH_PROMPT
-from rke2_acceptance.queries.findings import Diagnose, Fix
-from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import is_sudo_password_required
-from rke2_acceptance.transport.deadline import Deadline
+from rke2_acceptance.inventory.preamble import COMMAND_PREAMBLE, SUDO_CHECK, SUDO_WITH_PROMPT
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
+from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.queries.results import is_sudo_password_required, require_executed
+from rke2_acceptance.transport.deadline import Deadline, Stopwatch
 from rke2_acceptance.transport.errors import TransportError, do_nothing, to_printable_line
 from rke2_acceptance.transport.ssh.channel import CommandExecution
 
@@ -32,8 +36,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.transport.ssh.channel import Channel
     from rke2_acceptance.transport.ssh.connection import SshConnection
 
-# With `-k`, credentials that the operator's own session has cached do not count.
-_PROBE_COMMAND: Final = "sudo -k -n sh -c true"
 _MAX_PROBE_BYTES: Final = 4096
 _FAILURE_DELAY_SECONDS: Final = 10.0
 """The extra time for a host's first attempt, because PAM delays a refusal."""
@@ -42,6 +44,68 @@ _FAILURE_DELAY_SECONDS: Final = 10.0
 def uses_sudo(request: HostCommand) -> bool:
     """Return whether the suite has put sudo into this command."""
     return "sudo -n " in request.command and not request.is_unprivileged
+
+
+class SudoRefusedError(TransportError):
+    """A command was not run, because sudo refuses this login on its host."""
+
+
+class PasswordlessSudo:
+    """Starts one host's commands with `sudo -n`, so that a refusal costs only one attempt.
+
+    The first command line begins with a check of sudo, and the others wait for its outcome.
+
+    Attributes:
+        refusal: The result of the check, if sudo refused it.
+    """
+
+    def __init__(self, host: str) -> None:
+        self.refusal: CommandResult | None = None
+        self._host = host
+        self._is_verified = False
+        self._lock = threading.Lock()
+
+    def start_command(
+        self, session: Channel, command: str, *, keep_stdin_open: bool = False, deadline: Deadline
+    ) -> None:
+        """Start the command, or raise `SudoRefusedError`."""
+        if not self._lock.acquire(timeout=deadline.remaining):
+            raise _build_timeout_error(self._host, deadline)
+        try:
+            if self.refusal:
+                self._require_permitted(self.refusal)
+            if not self._is_verified:
+                session.execute(SUDO_CHECK + COMMAND_PREAMBLE + command)
+                if not keep_stdin_open:
+                    session.shutdown_write()
+                self._wait_for_check(session, deadline)
+                return
+        finally:
+            self._lock.release()
+        session.start_command(command, keep_stdin_open=keep_stdin_open)
+
+    def observe(self, result: CommandResult) -> None:
+        """Check sudo again before the next command if its rules seem to have changed."""
+        if is_sudo_password_required(result):
+            self._is_verified = False
+
+    def _wait_for_check(self, session: Channel, deadline: Deadline) -> None:
+        """Wait until the command starts or sudo refuses. The caller reports any other failure."""
+        stopwatch = Stopwatch()
+        noise = session.stderr_noise
+        has_responded = _read_until_start(session, (), deadline)
+        self._is_verified = noise.marker_found
+        if has_responded and not noise.marker_found:
+            request = HostCommand(self._host, "sudo -n true", deadline.timeout)
+            self._require_permitted(CommandResult(request, 1, b"", noise.text, *stopwatch.read()))
+
+    def _require_permitted(self, result: CommandResult) -> None:
+        """Remember the result and raise `SudoRefusedError` if it is a refusal by sudo."""
+        try:
+            require_executed(result)
+        except InconclusiveError as error:
+            self.refusal = result
+            raise SudoRefusedError(Finding(str(error))) from None
 
 
 class SudoPassword:
@@ -75,9 +139,9 @@ class SudoPassword:
         self._retry_advice = retry_advice
         self._failure: TransportError | None = None
         self._first_attempt_lock = threading.Lock()
-        self._probe_locks: dict[SshConnection, threading.Lock] = {}
         self._is_required: dict[SshConnection, bool] = {}
-        self._accepted: set[SshConnection] = set()
+        self._host_refusals: dict[str, TransportError] = {}
+        self._was_accepted = False
 
     def confirm_hosts(self, cluster: Cluster) -> None:
         """Ask the operator about newly discovered nodes. Call this in the main thread."""
@@ -102,25 +166,25 @@ class SudoPassword:
         """Return whether sudo on the host needs the password, and if so make sure that it works.
 
         Raises:
-            TransportError: The host needs the password, but refuses it or may not receive it.
+            TransportError: This host's sudo refuses the login, or any host refused the password.
         """
-        timeout = cluster.limits.command
-        with self._probe_locks.setdefault(connection, threading.Lock()):
-            if connection not in self._is_required:
-                self._is_required[connection] = _requires_password(host, connection, timeout)
-            if not self._is_required[connection]:
-                return False
-            if connection not in self._accepted:
-                self._require_confirmed(cluster, host)
-                with self._first_attempt_lock:
-                    self._try_password(host, connection, timeout + _FAILURE_DELAY_SECONDS)
-        return True
+        if not self._may_receive(cluster, host):
+            return False
+        if connection not in self._is_required:
+            with self._first_attempt_lock:
+                if connection not in self._is_required:
+                    timeout = cluster.limits.command + _FAILURE_DELAY_SECONDS
+                    self._is_required[connection] = self._try_password(host, connection, timeout)
+        return self._is_required[connection]
 
     def start_command(
         self, session: Channel, command: str, *, keep_stdin_open: bool = False, deadline: Deadline
-    ) -> None:
-        """Start the command as root on a prepared host, and wait until sudo has let it run."""
+    ) -> bool:
+        """Start the command as root, and return whether sudo asked for the password."""
         self._require_enabled()
+        host = session.connection.peer.name
+        if refusal := self._host_refusals.get(host):
+            raise refusal.copy()
         token = secrets.token_hex(8)
         # `~` stays the login's home. It is set late, so that root reads no startup file there.
         setup = "HOME=$1; shift; " + ("" if keep_stdin_open else "exec </dev/null; ")
@@ -129,27 +193,31 @@ class SudoPassword:
         # sudo prints `%%` as `%`, so a shell that echoes the command line does not show the prompt.
         session.execute(f"{SUDO_WITH_PROMPT}{token}%%: {shell}")
         prompt = f"{token}%:".encode()
-        if _wait_for_prompt(session, prompt, deadline):
+        was_asked = _wait_for_prompt(session, prompt, deadline)
+        if was_asked:
             self._send_password(session, prompt, deadline)
         elif not session.stderr_noise.marker_found:
-            host = session.connection.peer.name
-            raise TransportError(
+            _require_failure_status(session, deadline)
+            self._host_refusals[host] = TransportError(
                 f"sudo on {host} ended without asking for the password",
                 to_printable_line(session.stderr_noise.text),
                 hint=Diagnose(f"on {host}: sudo -l"),
             )
+            raise self._host_refusals[host].copy()
         if not keep_stdin_open:
             session.shutdown_write()
+        return was_asked
 
-    def _try_password(self, host: str, connection: SshConnection, timeout: float) -> None:
-        """Run a command that does nothing, so that a wrong password costs only one attempt."""
+    def _try_password(self, host: str, connection: SshConnection, timeout: float) -> bool:
+        """Run a command that does nothing, and return whether sudo asked for the password."""
         self._require_enabled()
         deadline = Deadline(timeout)
         with contextlib.closing(connection.open_session(deadline)) as session:
-            self.start_command(session, "true", deadline=deadline)
+            was_asked = self.start_command(session, "true", deadline=deadline)
             request = HostCommand(host, "true", timeout)
             CommandExecution(session, request, deadline, _MAX_PROBE_BYTES).run(already_started=True)
-        self._accepted.add(connection)
+        self._was_accepted |= was_asked
+        return was_asked
 
     def _send_password(self, session: Channel, prompt: bytes, deadline: Deadline) -> None:
         """Respond to sudo's prompt, and raise `TransportError` unless the command then starts."""
@@ -165,7 +233,7 @@ class SudoPassword:
             if not is_asked_again:
                 _require_failure_status(session, deadline)
         except TransportError as error:
-            if self._accepted:
+            if self._was_accepted:
                 raise
             observed = f"it is not known whether sudo on {host} accepts the password"
             raise self.disable(observed, error.finding.observed) from None
@@ -185,9 +253,14 @@ class SudoPassword:
         if self._failure:
             raise self._failure.copy()
 
-    def _require_confirmed(self, cluster: Cluster, host: str) -> None:
+    def _may_receive(self, cluster: Cluster, host: str) -> bool:
+        """Return whether the operator has named or confirmed the host."""
+        is_named = not cluster.discovered or host == cluster.admin_host
+        return is_named or self._is_confirmed.get(host, False)
+
+    def require_confirmed(self, cluster: Cluster, host: str) -> None:
         """Raise `TransportError` for a host that only the cluster has named, not the operator."""
-        if not cluster.discovered or host == cluster.admin_host or self._is_confirmed.get(host):
+        if self._may_receive(cluster, host):
             return
         observed = f"sudo requires a password on {host}, which you have not confirmed"
         cause = "discovered nodes get the sudo password only if you confirm them"
@@ -208,17 +281,16 @@ def _list_other_nodes(cluster: Cluster) -> list[Node]:
     ]
 
 
-def _requires_password(host: str, connection: SshConnection, timeout: float) -> bool:
-    """Return whether sudo on the host would prompt. This is not an attempt to authenticate."""
-    deadline = Deadline(timeout)
-    request = HostCommand(host, _PROBE_COMMAND, timeout)
-    session = connection.open_session(deadline)
-    result = CommandExecution(session, request, deadline, _MAX_PROBE_BYTES).run()
-    return is_sudo_password_required(result)
-
-
 def _wait_for_prompt(session: Channel, prompt: bytes, deadline: Deadline) -> bool:
     """Return True at sudo's prompt, or False if the command starts or sudo ends first."""
+    if not _read_until_start(session, (prompt,), deadline):
+        raise _build_timeout_error(session.connection.peer.name, deadline)
+    noise = session.stderr_noise
+    return not noise.marker_found and noise.text.endswith(prompt)
+
+
+def _read_until_start(session: Channel, prompts: tuple[bytes, ...], deadline: Deadline) -> bool:
+    """Read stderr up to the start marker, a prompt or its end. Return False on a timeout."""
     noise = session.stderr_noise
     with contextlib.suppress(TimeoutError):
         while not deadline.expired:
@@ -228,12 +300,14 @@ def _wait_for_prompt(session: Channel, prompt: bytes, deadline: Deadline) -> boo
             noise.strip_noise(byte)
             if session.is_connection_lost:
                 raise session.connection.build_lost_error()
-            if noise.marker_found or not byte:
-                return False
-            if noise.text.endswith(prompt):
+            if noise.marker_found or not byte or noise.text.endswith(prompts):
                 return True
-    host = session.connection.peer.name
-    raise TransportError(
+    return False
+
+
+def _build_timeout_error(host: str, deadline: Deadline) -> TransportError:
+    """Return the error for a sudo that neither ran a command nor refused it."""
+    return TransportError(
         f"sudo on {host} did not respond within {format_timeout(deadline.timeout)}",
         hint=Diagnose(f"on {host}: time sudo -k true"),
     )
@@ -242,5 +316,5 @@ def _wait_for_prompt(session: Channel, prompt: bytes, deadline: Deadline) -> boo
 def _require_failure_status(session: Channel, deadline: Deadline) -> None:
     """Raise `TransportError` if sudo was ended from outside, as by Ctrl-C or a reboot."""
     session.status_event.wait(deadline.remaining)
-    if session.exit_status != 1:
+    if session.exit_status not in {1, 126, 127}:
         raise TransportError(f"sudo on {session.connection.peer.name} was interrupted")

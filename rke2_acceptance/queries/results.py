@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.text import redact_start, sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import KUBECTL
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
@@ -47,7 +47,9 @@ _MAX_EXCERPT_LENGTH = 300
 _MAX_COMMAND_LENGTH = 140
 _SUDO_COMMAND_NOT_FOUND = re.compile(r"(?m)^sudo: \S+: command not found$")
 _SUDO_REFUSED_PATTERN = re.compile(
-    r"^(?:sudo: (?!unable to resolve host)|Sorry, user |sudo-rs: )", re.MULTILINE
+    r"^(?:sudo: (?!unable to resolve host)|Sorry, user |sudo-rs: "
+    r"|\S+ is not (?:in the sudoers|allowed to run sudo))",
+    re.MULTILINE,
 )
 _PROGRAM_PATTERN = re.compile(
     r"(?>sudo -n |env |\w+=\S* )*+(?:\S*/)?(?!timeout|sh )([\w-]+)(?: [^;&|]*)?"
@@ -167,6 +169,8 @@ def format_request(request: Request) -> str:
     assert isinstance(request, HostCommand)
     command = request.command.replace(KUBECTL, "kubectl")
     if len(command) > _MAX_COMMAND_LENGTH:
+        command = redact_start(command, len(command))
+    if len(command) > _MAX_COMMAND_LENGTH:
         command = f"{command[: _MAX_COMMAND_LENGTH // 2]}…{command[-_MAX_COMMAND_LENGTH // 2 :]}"
     return f"{request.host}: `{command}`"
 
@@ -199,7 +203,11 @@ def format_exit_status(output: CommandResult) -> str:
 
 def is_sudo_password_required(result: CommandResult) -> bool:
     """Return whether `sudo -n` failed for lack of a password, in the words of sudo or sudo-rs."""
-    messages = ("password is required", "interactive authentication is required")
+    messages = (
+        "password is required",
+        "interactive authentication is required",
+        "PAM error: Permission denied",
+    )
     return result.rc != 0 and any(message in result.stderr_text for message in messages)
 
 

@@ -7,7 +7,17 @@ import os
 import signal
 import sys
 
-from machines import acceptance, cgroups, dirs, faults, lab, network, tofu_verification, topology
+from machines import (
+    acceptance,
+    cgroups,
+    dirs,
+    faults,
+    lab,
+    network,
+    tofu_verification,
+    topology,
+    units,
+)
 from machines.build import build_layers, require_root
 from machines.console import print_line
 from machines.container import Container
@@ -60,6 +70,13 @@ def _build_parser() -> argparse.ArgumentParser:
         help=f"run only this fault or stage ({', '.join(Stage)}); repeatable",
     )
     accept.add_argument("--keep", action="store_true", help="leave the lab running")
+    for command in (up, accept):
+        command.add_argument(
+            "--units",
+            metavar="DIRECTORY",
+            help="install this directory's rke2-server and rke2-agent units and .env files "
+            f"instead of the lab's own (default: ${units.DIRECTORY_VARIABLE})",
+        )
     plans = add("plans", "check the suite's verdicts on real OpenTofu plans; needs no lab")
     plans.add_argument("--record", action="store_true", help="write the selftests' recordings")
     shell = add("shell", "open a root shell in a machine")
@@ -83,6 +100,7 @@ def _handle_build(options: argparse.Namespace) -> int:
 
 def _handle_up(options: argparse.Namespace) -> int:
     """Start the lab at the runbook phase given by `--phase` or with real pods, and return 0."""
+    _select_units(options.units)
     with lab.lock_lab():
         lab.start_lab(topology.Phase.D if options.pods else options.phase, real_pods=options.pods)
     return 0
@@ -136,6 +154,7 @@ def _handle_undo(options: argparse.Namespace) -> int:
 
 def _handle_acceptance(options: argparse.Namespace) -> int:
     """Test the suite against the healthy and the faulty lab, and return the exit status."""
+    _select_units(options.units)
     with lab.lock_lab():
         return acceptance.run_acceptance(selected=options.fault, keep_lab=options.keep)
 
@@ -183,6 +202,13 @@ def _handle_run(options: argparse.Namespace) -> int:
     ]
     cgroups.join_cgroups("controller")
     return _replace_process(command)
+
+
+def _select_units(directory: str | None) -> None:
+    """Make every start of the lab in this process use these units, and check them now."""
+    if directory is not None:
+        os.environ[units.DIRECTORY_VARIABLE] = directory
+    units.read_units()
 
 
 def _parse_command(arguments: list[str]) -> list[str]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from machines import dirs, gobuild, image, layer
+from machines import dirs, gobuild, image, layer, units
 from machines.commands import run_command
 from machines.console import print_line, progress_step
 from machines.errors import LabError
@@ -41,6 +41,7 @@ class Layers:
 
     image: Path
     rke2: Path
+    units: Path
     container_runtime: Path | None = None
 
     @property
@@ -51,7 +52,7 @@ class Layers:
     @property
     def directories(self) -> tuple[Path, ...]:
         """Return the layers with the topmost one first."""
-        return tuple(filter(None, (self.rke2, self.container_runtime, self.image)))
+        return tuple(filter(None, (self.units, self.rke2, self.container_runtime, self.image)))
 
     @property
     def lowerdir(self) -> str:
@@ -76,12 +77,13 @@ def build_layers(*, real_pods: bool = False) -> Layers:
     require_root()
     dirs.make_private_dir(dirs.get_cache_dir())
     _require_tools()
+    units_layer = units.build_units_layer()
     base = image.build_image()
     if real_pods:
         runtime = programs.build_runtime_layer(base)
-        layers = Layers(base, pods_layer.build_pods_layer(base, runtime), runtime)
+        layers = Layers(base, pods_layer.build_pods_layer(base, runtime), units_layer, runtime)
     else:
-        layers = Layers(base, layer.build_rke2_layer())
+        layers = Layers(base, layer.build_rke2_layer(), units_layer)
     _prune_cache(layers)
     return layers
 

@@ -160,6 +160,8 @@ done
         # The node has no resolver, so a pull from any registry but the lab's fails at once.
         self.write_file("/etc/resolv.conf", "nameserver 127.0.0.1\n")
         options = ["--capability=all", "--system-call-filter=@keyring bpf", "--resolv-conf=off"]
+        # With all capabilities, a unit could otherwise load modules into the host's kernel.
+        options.append("--system-call-filter=~@module")
         for path in _PATHS_OUTSIDE_OVERLAY:
             source = self.folder / "volumes" / Path(path).name
             source.mkdir(parents=True, exist_ok=True)

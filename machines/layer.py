@@ -38,8 +38,7 @@ GUEST_FILES: Final = {
     "in-container": (Path(topology.IN_CONTAINER_SCRIPT).relative_to("/"), 0o755),
     "network": (LIBRARY_DIR / "network", 0o755),
     "kwok.yaml": (LIBRARY_DIR / "kwok.yaml", 0o644),
-    "rke2-server.service": (Path("usr/local/lib/systemd/system/rke2-server.service"), 0o644),
-    "rke2-agent.service": (Path("usr/local/lib/systemd/system/rke2-agent.service"), 0o644),
+    "modprobe": (Path("usr/sbin/modprobe"), 0o755),
     "rke2-container@.service": (
         Path("usr/local/lib/systemd/system/rke2-container@.service"),
         0o644,
@@ -85,7 +84,7 @@ def build_rke2_layer() -> Path:
 
 
 def install_guest(root: Path) -> None:
-    """Copy the fake `rke2`, its scripts and its units into the layer at `root`."""
+    """Copy the fake `rke2`, its scripts and its helper units into the layer at `root`."""
     for name, (destination, mode) in GUEST_FILES.items():
         path = root / destination
         path.parent.mkdir(parents=True, exist_ok=True)

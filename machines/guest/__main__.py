@@ -15,7 +15,6 @@ from . import (
     encryption,
     in_container,
     journal,
-    kubelet,
     reset,
     server,
     snapshots,
@@ -54,12 +53,6 @@ def _load_config_or_log() -> Config | None:
     except (OSError, ValueError) as error:
         journal.fatal(f"Failed to load the configuration: {error}")
         return None
-
-
-def _kill_kubelet(_: Sequence[str]) -> int:
-    """Stop the process that stands in for the kubelet, and return 0."""
-    kubelet.stop_kubelet()
-    return 0
 
 
 def _run_server(flags: Sequence[str]) -> int:
@@ -107,7 +100,6 @@ _COMMANDS: Final[dict[str, Callable[[Sequence[str]], int]]] = {
     "crictl": crictl.run_crictl,
     "run-container": container.exec_container,
     "in-container": in_container.exec_in_container,
-    "kill-kubelet": _kill_kubelet,
     "overlay": overlay.run_overlay,
     "registry": registry.run_registry,
 }

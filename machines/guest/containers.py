@@ -20,6 +20,14 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _UNIT_NAME_TEMPLATE: Final = "rke2-container@{}.service"
+# These are RKE2's default requests.
+_REQUESTS: Final = {
+    "etcd": {"cpu": "200m", "memory": "512Mi"},
+    "kube-apiserver": {"cpu": "250m", "memory": "1Gi"},
+    "kube-controller-manager": {"cpu": "200m", "memory": "256Mi"},
+    "kube-proxy": {"cpu": "250m", "memory": "128Mi"},
+    "kube-scheduler": {"cpu": "100m", "memory": "128Mi"},
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +37,11 @@ class StaticPod:
     component: str
     image: str
     argv: tuple[str, ...]
+
+    @property
+    def resources(self) -> dict[str, dict[str, str]]:
+        """Return the `resources` of the pod's container."""
+        return {"requests": _REQUESTS[self.component]}
 
     def build_manifest(self, node: str) -> dict[str, Any]:
         """Return the pod's manifest as it is stored in `agent/pod-manifests`."""
@@ -45,7 +58,12 @@ class StaticPod:
                 "hostNetwork": True,
                 "priorityClassName": "system-cluster-critical",
                 "containers": [
-                    {"name": self.component, "image": self.image, "command": list(self.argv)}
+                    {
+                        "name": self.component,
+                        "image": self.image,
+                        "command": list(self.argv),
+                        "resources": self.resources,
+                    }
                 ],
             },
         }

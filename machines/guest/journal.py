@@ -6,6 +6,7 @@ import datetime
 import json
 import os
 import socket
+import struct
 import sys
 from typing import Final
 
@@ -46,6 +47,8 @@ def notify_ready() -> None:
     if not _NOTIFY_SOCKET:
         return
     address = "\0" + _NOTIFY_SOCKET[1:] if _NOTIFY_SOCKET.startswith("@") else _NOTIFY_SOCKET
+    # RKE2's units accept the message only from the main process, which is this one's parent.
+    sender = struct.pack("iII", os.getppid(), os.getuid(), os.getgid())
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.connect(address)
-        channel.sendall(b"READY=1")
+        channel.sendmsg([b"READY=1"], [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, sender)])

@@ -6,14 +6,10 @@ etcd container: etcdctl and the mounted certificates, but no `env`, shell or `cl
 
 from __future__ import annotations
 
-import contextlib
 import http.client
 import json
-import os
 import shutil
-import signal
 import subprocess
-import time
 from typing import TYPE_CHECKING, Final
 
 from .api import ApiError
@@ -22,7 +18,6 @@ from .paths import (
     CLUSTER_DNS,
     KUBE_PROXY_KUBECONFIG,
     KUBELET_KUBECONFIG,
-    KUBELET_PID,
     LIBRARY,
     PROGRAMS,
     RUN,
@@ -115,15 +110,15 @@ def grant_kwok_permissions(api: Api) -> None:
 
 
 def start_kubelet(config: Config) -> subprocess.Popen[bytes]:
-    """Start kwok for this node and write its pid to `KUBELET_PID` for ExecStopPost.
+    """Start kwok for this node. It is killed when this process ends.
 
     Raises:
         OSError: A file is missing.
     """
-    stop_kubelet()
     mounts = " && ".join(_prepare_etcd_root()) or "true"
-    process = subprocess.Popen(
+    return subprocess.Popen(
         [
+            *("setpriv", "--pdeathsig", "KILL", "--"),
             *("unshare", "--mount", "--propagation", "private"),
             *("sh", "-c", f'{mounts} && exec {PROGRAMS}/kwok "$@"', "kwok"),
             f"--config={LIBRARY}/kwok.yaml",
@@ -140,25 +135,16 @@ def start_kubelet(config: Config) -> subprocess.Popen[bytes]:
         stdout=(RUN / "kubelet.log").open("ab"),
         stderr=subprocess.STDOUT,
     )
-    KUBELET_PID.write_text(f"{process.pid}\n")
-    return process
 
 
-def stop_kubelet() -> None:
-    """Stop the kwok process that `start_kubelet` started, if any, and wait for it."""
-    if not KUBELET_PID.exists():
-        return
-    pid = int(KUBELET_PID.read_text())
-    KUBELET_PID.unlink()
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGTERM)
-        deadline = time.monotonic() + _STOP_GRACE_SECONDS
-        while time.monotonic() < deadline:
-            with contextlib.suppress(ChildProcessError):
-                os.waitpid(pid, os.WNOHANG)
-            os.kill(pid, 0)
-            time.sleep(0.1)
-        os.kill(pid, signal.SIGKILL)
+def stop_kubelet(process: subprocess.Popen[bytes]) -> None:
+    """Stop the kwok process that `start_kubelet` started, and wait for it."""
+    process.terminate()
+    try:
+        process.wait(_STOP_GRACE_SECONDS)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()
 
 
 def _prepare_etcd_root() -> list[str]:

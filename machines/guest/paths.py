@@ -22,7 +22,6 @@ LOGS: Final = Path("/var/log/pods")
 LIBRARY: Final = Path("/usr/local/lib/machines-lab")
 PROGRAMS: Final = LIBRARY / "bin"
 RUN: Final = Path("/run/machines-lab")
-KUBELET_PID: Final = RUN / "kubelet.pid"
 CLUSTER_DNS: Final = RUN / "cluster-dns"
 BOUND: Final = RUN / "pods"
 COREDNS: Final = RUN / "coredns"

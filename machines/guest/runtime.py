@@ -87,7 +87,7 @@ class SimulatedRuntime:
         try:
             yield
         finally:
-            kubelet.stop_kubelet()
+            kubelet.stop_kubelet(self._kwok)
 
     def supervise(self, api: Api, refresh: Callable[[], None]) -> int:
         """Keep the scheduled pods and the mirror pods up to date until kwok exits."""

@@ -31,8 +31,16 @@ spec:
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 1
       tolerations: [{operator: Exists}]
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {k8s-app: cilium}
       containers:
-        - {name: cilium-agent, image: "quay.io/cilium/cilium:v$cilium"}
+        - name: cilium-agent
+          image: quay.io/cilium/cilium:v$cilium
+          ports: [{name: health, containerPort: 9879}]
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -60,7 +68,9 @@ spec:
               labelSelector:
                 matchLabels: {io.cilium/app: operator}
       containers:
-        - {name: cilium-operator, image: "quay.io/cilium/operator-generic:v$cilium"}
+        - name: cilium-operator
+          image: quay.io/cilium/operator-generic:v$cilium
+          ports: [{name: health, containerPort: 9234}, {name: prometheus, containerPort: 9963}]
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -62,7 +62,13 @@ spec:
       containers:
         - name: coredns
           image: rancher/hardened-coredns:v$coredns-build
-          ports: [{containerPort: 53, protocol: UDP}]
+          ports:
+            - {name: udp-53, containerPort: 53, protocol: UDP}
+            - {name: tcp-53, containerPort: 53, protocol: TCP}
+            - {name: tcp-9153, containerPort: 9153, protocol: TCP}
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {cpu: 100m, memory: 128Mi}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -76,11 +82,16 @@ spec:
     metadata:
       labels: {k8s-app: kube-dns-autoscaler}
     spec:
+      priorityClassName: system-cluster-critical
       terminationGracePeriodSeconds: 1
       tolerations:
         - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       containers:
-        - {name: autoscaler, image: rancher/hardened-cluster-autoscaler}
+        - name: autoscaler
+          image: rancher/hardened-cluster-autoscaler
+          resources:
+            requests: {cpu: 25m, memory: 16Mi}
+            limits: {cpu: 100m, memory: 64Mi}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -94,11 +105,23 @@ spec:
     metadata:
       labels: {app: rke2-metrics-server}
     spec:
+      priorityClassName: system-cluster-critical
       terminationGracePeriodSeconds: 1
       tolerations:
         - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       containers:
-        - {name: metrics-server, image: rancher/hardened-k8s-metrics-server}
+        - name: metrics-server
+          image: rancher/hardened-k8s-metrics-server
+          ports: [{name: https, containerPort: 10250, protocol: TCP}]
+          resources:
+            requests: {cpu: 100m, memory: 200Mi}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: rke2-metrics-server, namespace: kube-system}
+spec:
+  selector: {app: rke2-metrics-server}
+  ports: [{name: https, port: 443, targetPort: https}]
 ---
 # No controller acts on this kind unless pods really run.
 apiVersion: apiextensions.k8s.io/v1

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from machines import build, gobuild, image, layer, topology
+from machines import build, gobuild, image, layer, topology, units
 from machines.gobuild import MODULES
 
 _BY_NAME = {module.name: module for module in MODULES}
@@ -96,13 +96,6 @@ def test_every_file_of_the_layer_exists():
         assert (layer.GUEST_SOURCE_DIR / "files" / name).is_file()
 
 
-def test_the_units_stop_as_rke2_s_do():
-    for name in ("rke2-server.service", "rke2-agent.service"):
-        unit = (layer.GUEST_SOURCE_DIR / "files" / name).read_text()
-        for line in ("Type=notify", "KillMode=process", "Restart=always", "RestartSec=5s"):
-            assert f"{line}\n" in unit
-
-
 @pytest.mark.parametrize("raced", [False, True], ids=["alone", "another one drops them, too"])
 def test_recently_used_entries_of_other_checkouts_stay_cached(tmp_path, monkeypatch, raced):
     drop = shutil.rmtree
@@ -117,7 +110,9 @@ def test_recently_used_entries_of_other_checkouts_stay_cached(tmp_path, monkeypa
     monkeypatch.setenv("RKE2_LAB_STATE", str(tmp_path / "none"))
     monkeypatch.setattr(build, "require_root", lambda: None)
     monkeypatch.setattr(build, "_require_tools", lambda: None)
-    layers = build.Layers(tmp_path / "image-mine", tmp_path / "layer-mine")
+    layers = build.Layers(
+        tmp_path / "image-mine", tmp_path / "layer-mine", units.build_units_layer()
+    )
     monkeypatch.setattr(image, "build_image", lambda: layers.image)
     monkeypatch.setattr(layer, "build_rke2_layer", lambda: layers.rke2)
     others = [tmp_path / name for name in ("image-theirs", "layer-theirs", "go/theirs-1")]

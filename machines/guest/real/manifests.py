@@ -22,7 +22,7 @@ def build_manifest(pod: StaticPod) -> dict[str, Any]:
         "image": pod.image,
         "imagePullPolicy": "IfNotPresent",
         "command": _build_command(pod),
-        "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}},
+        "resources": pod.resources,
         "securityContext": {"privileged": pod.component == "kube-proxy"},
         "volumeMounts": [
             {"name": f"path{number}", "mountPath": str(path), "readOnly": path != ETCD}

@@ -5,14 +5,25 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import os
 import subprocess
+import threading
 import time
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from .. import certificates, containers, journal, unit
 from ..node import Node
-from ..paths import AGENT, CONFIG, KUBELET_KUBECONFIG, LIBRARY, LOGS, PROGRAMS, RELEASE, VERSION
+from ..paths import (
+    AGENT,
+    CONFIG,
+    DATA,
+    KUBELET_KUBECONFIG,
+    LIBRARY,
+    LOGS,
+    PROGRAMS,
+    RELEASE,
+    VERSION,
+)
 from . import manifests, settings
 
 if TYPE_CHECKING:
@@ -35,7 +46,6 @@ class RealRuntime:
         self._config = config
         self._is_server = is_server
         self._uids: dict[str, str] = {}
-        self._children: dict[str, subprocess.Popen[bytes]] = {}
 
     def write_manifest(self, pod: StaticPod) -> None:
         """Put the pod's manifest where the kubelet looks for it."""
@@ -49,12 +59,10 @@ class RealRuntime:
         if not self._is_server:
             certificates.fetch_client_ca(self._config)
         settings.prepare_machine()
-        # ctr waits for a socket that is missing, but fails on one that a killed containerd left.
-        Path(settings.SOCKET).unlink(missing_ok=True)
-        self._start("containerd", ["containerd", f"--config={settings.write_containerd_config()}"])
-        version = ["ctr", f"--address={settings.SOCKET}", "--connect-timeout=60s", "version"]
-        subprocess.run(version, capture_output=True, check=True)
-        self._start(
+        _start_child("containerd", ["containerd", f"--config={settings.write_containerd_config()}"])
+        while not _is_cri_ready():
+            time.sleep(_POLL_INTERVAL_SECONDS)
+        _start_child(
             "kubelet",
             [
                 str(RELEASE / "kubelet"),
@@ -72,8 +80,6 @@ class RealRuntime:
         """Wait until the container of the current manifest has started, and so has a log."""
         pod = f"kube-system_{component}-{self._config.node_name}_{self._uids[component]}"
         while not any((LOGS / pod / component).glob("*.log")):
-            if self._report_exited_child():
-                raise SystemExit(1)
             time.sleep(_POLL_INTERVAL_SECONDS)
 
     @contextlib.contextmanager
@@ -84,7 +90,7 @@ class RealRuntime:
         node = Node(api, self._config)
         unit.retry_until_success("label the node", lambda: node.patch_metadata(labels, annotations))
         if self._is_server:
-            self._start(
+            _start_child(
                 "helm-controller",
                 [
                     str(PROGRAMS / "helm-controller"),
@@ -97,15 +103,11 @@ class RealRuntime:
         yield
 
     def supervise(self, api: Api, refresh: Callable[[], None]) -> int:
-        """Call `refresh` now and then until a child exits, and then return the exit status 1."""
+        """Call `refresh` now and then, until a child's exit or a signal ends this process."""
         del api
-        next_refresh = 0.0
-        while not self._report_exited_child():
-            if time.monotonic() >= next_refresh:
-                refresh()
-                next_refresh = time.monotonic() + _REFRESH_INTERVAL_SECONDS
-            time.sleep(unit.SYNC_INTERVAL_SECONDS)
-        return 1
+        while True:
+            refresh()
+            time.sleep(_REFRESH_INTERVAL_SECONDS)
 
     def _deploy_charts(self, api: Api) -> None:
         """Apply a HelmChart for each bundled chart. A new version of RKE2 runs its job again."""
@@ -128,21 +130,25 @@ class RealRuntime:
             path = f"{_CHARTS_URL_PATH}/{archive.stem}?fieldManager=deploy&force=true"
             api.request("PATCH", path, chart, patch="apply")
 
-    def _start(self, name: str, argv: Sequence[str]) -> None:
-        """Start a child that is killed when this process ends, with its log below `agent/logs`."""
-        log = AGENT / "logs" / f"{name}.log"
-        log.parent.mkdir(exist_ok=True)
-        with log.open("ab") as stream:
-            self._children[name] = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", "--", *argv],
-                stdout=stream,
-                stderr=subprocess.STDOUT,
-            )
 
-    def _report_exited_child(self) -> bool:
-        """Return whether a child has exited, and log it as a fatal error if so."""
-        for name, child in self._children.items():
-            if child.poll() is not None:
-                journal.fatal(f"{name} exited with status {child.returncode}")
-                return True
-        return False
+def _start_child(name: str, argv: Sequence[str]) -> None:
+    """Start a child with its log below `agent/logs`. If either process ends, so does the other."""
+    log = AGENT / "logs" / f"{name}.log"
+    log.parent.mkdir(exist_ok=True)
+    with log.open("ab") as stream:
+        child = subprocess.Popen(
+            ["setpriv", "--pdeathsig", "KILL", "--", *argv], stdout=stream, stderr=subprocess.STDOUT
+        )
+
+    def exit_with_child() -> None:
+        journal.fatal(f"{name} exited with status {child.wait()}")
+        # The main thread may be waiting for a pod that will now never start.
+        os._exit(1)
+
+    threading.Thread(target=exit_with_child, daemon=True).start()
+
+
+def _is_cri_ready() -> bool:
+    """Return whether containerd serves the CRI. Its socket accepts connections earlier."""
+    argv = [str(DATA / "bin/crictl"), f"--runtime-endpoint=unix://{settings.SOCKET}", "version"]
+    return subprocess.run(argv, capture_output=True, check=False).returncode == 0

@@ -72,6 +72,10 @@ spec:
           ports:
             - {name: udp-53, containerPort: 53, protocol: UDP}
             - {name: tcp-53, containerPort: 53, protocol: TCP}
+            - {name: tcp-9153, containerPort: 9153, protocol: TCP}
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {cpu: 100m, memory: 128Mi}
           readinessProbe:
             httpGet: {path: /ready, port: 8181}
             periodSeconds: 5

@@ -111,10 +111,11 @@ def test_recently_used_entries_of_other_checkouts_stay_cached(tmp_path, monkeypa
     monkeypatch.setattr(build, "require_root", lambda: None)
     monkeypatch.setattr(build, "_require_tools", lambda: None)
     layers = build.Layers(
-        tmp_path / "image-mine", tmp_path / "layer-mine", units.build_units_layer()
+        tmp_path / "image-mine", tmp_path / "layer-mine", tmp_path / "layer-units"
     )
     monkeypatch.setattr(image, "build_image", lambda: layers.image)
     monkeypatch.setattr(layer, "build_rke2_layer", lambda: layers.rke2)
+    monkeypatch.setattr(units, "build_units_layer", lambda: layers.units)
     others = [tmp_path / name for name in ("image-theirs", "layer-theirs", "go/theirs-1")]
     old = [tmp_path / name for name in ("image-old", "layer-old", "go/old-1")]
     built = [module.get_output_dir() for module in MODULES]

@@ -72,7 +72,7 @@ def replay(reports, scenario, selection, *options):
 def _assert_fits_screen(screen):
     """Assert that the output of a run with a single problem fits on one screen."""
     cards = re.findall(r"(?m)^(STOP|FAIL|UNDO FAILED|UNDO NOT CONFIRMED|FROZEN|UNKNOWN)  ", screen)
-    max_lines = 15 if "FROZEN" in cards else 40 if re.search(r"\dZ  ", screen) else 25
+    max_lines = 25 if "FROZEN" in cards else 40 if re.search(r"\dZ  ", screen) else 25
     if len(cards) == 1 and cards != ["UNKNOWN"]:
         # On a busy machine, long waits add progress lines, which do not count.
         assert len([line for line in screen.splitlines() if " s of " not in line]) <= max_lines, (

@@ -11,7 +11,11 @@ from rke2_acceptance.inventory.parts import Cni
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, has_labels
 from rke2_acceptance.lab.api.selectors import matches_label_selector
 from rke2_acceptance.lab.cluster.images import find_image
-from rke2_acceptance.lab.cluster.pod_index import is_pod_ready, list_pod_addresses
+from rke2_acceptance.lab.cluster.pod_index import (
+    is_pod_ready,
+    list_pod_addresses,
+    resolve_target_port,
+)
 from rke2_acceptance.lab.components.network.state import POD_MTU, SMALL_PACKET
 from rke2_acceptance.lab.model.host import LinkState
 
@@ -102,7 +106,10 @@ def _connect_to_service(
     if not pods:
         return PodConnection(PodConnectionOutcome.REFUSED)
     index = world.seed.derive_integer("backend", source["metadata"]["name"]) % len(pods)
-    return _connect_to_pod(world, source, pods[index], ports[0].get("targetPort", port), path)
+    target_port = resolve_target_port(ports[0], [pods[index]])
+    if target_port is None:
+        return PodConnection(PodConnectionOutcome.REFUSED)
+    return _connect_to_pod(world, source, pods[index], target_port, path)
 
 
 def _find_pod_by_address(store: ObjectStore, address: str) -> KubeObject | None:

@@ -1,7 +1,7 @@
 """An index of pods by node and by owner, updated on every change."""
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, get_object_key, is_terminating
 from rke2_acceptance.lab.cluster import conditions
@@ -50,6 +50,22 @@ def list_pod_addresses(pod: KubeObject) -> list[str]:
     status = pod.get("status", {})
     others = [entry["ip"] for entry in status.get("podIPs", [])[1:]]
     return [status["podIP"], *others] if status.get("podIP") else []
+
+
+def resolve_target_port(service_port: KubeObject, pods: Iterable[KubeObject]) -> int | None:
+    """Return the number of a Service's target port, or None if no pod has a port of that name."""
+    target = service_port.get("targetPort", service_port["port"])
+    if isinstance(target, int):
+        return target
+    protocol = service_port.get("protocol", "TCP")
+    numbers = (
+        port["containerPort"]
+        for pod in pods
+        for container in pod["spec"].get("containers", [])
+        for port in container.get("ports") or []
+        if port.get("name") == target and port.get("protocol", "TCP") == protocol
+    )
+    return next(numbers, None)
 
 
 def is_pod_finished(pod: KubeObject) -> bool:

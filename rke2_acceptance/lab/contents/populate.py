@@ -14,6 +14,7 @@ from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.components.pods import services
 from rke2_acceptance.lab.components.pods.objects import build_pod, build_pod_owners
 from rke2_acceptance.lab.contents import charts
+from rke2_acceptance.lab.contents.node_passwords import register_password
 from rke2_acceptance.lab.contents.nodes import build_node
 from rke2_acceptance.lab.contents.workloads import Workloads
 from rke2_acceptance.lab.model.host import Host
@@ -96,6 +97,9 @@ def _register_nodes(world: World, servers: list[Host], agents: list[Host], first
         )
         world.objects.put(node)
         world.objects.put(objects.build_node_lease(world.seed, host.name, created))
+        # The runbook's earlier phases are also rehearsed on a cluster without any Secret.
+        if world.phase.has_reached(Phase.G):
+            register_password(world, host)
         if cilium.is_installed(world):
             world.objects.put(cilium.build_cilium_node(world.seed, host, pod_cidrs, created))
 

@@ -13,6 +13,7 @@ from rke2_acceptance.lab.components.nodes import layers
 from rke2_acceptance.lab.components.preconditions import bastion as operations
 from rke2_acceptance.lab.components.rancher import system_agent
 from rke2_acceptance.lab.components.rolls.certificates import write_certificates
+from rke2_acceptance.lab.model import unit_files
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import RUNBOOK_KEEPALIVED, Layout, Machine, MachineRole
@@ -254,36 +255,6 @@ users:
 """
 
 
-def _render_rke2_unit(role: str, prefix: str) -> str:
-    """Return the systemd unit file for the RKE2 role `server` or `agent`."""
-    return f"""\
-[Unit]
-Description=Rancher Kubernetes Engine v2 ({role})
-Documentation=https://github.com/rancher/rke2#readme
-Wants=network-online.target
-After=network-online.target
-
-[Install]
-WantedBy=multi-user.target
-
-[Service]
-Type=notify
-EnvironmentFile=-/etc/default/%N
-EnvironmentFile=-/etc/sysconfig/%N
-EnvironmentFile=-{prefix}/lib/systemd/system/%N.env
-KillMode=process
-Delegate=yes
-LimitNOFILE=1048576
-LimitNPROC=infinity
-LimitCORE=infinity
-TasksMax=infinity
-TimeoutStartSec=0
-Restart=always
-RestartSec=5s
-ExecStart={prefix}/bin/rke2 {role}
-"""
-
-
 def _render_pss(layout: Layout) -> bytes:
     """Return rke2-pss.yaml, the Pod Security configuration that RKE2 writes at every start."""
     level, exempt = "privileged", ""
@@ -493,5 +464,4 @@ def _install_rke2(world: World, host: Host, pki: Pki, role: str) -> None:
     files.add_binary(f"{prefix}/bin/rke2", "rke2", size=104_857_600)
     files.add_binary(f"{prefix}/bin/rke2-killall.sh", "rke2-killall.sh", size=5_120)
     for installed in list_installed_roles(host, role):
-        unit = _render_rke2_unit(installed, prefix)
-        files.add_file(f"{machine.unit_directory}/rke2-{installed}.service", unit.encode())
+        unit_files.install_unit(world.layout, host, installed)

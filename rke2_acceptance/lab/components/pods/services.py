@@ -8,7 +8,11 @@ from typing import Any
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, build_metadata, has_labels
 from rke2_acceptance.lab.api.protocol import StatusError
-from rke2_acceptance.lab.cluster.pod_index import is_pod_ready, list_pod_addresses
+from rke2_acceptance.lab.cluster.pod_index import (
+    is_pod_ready,
+    list_pod_addresses,
+    resolve_target_port,
+)
 from rke2_acceptance.lab.components.pods.objects import build_owner_references
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import Layout
@@ -76,7 +80,7 @@ def build_built_in_services(
             addresses = (host.machine.address for host in servers if host.machine.runs_api_server)
             endpoints = [{"addresses": [ip], "conditions": {"ready": True}} for ip in addresses]
             metadata = build_metadata(name, uid, created, labels=labels, namespace=namespace)
-            yield _assemble_endpoint_slice(metadata, spec, "IPv4", endpoints)
+            yield _assemble_endpoint_slice(metadata, spec, "IPv4", endpoints, pods=[])
 
 
 def build_address_fields(layout: Layout, cluster_ip: str, family_policy: str) -> KubeObject:
@@ -147,20 +151,25 @@ def build_endpoint_slices(
             for address in list_pod_addresses(pod)
             if (":" in address) == (family == "IPv6")
         ]
-        yield _assemble_endpoint_slice(metadata, spec, family, endpoints)
+        yield _assemble_endpoint_slice(metadata, spec, family, endpoints, pods)
 
 
 def _assemble_endpoint_slice(
-    metadata: KubeObject, service_spec: KubeObject, family: str, endpoints: list[Any]
+    metadata: KubeObject,
+    service_spec: KubeObject,
+    family: str,
+    endpoints: list[Any],
+    pods: list[KubeObject],
 ) -> KubeObject:
     """Build an EndpointSlice from its metadata, the Service's ports and the endpoints."""
     ports = [
         {
             "name": port.get("name", ""),
-            "port": port.get("targetPort", port["port"]),
+            "port": number,
             "protocol": port.get("protocol", "TCP"),
         }
         for port in service_spec.get("ports", [])
+        if (number := resolve_target_port(port, pods))
     ]
     head = {"addressType": family, "apiVersion": "discovery.k8s.io/v1", "endpoints": endpoints}
     return {**head, "kind": "EndpointSlice", "metadata": metadata, "ports": ports}

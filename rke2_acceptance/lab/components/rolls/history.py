@@ -22,6 +22,8 @@ class Action:
     node: str
     at: datetime
     details: dict[str, Any]
+    # Where the action was read from. It is not stored, so that the reports can be moved.
+    directory: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,5 +54,6 @@ class History:
         for line in (self.directory / _FILE_NAME).read_bytes().splitlines():
             with suppress(KeyError, TypeError, ValueError):
                 entry = json.loads(line)
-                actions.append(Action(**entry | {"at": datetime.fromisoformat(entry["at"])}))
+                entry["at"] = datetime.fromisoformat(entry["at"])
+                actions.append(Action(**entry, directory=self.directory))
         return actions

@@ -12,6 +12,7 @@ from rke2_acceptance.lab.components.rolls import charts, maintenance, replacemen
 from rke2_acceptance.lab.components.rolls.registry import HostFunction, after_change
 from rke2_acceptance.lab.components.secrets import encryption
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
+from rke2_acceptance.lab.contents.node_passwords import get_password_name
 from rke2_acceptance.lab.faults.registry import FaultError, fault, require_choice, require_host
 from rke2_acceptance.lab.model.host import Host, LinkState
 from rke2_acceptance.lab.model.world import World
@@ -161,7 +162,7 @@ def inject_leftover_password(world: World, node: str = "") -> None:
     """Create the Secret with the old host's password."""
 
     def keep_password(world: World, host: Host) -> None:
-        name, data = replacement.get_password_name(host.name), {"hash": encode_base64("lab-only")}
+        name, data = get_password_name(host.name), {"hash": encode_base64("lab-only")}
         world.objects.put(build_secret(world, "kube-system", name, data))
 
     _after_rebuild(world, node, keep_password)

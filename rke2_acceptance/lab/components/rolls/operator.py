@@ -5,7 +5,6 @@ import shlex
 import zlib
 from collections.abc import Callable, Collection, Iterator
 from datetime import timedelta
-from pathlib import Path
 
 from rke2_acceptance.lab.cluster.work_queue import find_ready_api_server
 from rke2_acceptance.lab.components.nodes import layers, power
@@ -62,8 +61,7 @@ def take_snapshot(
             if directory := world.rolls.history.directory:
                 directory.mkdir(mode=0o700, exist_ok=True)
                 (directory / f"{name}.z").write_bytes(zlib.compress(content, 1))
-                storage = str(directory.absolute())
-                world.rolls.history.record("snapshot", host.name, storage=storage, **details)
+                world.rolls.history.record("snapshot", host.name, **details)
             return True
     return False
 
@@ -83,7 +81,8 @@ def remove_snapshots(world: World, prefix: str) -> None:
 @replayable("snapshot")
 def replay_snapshot(world: World, action: Action) -> None:
     """Put a snapshot of an earlier process and its copy back."""
-    path = Path(action.details["storage"], f"{action.details['file']}.z")
+    assert action.directory is not None
+    path = action.directory / f"{action.details['file']}.z"
     if path.exists():
         _put_snapshot(world, action, zlib.decompress(path.read_bytes()))
 

@@ -18,6 +18,11 @@ from rke2_acceptance.lab.components.rolls import certificates
 from rke2_acceptance.lab.components.rolls.history import Action
 from rke2_acceptance.lab.components.rolls.registry import replayable, restart_hook, starting_hook
 from rke2_acceptance.lab.components.secrets import encryption
+from rke2_acceptance.lab.contents.node_passwords import (
+    PASSWORD_PATH,
+    get_password_name,
+    register_password,
+)
 from rke2_acceptance.lab.contents.nodes import build_node
 from rke2_acceptance.lab.contents.populate import populate_new_cluster
 from rke2_acceptance.lab.model import actions, provision
@@ -67,11 +72,6 @@ def publish_arguments(world: World, host: Host) -> None:
     annotations = {"rke2.io/node-args": json.dumps(arguments, separators=(",", ":"))}
     if (store := world.get_host_store(host)).peek("Node", "", host.name):
         store.merge("Node", "", host.name, {"metadata": {"annotations": annotations}})
-
-
-def get_password_name(node: str) -> str:
-    """Return the name of the Secret in kube-system that has the node's password."""
-    return f"{node}.node-password.rke2"
 
 
 def handle_node_deletion(world: World, name: str) -> None:
@@ -144,6 +144,7 @@ def _register_node(world: World, host: Host, now: datetime) -> None:
     store, generation = world.objects, str(world.maintenance.rebuild_counts[host.name])
     members = world.etcd[0].list_members_on(host.name) if world.etcd else []
     world.controllers.forget_node(world, host.name)
+    register_password(world, host)
     for item in world.maintenance.removed_objects.pop(host.name):
         if item["kind"] == "Node":
             node = build_node(
@@ -184,7 +185,7 @@ def rebuild_host(world: World, host: Host) -> None:
     if KEEPALIVED_UNIT in host.units and not host.is_unit_active(KEEPALIVED_UNIT):
         actions.start_unit(world, host, KEEPALIVED_UNIT)
     world.etcd[1:] = [etcd for etcd in world.etcd[1:] if not etcd.list_members_on(host.name)]
-    for path in (host.data_dir, host.machine.paths.kubeconfig):
+    for path in (host.data_dir, host.machine.paths.kubeconfig, PASSWORD_PATH):
         host.files.remove(path)
     peer = next(server for server in world.control_planes if server is not host)
     endpoint = world.layout.join_endpoint

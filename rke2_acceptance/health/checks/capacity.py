@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.health.api_findings import (
     build_object_finding,
@@ -14,18 +14,22 @@ from rke2_acceptance.health.api_findings import (
     seconds_since,
 )
 from rke2_acceptance.health.causes import workload_cause
-from rke2_acceptance.inventory.text import format_age
+from rke2_acceptance.inventory.text import format_age, format_count, format_first_names
 from rke2_acceptance.queries.context import Measurement, node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, get_pods
 from rke2_acceptance.queries.kube.model import Reference, parse_quantity
 from rke2_acceptance.queries.kube.namespaces import NamespaceObject, ResourceQuota
+from rke2_acceptance.queries.kube.scheduling import Scheduler, UnplacedPod
+from rke2_acceptance.queries.kube.storage import PersistentVolume
 from rke2_acceptance.queries.kube.workloads import Autoscaler, Budget
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rke2_acceptance.health.context import HealthContext
+
+_MAX_LISTED: Final = 5
 
 
 @needs_api
@@ -47,18 +51,47 @@ def check_node_capacity(ctx: HealthContext) -> Iterator[Finding]:
         if not (total := sum(sizes)):
             continue
         requested = 100 * sum(getattr(pod, resource) for pod in pods) / total
-        limit = 100 * (1 - max(sizes) / total) or 100
-        ctx.record(Measurement(f"{resource}_requested", requested, "percent", maximum=limit))
-        if requested > limit:
+        ctx.record(Measurement(f"{resource}_requested", requested, "percent", maximum=100))
+        if requested > 100:
             message = f"pods request {requested:.0f} % of the cluster's {resource}"
-            expected = f"expected at most {limit:.0f} %"
-            expected += ", so that they fit when a node fails" if len(nodes) > 1 else ""
+            expected = "expected at most 100 %"
             yield _warn_cluster("H33.overcommit", resource, message, expected, "describe nodes")
         promised = 100 * _sum_quotas(ctx, resource) / total
         if promised > (limit := ctx.limits.quota_overcommit_percent):
             message = f"quotas promise {promised:.0f} % of the cluster's {resource}"
             expected = f"expected at most {limit:g} %"
             yield _warn_cluster("H33.quota-overcommit", resource, message, expected, "get quota -A")
+    yield from _check_room_for_losing_a_node(ctx)
+
+
+def _check_room_for_losing_a_node(ctx: HealthContext) -> Iterator[Finding]:
+    """Warn if the other nodes lack the CPU or memory for the pods of a node that fails.
+
+    A pod that is tied to its node is no matter of capacity, so it does not count.
+    """
+    nodes = get_nodes(ctx)
+    scheduler = Scheduler(nodes, get_pods(ctx), get_objects(ctx, PersistentVolume))
+    shortages: dict[str, dict[str, list[UnplacedPod]]] = {"cpu": {}, "memory": {}}
+    # The empty name stands for the pods that are already waiting for a node.
+    for name in ("", *nodes):
+        for unplaced in scheduler.place(scheduler.list_movable_pods(name), without={name}):
+            for resource in shortages.keys() & unplaced.resources:
+                shortages[resource].setdefault(name, []).append(unplaced)
+    unavailable = [name for name, node in nodes.items() if not node.is_ready or node.unschedulable]
+    for resource, by_node in shortages.items():
+        if not by_node:
+            continue
+        if waiting := by_node.get(""):
+            message = (
+                f"no node has enough {resource} for {format_count(len(waiting), 'pending pod')}"
+            )
+        else:
+            names = format_first_names(sorted(by_node), _MAX_LISTED)
+            message = f"the other nodes have too little {resource} for the pods of {names}"
+        expected = "expected room for all pods when one node fails"
+        finding = _warn_cluster("H33.overcommit", resource, message, expected, "describe nodes")
+        examples = [str(pods[0]) for pods in by_node.values()][:_MAX_LISTED]
+        yield Finding(finding, details=examples, symptom_of=map(node_cause, unavailable))
 
 
 def _sum_quotas(ctx: HealthContext, resource: str) -> float:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from msgspec import field
@@ -10,6 +11,7 @@ from rke2_acceptance.queries.kube.model import (
     Expression,
     Object,
     Quantities,
+    Selector,
     Status,
     Struct,
     Time,
@@ -19,6 +21,8 @@ from rke2_acceptance.queries.kube.model import (
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rke2_acceptance.inventory.cluster import Taint
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
@@ -49,8 +53,19 @@ class _Term(Struct, frozen=True):
     match_fields: tuple[Expression, ...] = ()
 
 
-class _NodeSelector(Struct, frozen=True):
+class NodeSelector(Struct, frozen=True):
+    """The required node affinity of a pod or a volume."""
+
     terms: tuple[_Term, ...] = field(name="nodeSelectorTerms", default=(_Term(),))
+
+    def matches(self, node: RegisteredNode) -> bool:
+        """Return whether the node satisfies one of the terms."""
+        fields = {"metadata.name": node.name}
+        return any(
+            all(expression.matches(node.metadata.labels) for expression in term.match_expressions)
+            and all(expression.matches(fields) for expression in term.match_fields)
+            for term in self.terms
+        )
 
 
 class _Preference(Struct, frozen=True):
@@ -58,16 +73,76 @@ class _Preference(Struct, frozen=True):
 
 
 class _NodeAffinity(Struct, frozen=True):
-    required: _NodeSelector = field(
-        name="requiredDuringSchedulingIgnoredDuringExecution", default=_NodeSelector()
+    required: NodeSelector = field(
+        name="requiredDuringSchedulingIgnoredDuringExecution", default=NodeSelector()
     )
     preferred: tuple[_Preference, ...] = field(
         name="preferredDuringSchedulingIgnoredDuringExecution", default=()
     )
 
 
+class _PodTerm(Struct, frozen=True):
+    topology_key: str = ""
+    label_selector: Selector | None = None
+    namespaces: tuple[str, ...] = ()
+    namespace_selector: Selector | None = None
+
+
+class _PodAntiAffinity(Struct, frozen=True):
+    required: tuple[_PodTerm, ...] = field(
+        name="requiredDuringSchedulingIgnoredDuringExecution", default=()
+    )
+
+
 class _Affinity(Struct, frozen=True):
     node_affinity: _NodeAffinity = _NodeAffinity()
+    pod_anti_affinity: _PodAntiAffinity = _PodAntiAffinity()
+
+
+@dataclass(frozen=True, slots=True)
+class AntiAffinity:
+    """The pods with which a pod must not share a topology domain, such as a node or a zone.
+
+    Attributes:
+        namespaces: The namespaces of those pods, or None for all.
+    """
+
+    topology_key: str
+    expressions: tuple[Expression, ...]
+    namespaces: tuple[str, ...] | None
+
+    def selects(self, namespace: str, labels: Mapping[str, str]) -> bool:
+        """Return whether it applies to a pod with this namespace and these labels."""
+        if self.namespaces is not None and namespace not in self.namespaces:
+            return False
+        return all(expression.matches(labels) for expression in self.expressions)
+
+
+@dataclass(frozen=True, slots=True)
+class SchedulingRules:
+    """What a pod requires of a node's labels and taints."""
+
+    node_selector: frozenset[tuple[str, str]]
+    node_affinity: NodeSelector
+    tolerations: tuple[Toleration, ...]
+
+    def allow(self, node: RegisteredNode) -> bool:
+        """Return whether the node's taints and labels let the scheduler put the pod there."""
+        return (
+            self.node_selector <= node.metadata.labels.items()
+            and self.node_affinity.matches(node)
+            and all(
+                taint.effect == "PreferNoSchedule"
+                or any(toleration.tolerates(taint) for toleration in self.tolerations)
+                for taint in node.taints
+            )
+        )
+
+
+class _Port(Struct, frozen=True):
+    host_port: int = 0
+    host_ip: str = field(name="hostIP", default="")
+    protocol: str = "TCP"
 
 
 class _Resources(Struct, frozen=True):
@@ -85,6 +160,8 @@ class ContainerSpec(Struct, frozen=True):
     image: str = ""
     env: tuple[_Variable, ...] = ()
     resources: _Resources = _Resources()
+    ports: tuple[_Port, ...] = ()
+    restart_policy: str = ""
 
     @property
     def program(self) -> str:
@@ -204,6 +281,43 @@ class PodObject(Object, frozen=True):
         """Return whether a drain has to evict it. Static pods and those of DaemonSets stay."""
         owners = {owner.kind for owner in self.metadata.owner_references}
         return not self.deleting and owners.isdisjoint({"DaemonSet", "Node"})
+
+    @property
+    def requests(self) -> dict[str, float]:
+        """Return how much of each allocatable resource the scheduler reserves for it."""
+        running: dict[str, float] = {"pods": 1}
+        peak = dict(running)
+        # An init container runs only beside the sidecars that were started before it.
+        stages = [(item, item.restart_policy == "Always") for item in self.spec.init_containers]
+        stages += [(item, True) for item in self.spec.containers]
+        for container, keeps_running in stages:
+            for resource, quantity in container.resources.requests.items():
+                amount = running.get(resource, 0) + parse_quantity(quantity)
+                if amount > peak.get(resource, 0):
+                    peak[resource] = amount
+                if keeps_running:
+                    running[resource] = amount
+        return peak
+
+    @property
+    def scheduling_rules(self) -> SchedulingRules:
+        """Return what it requires of a node's labels and taints."""
+        spec = self.spec
+        selector = frozenset(spec.node_selector.items())
+        return SchedulingRules(selector, spec.affinity.node_affinity.required, spec.tolerations)
+
+    @property
+    def anti_affinity(self) -> tuple[AntiAffinity, ...]:
+        """Return its required anti-affinity. A selector of namespaces is taken to select all."""
+        return tuple(
+            AntiAffinity(
+                term.topology_key,
+                term.label_selector.expressions,
+                None if term.namespace_selector else term.namespaces or (self.namespace,),
+            )
+            for term in self.spec.affinity.pod_anti_affinity.required
+            if term.label_selector is not None
+        )
 
     def get_request(self, resource: str) -> float:
         """Return how much of an allocatable resource it takes."""

@@ -28,11 +28,15 @@ from rke2_acceptance.queries.requests import HostCommand, KubeGet
 from rke2_acceptance.queries.results import ParseError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.kube.model import Condition
-    from rke2_acceptance.queries.kube.pod_model import ContainerStatus
+    from rke2_acceptance.queries.kube.pod_model import (
+        AntiAffinity,
+        ContainerStatus,
+        SchedulingRules,
+    )
 
 _EVICTED = "Evicted"
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
@@ -179,8 +183,8 @@ class PodSummary(Reference, frozen=True, kw_only=True):
         reason: Why it is not scheduled or not running, in Kubernetes' words.
         containers: Only those that are not ready, have restarted or have terminated.
         programs: The names of its containers' images, without registry and tag.
-        cpu: The cores that it requests.
-        memory: The bytes that it requests.
+        ephemeral_claims: Those of its claims that are deleted with it.
+        requests: What it requests of each resource, in cores, bytes or pieces.
     """
 
     uid: str
@@ -198,8 +202,25 @@ class PodSummary(Reference, frozen=True, kw_only=True):
     containers: tuple[ContainerStatus, ...]
     claims: tuple[str, ...]
     programs: frozenset[str]
-    cpu: float
-    memory: float
+    ephemeral_claims: tuple[str, ...]
+    labels: Mapping[str, str]
+    requests: Mapping[str, float]
+    rules: SchedulingRules
+    anti_affinity: tuple[AntiAffinity, ...]
+    host_ports: frozenset[str]
+
+    def __hash__(self) -> int:
+        return hash(self.uid)
+
+    @property
+    def cpu(self) -> float:
+        """Return the cores that it requests."""
+        return self.requests.get("cpu", 0)
+
+    @property
+    def memory(self) -> float:
+        """Return the bytes that it requests."""
+        return self.requests.get("memory", 0)
 
     @property
     def finished(self) -> bool:
@@ -315,6 +336,16 @@ def summarize_pod(pod: PodObject) -> PodSummary:
         reason = ": ".join(filter(None, (condition.reason, condition.message)))
     containers = status.init_container_statuses + status.container_statuses
     runs_to_completion = owner.kind == "Job" or spec.restart_policy != "Always"
+    claims = tuple(volume.claim.claim_name for volume in spec.volumes if volume.claim)
+    ephemeral_claims = tuple(
+        f"{metadata.name}-{volume.name}" for volume in spec.volumes if volume.ephemeral is not None
+    )
+    host_ports = (
+        f"{port.host_ip}:{port.host_port}/{port.protocol}"
+        for container in spec.containers
+        for port in container.ports
+        if port.host_port
+    )
     return PodSummary(
         name=metadata.name,
         namespace=intern(metadata.namespace),
@@ -340,14 +371,14 @@ def summarize_pod(pod: PodObject) -> PodSummary:
             or container.last_state.terminated
             or (container.state.terminated and container.state.terminated.reason != "Completed")
         ),
-        claims=tuple(
-            volume.claim.claim_name if volume.claim else f"{metadata.name}-{volume.name}"
-            for volume in spec.volumes
-            if volume.claim is not None or volume.ephemeral is not None
-        ),
+        claims=claims + ephemeral_claims,
         programs=_share_names(*(container.program for container in spec.containers)),
-        cpu=pod.get_request("cpu"),
-        memory=pod.get_request("memory"),
+        ephemeral_claims=ephemeral_claims,
+        labels=_share_mapping(*metadata.labels.items()),
+        requests=_share_mapping(*pod.requests.items()),
+        rules=_share_rules(pod.scheduling_rules),
+        anti_affinity=pod.anti_affinity,
+        host_ports=_share_names(*host_ports),
     )
 
 
@@ -364,6 +395,18 @@ def _name_workload(pod: str, owner: OwnerReference) -> str:
 def _share_names(*names: str) -> frozenset[str]:
     """Return the names as a set. The cache lets the pods of a workload share one set."""
     return frozenset(names)
+
+
+@lru_cache(maxsize=1024)
+def _share_mapping(*items: tuple[str, Any]) -> Mapping[str, Any]:
+    """Return the items as a mapping that the pods of a workload share."""
+    return dict(items)
+
+
+@lru_cache(maxsize=1024)
+def _share_rules(rules: SchedulingRules) -> SchedulingRules:
+    """Return an equal object that the pods of a workload share."""
+    return rules
 
 
 class Pods(Observer):

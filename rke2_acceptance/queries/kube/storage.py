@@ -7,6 +7,7 @@ from typing import ClassVar
 from msgspec import field
 
 from rke2_acceptance.queries.kube.model import Object, Reference, Status, Struct, Time
+from rke2_acceptance.queries.kube.pod_model import NodeSelector
 from rke2_acceptance.queries.results import ParseError
 
 
@@ -69,10 +70,15 @@ class _ClaimReference(Reference, frozen=True):
     uid: str = ""
 
 
+class _VolumeAffinity(Struct, frozen=True):
+    required: NodeSelector = NodeSelector()
+
+
 class _VolumeSpec(Struct, frozen=True):
     csi: _Csi = _Csi()
     claim_ref: _ClaimReference = _ClaimReference()
     reclaim_policy: str = field(name="persistentVolumeReclaimPolicy", default="")
+    node_affinity: _VolumeAffinity = _VolumeAffinity()
 
 
 class _VolumeStatus(Status, frozen=True):

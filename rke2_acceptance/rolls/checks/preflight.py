@@ -11,7 +11,11 @@ from rke2_acceptance.inventory.text import format_count, format_first_names, san
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, combine_findings
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.host.machine import MachineIdentity, Machines
+from rke2_acceptance.queries.kube.lists import read_pages, request_list
 from rke2_acceptance.queries.kube.model import parse_quantity
+from rke2_acceptance.queries.kube.pods import summarize_pod
+from rke2_acceptance.queries.kube.scheduling import Obstacle, Scheduler, UnplacedPod
+from rke2_acceptance.queries.kube.storage import PersistentVolume
 from rke2_acceptance.queries.kube.workloads import Budgets
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.requests import HostCommand
@@ -19,6 +23,7 @@ from rke2_acceptance.queries.results import Unknown, parse_stdout, require_execu
 from rke2_acceptance.rolls.checks.baseline import read_nodes, read_pods
 from rke2_acceptance.rolls.checks.next_node import explain_outage
 from rke2_acceptance.rolls.checks.plans import find_drained_nodes
+from rke2_acceptance.rolls.checks.workload_states import is_system_namespace
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.transport import routes
@@ -235,21 +240,38 @@ def _explain_blocked_eviction(
             yield budget, "allows zero disruptions"
 
 
+def read_persistent_volumes(roll: RollContext) -> Query[list[PersistentVolume]]:
+    """Return the PersistentVolumes, some of which tie their pods to a node or a zone."""
+    first_page = yield request_list(roll.cluster, PersistentVolume.path)
+    return list(read_pages(roll.client, first_page, PersistentVolume))
+
+
 def check_room(roll: RollContext) -> Query[Findings]:
     """Return a finding for each node of the roll whose pods would not fit on the other nodes."""
-    nodes, pods, drains = yield read_nodes(roll), read_pods(roll), find_drained_nodes(roll)
-    free = compute_free_resources(nodes, pods)
-    moving: dict[str, list[PodObject]] = {name: [] for name in drains}
+    nodes, pod_objects, volumes, drains = yield (
+        read_nodes(roll),
+        read_pods(roll),
+        read_persistent_volumes(roll),
+        find_drained_nodes(roll),
+    )
+    pods = [summarize_pod(pod) for pod in pod_objects]
+    scheduler = Scheduler(nodes, pods, volumes)
+    ready_on: dict[str, set[str]] = {}
     for pod in pods:
-        name = pod.spec.node_name
-        # Nothing recreates a pod without an owner, and the pods of a dead node are already down.
-        is_recreated = pod.is_evicted_by_drain and pod.metadata.owner_references
-        if is_recreated and name in moving and name in nodes and nodes[name].is_ready:
-            moving[name].append(pod)
+        if pod.ready:
+            ready_on.setdefault(pod.workload, set()).add(pod.node)
     findings = []
-    for name, evicted in moving.items():
-        elsewhere = {other: dict(resources) for other, resources in free.items() if other != name}
-        if problems := list(place_pods(evicted, nodes, elsewhere)):
+    for name in drains:
+        # Nothing recreates a pod without an owner, and the pods of a dead node are already down.
+        if name not in nodes or not nodes[name].is_ready:
+            continue
+        evicted = [pod for pod in scheduler.list_movable_pods(name) if pod.owner]
+        problems = [
+            str(unplaced)
+            for unplaced in scheduler.place(evicted, without={name})
+            if not _is_spare_add_on(unplaced, ready_on)
+        ]
+        if problems:
             finding = Finding(
                 f"there is no room elsewhere for {format_count(len(problems), 'pod')} of {name}",
                 where=name,
@@ -258,6 +280,19 @@ def check_room(roll: RollContext) -> Query[Findings]:
             )
             findings.append(finding)
     return tuple(findings)
+
+
+def _is_spare_add_on(unplaced: UnplacedPod, ready_on: Mapping[str, set[str]]) -> bool:
+    """Return whether the pod only waits because its add-on already runs on the other nodes.
+
+    In a small cluster, RKE2 runs CoreDNS and the CNI's controllers on every node that can have one.
+    """
+    pod = unplaced.pod
+    return (
+        unplaced.obstacle is Obstacle.OTHER_PODS
+        and is_system_namespace(pod.namespace)
+        and bool(ready_on.get(pod.workload, set()) - {pod.node})
+    )
 
 
 def compute_free_resources(

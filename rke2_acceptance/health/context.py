@@ -10,6 +10,7 @@ from rke2_acceptance.applylog.canonical_json import format_timestamp
 from rke2_acceptance.applylog.health.history import (
     COUNTER_STARTS,
     COUNTERS,
+    COUNTERS_EXPLAINED,
     SAMPLES,
     STATES,
     CheckHistory,
@@ -147,6 +148,7 @@ class HealthContext(Context):
         hosts: The only nodes on which checks of single nodes run, or None for all nodes.
         skipped: The nodes that the open roll skips, whose findings are excused.
         changed: The nodes that the calling roll has changed, which get no time to join or leave.
+        reboots: When each node passed the gates of the rolls that have rebooted it.
     """
 
     previous_facts: Mapping[str, Any]
@@ -157,6 +159,7 @@ class HealthContext(Context):
     hosts: Collection[str] | None = None
     skipped: Collection[str] = ()
     changed: Collection[str] = ()
+    reboots: Mapping[str, Sequence[datetime]] = field(default_factory=dict)
     _removals: list[Finding] = field(default_factory=list)
 
     @classmethod
@@ -200,19 +203,24 @@ class HealthContext(Context):
             self.leave_out(portion, explain_missing_part(self.cluster, [part]), *marks)
         return False
 
-    def measure_growth(self, name: str, value: int, *, started: datetime | None = None) -> int:
+    def measure_growth(
+        self, name: str, value: int, *, started: datetime | None = None, explained: int = 0
+    ) -> int:
         """Record a counter, and return how much it has grown in the last 24 hours.
 
         The first reading returns 0, unless the counter `started` at zero within that time. To
         leave out counters that are zero, name them `group:…` and record `group:*` with the
-        value 0 once all the others have been recorded.
+        value 0 once all the others have been recorded. Of the increase since the last reading,
+        `explained` does not count.
         """
         self.facts.setdefault(COUNTERS, []).append([name, value])
         previous = find_previous_reading(self.history.counters, name)
         if started and started > (previous.read_at if previous else self.now - timedelta(days=1)):
             self.facts.setdefault(COUNTER_STARTS, {})[name] = format_timestamp(started)
+        if explained:
+            self.facts.setdefault(COUNTERS_EXPLAINED, {})[name] = explained
         reading = Counter(value, self.now, self.drill_count)
-        return self.history.advance_counter(name, reading, started).growth
+        return self.history.advance_counter(name, reading, started, explained).growth
 
     def exchange_sample(self, name: str, values: Sequence[float]) -> Sample | None:
         """Record numbers, and return the earlier sample whose age is closest to 24 hours."""

@@ -23,6 +23,7 @@ DAY: Final = timedelta(hours=24)
 
 COUNTERS: Final = "counters"
 COUNTER_STARTS: Final = "counter_starts"
+COUNTERS_EXPLAINED: Final = "counters_explained"
 SAMPLES: Final = "samples"
 STATES: Final = "states"
 
@@ -66,7 +67,7 @@ def find_previous_reading(counters: Mapping[str, Counter], name: str) -> Counter
 
 
 def _apply_counter_reading(
-    previous: Counter | None, reading: Counter, started: datetime | None
+    previous: Counter | None, reading: Counter, started: datetime | None, explained: int
 ) -> Counter:
     """Return the reading with the increases of the last 24 hours.
 
@@ -74,6 +75,7 @@ def _apply_counter_reading(
         previous: The reading before, if there is one. A first reading only sets the base.
         reading: The new reading. Each drill since the previous one excuses an increase of one.
         started: When the counter started at zero, if that is known.
+        explained: How much of the increase has a harmless cause, which may be one of the drills.
     """
     now = reading.read_at
     if started is not None and (previous.read_at if previous else now - DAY) < started:
@@ -83,7 +85,7 @@ def _apply_counter_reading(
         return reading
     was_reset = reading.value < previous.value
     amount = reading.value - (0 if was_reset else previous.value)
-    amount -= reading.drills - previous.drills
+    amount -= max(explained, reading.drills - previous.drills)
     interval = max(now - previous.read_at, timedelta())
     # Of an interval that is longer than a day, one day's share counts.
     latest = now - min(interval, DAY) / 2, ceil(amount * (DAY / max(DAY, interval)))
@@ -138,9 +140,12 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
     states: dict[str, datetime] = {}
     trends: dict[str, Trend] = {}
 
-    def advance_counter(self, name: str, reading: Counter, started: datetime | None) -> Counter:
+    def advance_counter(
+        self, name: str, reading: Counter, started: datetime | None, explained: int = 0
+    ) -> Counter:
         """Return what the counter would be after this reading, without storing it."""
-        return _apply_counter_reading(find_previous_reading(self.counters, name), reading, started)
+        previous = find_previous_reading(self.counters, name)
+        return _apply_counter_reading(previous, reading, started, explained)
 
     def find_baseline(self, name: str, now: datetime) -> Sample | None:
         """Return the earlier sample whose age is closest to 24 hours."""
@@ -175,12 +180,20 @@ class CheckHistory(msgspec.Struct, omit_defaults=True):
     def _add_counters(self, record: GateRecord, drills: int) -> None:
         """Update the stored counter readings from the record of a health check."""
         starts, counters = dict_or_empty(record.facts.get(COUNTER_STARTS)), {}
+        explained = {
+            name: amount
+            for name, amount in dict_or_empty(record.facts.get(COUNTERS_EXPLAINED)).items()
+            if isinstance(amount, int)
+        }
         for pair in list_or_empty(record.facts.get(COUNTERS)):
             match pair:
                 case [str(name), int(value)]:
                     reading = Counter(value, record.started, drills)
                     counters[name] = self.advance_counter(
-                        name, reading, _parse_optional_time(starts.get(name))
+                        name,
+                        reading,
+                        _parse_optional_time(starts.get(name)),
+                        explained.get(name, 0),
                     )
         complete = any(map(_is_wildcard, counters))
         self.counters = counters if complete else self.counters | counters

@@ -5,8 +5,10 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.applylog.health.history import DAY, find_previous_reading
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.api_findings import is_recent, needs_api
+from rke2_acceptance.health.boots import Boots, record_boots
 from rke2_acceptance.health.causes import workload_cause
 from rke2_acceptance.health.checks.resources import measure_growth_since_boot
 from rke2_acceptance.health.sandboxes import check_sandboxes, find_blocking_events
@@ -191,8 +193,11 @@ def find_outside_causes(
 def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
     """Yield the containers that restarted in the last 24 hours. A few restarts are a warning."""
     most, limit = 0, ctx.limits.pod_restarts
+    boots = record_boots(ctx)
     for pod in get_pods(ctx):
-        if pod.containers and not pod.finished and (restarts := _count_restarts(ctx, pod)):
+        if not pod.containers or pod.finished:
+            continue
+        if restarts := _count_restarts(ctx, pod, boots.get(pod.node, Boots())):
             most = max(most, restarts)
             yield _build_finding(
                 "H17.restarts",
@@ -205,25 +210,30 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
     ctx.record(Measurement("container_restarts", most, maximum=limit, trend=True))
 
 
-def _count_restarts(ctx: HealthContext, pod: PodSummary) -> int:
-    """Return the highest number of restarts of one container in the last 24 hours."""
+def _count_restarts(ctx: HealthContext, pod: PodSummary, boots: Boots) -> int:
+    """Return the highest number of restarts of one container in 24 hours, apart from boots."""
     # The API object of a static pod can be recreated while its containers keep their counts.
     key, started = (str(pod), None) if pod.owner == "Node" else (pod.uid, pod.started)
-    counts = {
-        container.name: container.restart_count
-        for container in pod.containers
-        if container.restart_count
-    }
-    growth = [
-        ctx.measure_growth(f"restarts:{key}/{name}", count, started=started)
-        for name, count in counts.items()
-    ]
+    counts = []
+    growth = []
+    for container in pod.containers:
+        if not (count := container.restart_count):
+            continue
+        name = f"restarts:{key}/{container.name}"
+        previous = find_previous_reading(ctx.history.counters, name)
+        last_read = previous.read_at if previous else ctx.now - DAY
+        since = max(last_read, started or last_read)
+        explained = 0
+        if previous is None or previous.value != count:
+            explained = boots.count_restarts(container, since, is_new=since > last_read)
+        counts.append(count)
+        growth.append(ctx.measure_growth(name, count, started=started, explained=explained))
     # Release 0.2 counted each pod's highest count under its UID. That counter is continued for
     # as long as it holds restarts that the counters of the containers have not seen.
     counters = ctx.history.counters
     is_upgrade = "*" in counters and _ALL_RESTARTS not in counters
     if counts and (is_upgrade or (pod.uid in counters and counters[pod.uid].growth)):
-        growth.append(ctx.measure_growth(pod.uid, max(counts.values())))
+        growth.append(ctx.measure_growth(pod.uid, max(counts)))
     return max(growth, default=0)
 
 

@@ -115,11 +115,11 @@ H17.terminating:
     when you know that its containers have stopped.
 
 H17.restarts:
-  meaning: A container has restarted in the last 24 hours.
+  meaning: A container has restarted in the last 24 hours, and no boot of its node explains it.
   limit: Any restart warns, and more than {pod_restarts} fail.
   repair: >-
-    Unless its node was restarted, look at how the container last ended, and correct its error,
-    memory limit or liveness probe.
+    Look at how the container last ended, and correct its error, memory limit or liveness probe.
+    If all pods of a node have restarted, find out whether the node keeps rebooting.
 
 H17.static-pod:
   meaning: A node lacks a static pod that its role requires, such as kube-apiserver or kube-proxy.
@@ -341,8 +341,8 @@ H33.pods:
     pod range.
 
 H33.overcommit:
-  meaning: The pods' requests for CPU or memory would not fit if the largest node failed.
-  limit: It warns if the requests exceed the capacity of the other nodes.
+  meaning: The pods' requests for CPU or memory would not fit on the other nodes if a node failed.
+  limit: It only warns. Static pods, DaemonSets and pods that are tied to their node do not move.
   repair: Add a node, or lower the requests that exceed what the pods use.
 
 H33.quota-overcommit:

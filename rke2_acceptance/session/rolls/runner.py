@@ -14,6 +14,7 @@ from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health.history import HealthHistory
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state.drills import find_running_drills
+from rke2_acceptance.health.boots import list_planned_reboots
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task
@@ -399,5 +400,6 @@ def add_health_history(run: Run, roll: Roll, ctx: HealthContext) -> HealthContex
         previous_facts=previous.facts if previous else {},
         history=history.get(run.identity, ctx.check),
         drill_count=history.count_drills(ctx.check),
+        reboots=list_planned_reboots(log.rolls),
         running_drills=find_running_drills(run.ledger.folder, run.ledger.run),
     )

@@ -1,0 +1,66 @@
+"""A node's boot explains one restart of each of its containers, and no more."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from rke2_acceptance.health.boots import Boots
+from rke2_acceptance.queries.kube.pod_model import ContainerStatus
+from selftests.health.cluster_changes import WORKER, container, pod
+from selftests.health.harness import merge
+
+LOST = {"exitCode": 255, "reason": "Unknown"}
+STOPPED = {"exitCode": 0, "reason": "Completed"}
+CRASHED = {"exitCode": 1, "reason": "Error"}
+
+
+def count_restarts(lab, boot_id, count, end=LOST, *, hours_ago=0, ended="now-5m", started="now-7d"):
+    """Run H17 with a container that has this restart count, and return what it counts."""
+    node = merge("Node", {"status": {"nodeInfo": {"bootID": boot_id}}}, name=WORKER)
+    status = container(restarts=count, lastState={"terminated": end | {"finishedAt": ended}})
+    web = pod("shop/web", status, metadata={"uid": "u"}, startTime=started)
+    return lab.run("H17", node, web, ago=timedelta(hours=hours_ago)).value("container_restarts")
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("boot_id", "count", "end", "started", "expected"),
+    [
+        ("new", 1, LOST, "now-7d", 0),
+        ("new", 1, STOPPED, "now-7d", 0),
+        ("new", 5, CRASHED, "now-7d", 4),
+        ("new", 5, LOST, "now-7d", 4),
+        ("new", 1, CRASHED, "now-10m", 1),
+        ("old", 1, LOST, "now-7d", 1),
+    ],
+)
+def test_a_new_boot_id_explains_one_restart(lab, *, boot_id, count, end, started, expected):
+    count_restarts(lab, "old", 0, hours_ago=1)
+    for _ in range(2):
+        assert count_restarts(lab, boot_id, count, end, started=started) == expected
+
+
+@pytest.mark.parametrize(("end", "expected"), [(LOST, 0), (CRASHED, 1)])
+def test_the_first_run_recognizes_a_boot_by_the_lost_container(lab, end, expected):
+    assert count_restarts(lab, "new", 1, end, started="now-2h") == expected
+
+
+@pytest.mark.thorough
+def test_a_run_between_the_boot_and_the_restart_neither_warns_nor_hides_a_crash(lab):
+    count_restarts(lab, "old", 0, hours_ago=3)
+    count_restarts(lab, "new", 0, hours_ago=2)
+    assert count_restarts(lab, "new", 1, hours_ago=1, ended="now-121m") == 0
+    assert count_restarts(lab, "new", 2, CRASHED) == 1
+
+
+@pytest.mark.thorough
+def test_a_node_that_keeps_booting_is_not_excused(lab):
+    counts = [count_restarts(lab, f"boot-{n}", n, hours_ago=6 - n) for n in range(6)]
+    assert counts == [0, 0, 0, 0, 1, 2]
+
+
+def test_every_reboot_by_a_roll_since_the_last_run_explains_a_restart():
+    now = datetime.now(UTC)
+    boots = Boots(planned=[now - timedelta(hours=hours) for hours in (9, 3, 2, 1)])
+    last_run = now - timedelta(hours=4)
+    assert boots.count_restarts(ContainerStatus(name="app"), last_run, is_new=False) == 3

@@ -226,7 +226,7 @@ limits:
   server_stop: 120             # [suite] from the stop to closed ports 2379 and 6443
   cluster_reset: 1200          # [handbook 5] 10 to 20 minutes; then FREEZE, it is never killed
   peer_rejoin: 600             # [runbook B, wait_for 600 s] from a peer's start to one more voter
-  persist_failure: 120         # [runbook F6-3 step 6] failed to start persisting for longer: FAIL
+  persist_failure: 120         # [runbook F6-3 step 6] "failed to start" recurs for longer: FAIL
   journal_quiet: 120           # [suite] an error counts as over if it was not logged for this long
 
   cilium_status: 300           # [suite] cilium status until every agent answers

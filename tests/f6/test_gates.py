@@ -43,7 +43,7 @@ def test_the_journals_are_clean_since_the_restore(
 ) -> None:
     """Runbook F6-3 step 6: no corruption, checksum, panic or db damage in any CP's journal.
 
-    STOP: any such line, or a recurring failure to persist: the restore test is FAILED.
+    STOP: any such line, or `failed to start` recurring after 2 minutes: the restore is FAILED.
     """
 
     def check_node(node: Node) -> Findings:

@@ -24,9 +24,11 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.log_lines import LogLine
 
 _DAMAGE_IN_ERROR: Final = re.compile(
-    r"\bcorrupt(?:ed|ion)?\b|\bchecksum\b|\bcrc mismatch\b|\bpanic\b|\bpanicked: true\b"
+    r"\bcorrupt\w*|\bchecksums?\b|\bcrc mismatch\b"
+    r"|\bpanic(?:s|ked|king)?\b(?!: false|-reason: <nil>)"
+    r"|\bdamaged?\b.{0,80}\b(?:database|db|data[- ]?dir(?:ectory)?|wal)\b"
     r"|\bfailed to purge wal file\b|\binvalid database\b|\bdata-dir .{0,80}must be removed\b"
-    r"|\b(?:database|db|data[- ]dir|datadir|wal)\b.{0,80}\b(?:damaged?|broken|truncated)\b"
+    r"|\b(?:database|db|data[- ]?dir(?:ectory)?|wal)\b.{0,80}\b(?:damaged?|broken|truncated)\b"
     r"|\bnewer than datastore\b|\bduplicate node name\b",
     re.IGNORECASE | re.DOTALL,
 )
@@ -38,7 +40,7 @@ _DAMAGE_AT_ANY_LEVEL: Final = re.compile(
 )
 _NORMAL_SHUTDOWN: Final = re.compile(r"(?:Error: )?context canceled")
 _SUPPRESSED: Final = re.compile(r"Suppressed \d+ messages")
-_PERSIST_FAILURE: Final = "failed to start persisting"
+_START_FAILURE: Final = re.compile(r"\bfailed to start\b", re.IGNORECASE)
 _NUMBERS_AND_IDS: Final = re.compile(r"0x[0-9a-f]+|\b[0-9a-f]{8,}\b|\d+", re.IGNORECASE)
 _ERROR_KEY_LENGTH = 160
 _POLL_COUNT: Final = 10
@@ -122,7 +124,7 @@ def _parse_lines(journal: Journal) -> _ParsedLines:
 def _check_no_damage_or_restart(
     journal: Journal, lines: _ParsedLines, limits: Limits, initial_restarts: int
 ) -> Iterator[str]:
-    """Yield a finding for a restart, each kind of corruption or crash, and late persist errors."""
+    """Yield a finding for a restart, each kind of corruption or crash, and failures to start."""
     if journal.restarts != initial_restarts:
         detail = f"NRestarts is {journal.restarts}, it was {initial_restarts} when the drill began"
         yield Finding("systemd restarted rke2-server by itself", details=[detail])
@@ -132,7 +134,7 @@ def _check_no_damage_or_restart(
             texts_by_problem.setdefault(f"{source}: {damage}", []).append(line.text)
     for problem, texts in texts_by_problem.items():
         yield Finding(f"{problem}, {format_times(len(texts))}", details=[excerpt(texts[0])])
-    yield from _check_no_late_persist_failure(journal, limits)
+    yield from _check_start_failures_ended(journal, limits)
 
 
 def _describe_damage(line: LogLine) -> str:
@@ -177,26 +179,37 @@ def _check_no_log_gaps(journal: Journal, limits: Limits) -> Iterator[str]:
         yield f"journald dropped lines ({excerpt(text)}): a crash may be among them"
 
 
-def _check_no_late_persist_failure(journal: Journal, limits: Limits) -> Iterator[str]:
-    """Yield a finding if `failed to start persisting` is logged too long after a start.
+def _check_start_failures_ended(journal: Journal, limits: Limits) -> Iterator[str]:
+    """Yield a finding if `failed to start` recurs for longer than the runbook allows."""
+    for entries in _group_by_start(journal):
+        failures = [entry for entry in entries if _START_FAILURE.search(entry.text or "")]
+        if len(failures) < 2:
+            continue
+        seconds = failures[-1].timestamp - entries[0].timestamp
+        if seconds > limits.persist_failure:
+            yield Finding(
+                f"rke2-server still logs `failed to start` {seconds:.0f} s after its start",
+                expected=f"allowed {limits.persist_failure:g} s",
+                details=[f"{format_times(len(failures))}: {excerpt(failures[-1].text or '')}"],
+            )
+            return
 
-    The runbook allows that message for about two minutes.
-    """
-    starts: dict[str, float] = {}
-    late: list[float] = []
+
+def _group_by_start(journal: Journal) -> list[list[LogEntry]]:
+    """Split the journal at each start of the unit, except at the retry of a start that failed."""
+    groups: list[list[LogEntry]] = [[]]
+    invocation = None
+    start_failed = False
     for entry in journal.server:
         if not entry.is_from_unit:
-            continue
-        start = starts.setdefault(entry.invocation, entry.timestamp)
-        if (
-            entry.text
-            and _PERSIST_FAILURE in entry.text
-            and entry.timestamp - start > limits.persist_failure
-        ):
-            late.append(entry.timestamp - start)
-    if late:
-        observed = f"rke2-server still logs `{_PERSIST_FAILURE}` {late[-1]:.0f} s after its start"
-        yield Finding(observed, expected=f"allowed {limits.persist_failure:g} s")
+            start_failed |= bool(_START_FAILURE.match(entry.text or ""))
+        elif entry.invocation != invocation:
+            if not start_failed:
+                groups.append([])
+            invocation = entry.invocation
+            start_failed = False
+        groups[-1].append(entry)
+    return groups
 
 
 def _list_inconclusive_reasons(
@@ -223,11 +236,12 @@ def _check_errors_stopped(
 ) -> Iterator[str]:
     """Yield a finding for each kind of error that was logged in the last `quiet_seconds`.
 
-    Errors that differ only in numbers and IDs count as one kind.
+    Errors that differ only in numbers and IDs count as one kind. `failed to start` is an error at
+    any level, because the logs may be read before the time that it is allowed has passed.
     """
     kinds: dict[tuple[str, str], list[tuple[float, str]]] = {}
     for source, entry, line in lines:
-        if line.is_error:
+        if line.is_error or _START_FAILURE.search(line.text):
             kind = source, _NUMBERS_AND_IDS.sub("#", line.text)[:_ERROR_KEY_LENGTH]
             kinds.setdefault(kind, []).append((entry.timestamp, line.text))
     for (source, _), errors in kinds.items():

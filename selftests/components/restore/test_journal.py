@@ -83,6 +83,7 @@ TRANSIENT_ERRORS = [
     'E1130 13:27:17.039634 5233 options.go:205] "manifest file is empty"',
     '{"level":"error","caller":"a.go:1","msg":"request sent was ignored"}',
     'E1130 13:16:57.787848 1 finisher.go:175] "Unhandled Error" err="panicked: false, err: x"',
+    logged("error", "post-timeout activity, panicked: false, panic-reason: <nil>"),
     '{"level":"error","caller":"corrupt.go:1","msg":"m","stacktrace":"panic"}',
 ]
 
@@ -115,6 +116,10 @@ def test_errors_that_differ_only_in_numbers_are_one_kind():
     [
         (logged("error", "database corruption found"), "`corruption`"),
         (logged("error", "file is corrupt"), "`corrupt`"),
+        (logged("error", "checksums do not match"), "`checksums`"),
+        (logged("error", "the handler panicked"), "`panicked`"),
+        (logged("error", "found a damaged database"), "`damaged database`"),
+        (logged("error", "the data directory is damaged"), "data directory is damaged"),
         (logged("error", "Checksum differs"), "`checksum`"),
         (logged("fatal", "wal: crc mismatch"), "`crc mismatch`"),
         (logged("error", "recovered from panic"), "`panic`"),
@@ -165,18 +170,39 @@ def test_lines_before_the_drill_are_ignored():
 
 
 @pytest.mark.parametrize(("at", "fails"), [(100, False), (129, False), (131, True)])
-def test_persisting_may_fail_for_two_minutes_after_the_start(at, fails):
-    assert (
-        bool(check_entries(entry(logged("warning", "failed to start persisting x"), at))) is fails
-    )
+@pytest.mark.parametrize("level", ["info", "warning", "error"])
+@pytest.mark.parametrize("message", ["failed to start etcd", "Failed to start networking: timeout"])
+def test_failed_to_start_may_recur_for_two_minutes_after_the_start(message, level, at, fails):
+    line = logged(level, message)
+    assert bool(check_entries(entry(line, 20), entry(line, at))) is fails
+
+
+def test_a_recent_failure_to_start_is_inconclusive_even_as_a_warning():
+    with pytest.raises(InconclusiveError, match="failed to start etcd"):
+        check_entries(entry(logged("warning", "failed to start etcd"), 595))
+
+
+def test_a_single_failure_to_start_does_not_recur():
+    assert check_entries(entry(logged("error", "failed to start a watch"), 300)) == ()
 
 
 def test_the_two_minutes_restart_with_each_start():
-    second = {"_SYSTEMD_INVOCATION_ID": "two"}
-    persisting = logged("info", "failed to start persisting x")
-    assert check_entries(entry("start", 400, **second), entry(persisting, 450, **second)) == ()
-    (finding,) = check_entries(entry("start", 400, **second), entry(persisting, 530, **second))
+    line = logged("error", "failed to start etcd")
+    second_start = [entry(line, at, _SYSTEMD_INVOCATION_ID="two") for at in (400, 450, 530)]
+    assert check_entries(entry(line, 20), *second_start[:2]) == ()
+    (finding,) = check_entries(*second_start)
     assert "130 s after its start" in finding
+    assert "failed to start etcd" in finding
+
+
+def test_retrying_a_failed_start_does_not_restart_the_two_minutes():
+    failed = "Failed to start Rancher Kubernetes Engine v2 (server)."
+    entries = []
+    for at in (100, 170, 240):
+        entries.append(entry("starting", at, _SYSTEMD_INVOCATION_ID=str(at)))
+        entries.append(entry(failed, at + 5, _SYSTEMD_UNIT="init.scope"))
+    (finding,) = check_entries(*entries)
+    assert "145 s after its start" in finding
 
 
 def test_a_restart_by_systemd_is_a_failure():

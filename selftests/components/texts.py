@@ -263,3 +263,8 @@ def rke2_config(node):
         f"{server}tls-san:\n  - 10.72.0.20\n  - 10.72.0.21\n  - 10.72.0.22\n  - 10.72.0.23\n"
         "cluster-cidr: 10.64.0.0/14\nservice-cidr: 10.68.0.0/16\ncni: none\n"
     )
+
+
+def startup_replies(config, role="server"):
+    """Return the output of each command that reads a node's configuration."""
+    return {FIND_RKE2: f"{CONFIG}\n", SED + CONFIG: config}

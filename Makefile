@@ -60,11 +60,12 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 bench: .venv/.bench ## compare round trips, time and memory with testinfra and Ansible on 6 and 100 nodes
 	@.ci/step 'benchmarks' .ci/bench
 
-docs: .venv/.stamp ## generate the pages of gates, limits, alerts and the API, and the inventory's schema, from the code
+docs: .venv/.stamp ## generate the pages of gates, findings, limits, alerts and the API, and the inventory's schema, from the code
 	@.ci/step 'docs/runbook/gates.md' $(python) docs/gate_list.py
 	@.ci/step 'docs/roll-gates.md' $(python) docs/roll_gate_list.py
 	@.ci/step 'docs/development/api.md' $(python) docs/api_reference.py
 	@.ci/step 'docs/limits.md' $(python) docs/limit_list.py
+	@.ci/step 'docs/findings.md' $(python) docs/finding_list.py
 	@.ci/step 'docs/alerts.md' $(python) docs/alert_list.py
 	@.ci/step 'inventory.schema.json' $(python) -m rke2_acceptance.inventory.schema.json_schema
 

@@ -13,7 +13,7 @@ import yaml
 from machines import dirs
 from machines.upgrade_playbook import PLAYBOOK
 
-PAGE = (dirs.PROJECT_ROOT / "docs" / "upgrades.md").read_text("utf-8")
+PAGE = (dirs.PROJECT_ROOT / "docs" / "upgrade-reference.md").read_text("utf-8")
 TEXT = PLAYBOOK.read_text("utf-8")
 
 

@@ -51,3 +51,45 @@ def test_a_snapshot_is_replayed_after_the_reports_were_moved(tmp_path):
     persistence.replay_history(second, History((tmp_path / "old").rename(tmp_path / "new")))
     host = second.first_control_plane
     assert any(name.startswith("moved") for name in host.files.list_directory(host.snapshots_dir))
+
+
+def test_a_static_pod_has_requests_and_a_priority():
+    pod = world_at("g").objects.get("Pod", "kube-system", "kube-apiserver-rke-cp01")
+    assert pod["spec"]["containers"][0]["resources"]["requests"] == {"cpu": "250m", "memory": "1Gi"}
+    assert pod["spec"]["priority"] == 2_000_000_000
+    assert pod["status"]["qosClass"] == "Burstable"
+
+
+@live_test(phase="g")
+async def test_two_coredns_pods_never_share_a_node(lab):
+    def list_pods():
+        return lab.store.select("Pod", "kube-system", {"k8s-app": "kube-dns"})
+
+    patch = {"spec": {"replicas": 7}}
+    lab.store.merge("Deployment", "kube-system", "rke2-coredns-rke2-coredns", patch)
+    await lab.wait_until(lambda: "6 node(s) didn't match pod anti-affinity" in str(list_pods()))
+    assert len({pod["spec"].get("nodeName") for pod in list_pods()}) == 7
+    assert {pod["spec"]["priority"] for pod in list_pods()} == {2_000_000_000}
+    assert {pod["status"]["qosClass"] for pod in list_pods()} == {"Guaranteed"}
+
+
+def list_restart_counts(world, node):
+    return {
+        status["restartCount"]
+        for pod in world.objects.select("Pod", node_name=node)
+        if pod["status"]["phase"] == "Running"
+        for status in pod["status"]["containerStatuses"]
+    }
+
+
+@pytest.mark.parametrize("node", ["rke-cp02", "rke-platform01"])
+@live_test(phase="g")
+async def test_each_reboot_adds_a_restart_that_the_next_run_sees_too(lab, node, tmp_path):
+    persistence.start_recording(lab.world, tmp_path)
+    for _ in range(2):
+        await operator.reboot_node(lab.world, lab.world.hosts[node])
+    next_run = world_at("g")
+    persistence.replay_history(next_run, History(tmp_path))
+    for world in (lab.world, next_run):
+        assert list_restart_counts(world, node) == {2}
+        assert list_restart_counts(world, "rke-cp03") == {0}

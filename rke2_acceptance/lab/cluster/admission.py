@@ -14,6 +14,7 @@ from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster.containers import get_security_setting
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.components.pods import services
+from rke2_acceptance.lab.components.pods.objects import get_priority, get_qos_class
 from rke2_acceptance.lab.model.world import World
 
 WORKLOAD_KINDS = ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")
@@ -60,7 +61,7 @@ def _admit_pod(world: World, store: ObjectStore, item: KubeObject) -> None:
         "dnsPolicy": "ClusterFirst",
         "enableServiceLinks": True,
         "preemptionPolicy": "PreemptLowerPriority",
-        "priority": 0,
+        "priority": get_priority(spec),
         "restartPolicy": "Always",
         "schedulerName": "default-scheduler",
         "securityContext": {},
@@ -71,7 +72,7 @@ def _admit_pod(world: World, store: ObjectStore, item: KubeObject) -> None:
         "containers": [_apply_container_defaults(container) for container in spec["containers"]],
         "tolerations": tolerations + added,
     }
-    item["status"] = {"phase": "Pending", "qosClass": "BestEffort"}
+    item["status"] = {"phase": "Pending", "qosClass": get_qos_class(spec)}
 
 
 def _apply_container_defaults(spec: KubeObject) -> KubeObject:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from datetime import datetime
 from functools import partial
 from ipaddress import ip_network
 
@@ -19,7 +20,11 @@ from rke2_acceptance.lab.api.objects import (
 from rke2_acceptance.lab.api.selectors import get_nested_field
 from rke2_acceptance.lab.cluster import cni, containers, events, nodes, pod_status
 from rke2_acceptance.lab.cluster.images import find_image
-from rke2_acceptance.lab.cluster.pod_index import is_pod_finished, is_pod_ready
+from rke2_acceptance.lab.cluster.pod_index import (
+    get_controller_reference,
+    is_pod_finished,
+    is_pod_ready,
+)
 from rke2_acceptance.lab.cluster.work_queue import schedule_action
 from rke2_acceptance.lab.components.ceph import volumes
 from rke2_acceptance.lab.components.cilium import cilium
@@ -325,6 +330,17 @@ def start_reboot_recovery(world: World, host: Host) -> None:
         pod_status.mark_pod_lost_in_reboot(pod, world.now())
         store.put(pod)
     schedule_action(world, world.delays.cni_start, _finish_reboot_recovery, name)
+
+
+def record_past_reboot(world: World, node: KubeObject, time: datetime) -> None:
+    """Give the node's containers the restart that a reboot at that time has caused."""
+    is_drained = node["spec"].get("unschedulable")
+    for pod in _list_active_pods(world, node["metadata"]["name"]):
+        owner = get_controller_reference(pod) or {}
+        if not is_drained or owner.get("kind") in ("Node", "DaemonSet"):
+            pod_status.mark_pod_lost_in_reboot(pod, time)
+            pod_status.mark_pod_running(pod, time)
+            world.objects.put(pod)
 
 
 def _list_active_pods(world: World, node_name: str) -> list[KubeObject]:

@@ -3,9 +3,13 @@
 from collections import Counter
 
 from rke2_acceptance.lab.api.objects import KubeObject, has_labels, is_terminating
-from rke2_acceptance.lab.api.selectors import get_nested_field, matches_requirement
+from rke2_acceptance.lab.api.selectors import (
+    get_nested_field,
+    matches_label_selector,
+    matches_requirement,
+)
 from rke2_acceptance.lab.cluster import conditions, events
-from rke2_acceptance.lab.cluster.pod_index import get_controller_reference
+from rke2_acceptance.lab.cluster.pod_index import get_controller_reference, is_pod_finished
 from rke2_acceptance.lab.components.nodes import taints
 from rke2_acceptance.lab.model.world import World
 
@@ -20,6 +24,7 @@ def schedule_pod(world: World, namespace: str, name: str) -> None:
         return
     reasons = {
         node["metadata"]["name"]: get_unschedulable_reason(pod["spec"], node)
+        or _get_anti_affinity_reason(world, pod, node)
         for node in store.iterate("Node")
     }
     if fitting := [node for node, reason in reasons.items() if not reason]:
@@ -38,6 +43,23 @@ def schedule_pod(world: World, namespace: str, name: str) -> None:
         condition_fields = {"message": text, "reason": "Unschedulable"}
         conditions.set_condition(pod, "PodScheduled", world.now(), value=False, **condition_fields)
     store.put(pod)
+
+
+def _get_anti_affinity_reason(world: World, pod: KubeObject, node: KubeObject) -> str:
+    """Return the scheduler's reason if the pod avoids a pod on the node, or an empty string."""
+    terms = get_nested_field(
+        pod, "spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution"
+    )
+    has_conflict = any(
+        matches_label_selector(term.get("labelSelector"), other)
+        for term in terms or ()
+        if term.get("topologyKey") == "kubernetes.io/hostname"
+        for other in world.cluster.pod_index.list_pods(node["metadata"]["name"])
+        if other["metadata"]["namespace"] == pod["metadata"]["namespace"]
+        and not is_terminating(other)
+        and not is_pod_finished(other)
+    )
+    return "didn't match pod anti-affinity rules" if has_conflict else ""
 
 
 def _format_unschedulable_message(reasons: Counter[str]) -> str:

@@ -14,6 +14,7 @@ from rke2_acceptance.lab.components.argocd.state import get_argocd_namespace
 from rke2_acceptance.lab.components.pods.objects import PodTemplate
 from rke2_acceptance.lab.contents import charts
 from rke2_acceptance.lab.contents.charts import SYSTEM_NAMESPACE
+from rke2_acceptance.lab.contents.stock_settings import STOCK_SETTINGS
 from rke2_acceptance.lab.model.host import Host
 from rke2_acceptance.lab.model.layout import CEPH_CSI_VERSION, Layout
 from rke2_acceptance.lab.model.phase import Phase
@@ -63,6 +64,7 @@ def _build_template(
 ) -> PodTemplate:
     """Describe a pod that is not yet assigned to a node. The default namespace is kube-system."""
     namespace = extra_fields.pop("namespace", SYSTEM_NAMESPACE)
+    extra_fields |= STOCK_SETTINGS.get(name, {})
     return PodTemplate(name, namespace, None, labels, None, main or name, image, **extra_fields)
 
 

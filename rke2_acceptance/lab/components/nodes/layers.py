@@ -7,8 +7,11 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.cluster.pod_status import get_container_statuses
 from rke2_acceptance.lab.components.pods.objects import build_pod, derive_manifest_hash
 from rke2_acceptance.lab.components.rolls import charts, registry
+from rke2_acceptance.lab.contents.stock_settings import STOCK_SETTINGS
 from rke2_acceptance.lab.contents.workloads import Workloads
 from rke2_acceptance.lab.model.filesystem import FileEntry, FileType
 from rke2_acceptance.lab.model.host import Host
@@ -32,6 +35,10 @@ spec:
     - {name}
     image: {image}
     name: {name}
+    resources:
+      requests:
+        cpu: {cpu}
+        memory: {memory}
   hostNetwork: true
   priorityClassName: system-cluster-critical
 """
@@ -113,7 +120,8 @@ def write_manifests(world: World, host: Host, only: Iterable[str] = ()) -> None:
     for name in set(only or names).intersection(names):
         image = get_static_pod_image(name, host.rke2.process, host.rke2.etcd)
         uid = derive_manifest_hash(world.seed, f"{name}-{host.name}", image)
-        text = _MANIFEST.format(name=name, uid=uid, image=image)
+        requests = STOCK_SETTINGS[name]["resources"]["requests"]
+        text = _MANIFEST.format(name=name, uid=uid, image=image, **requests)
         host.files.add_file(_get_manifest_path(host, name), text.encode(), 0o644)
 
 
@@ -131,7 +139,17 @@ def run_static_pod(world: World, host: Host, name: str, version: str, now: datet
         template = Workloads(world, [host], []).build_static_pod(name, host, version)
         pod = build_pod(world.seed, template, now)
         pod["metadata"]["uid"] = world.seed.derive_uuid("mirror", template.name, str(now))
+        if previous := store.get("Pod", template.namespace, template.name):
+            _keep_restart_history(previous, pod)
         store.put(pod)
+
+
+def _keep_restart_history(previous: KubeObject, pod: KubeObject) -> None:
+    """Copy a static pod's restarts to its successor, unless that has another image."""
+    (status,) = get_container_statuses(pod)
+    for old in get_container_statuses(previous):
+        if old.get("image") == status["image"]:
+            status |= {key: old[key] for key in ("restartCount", "lastState") if key in old}
 
 
 def report_kubelet_version(world: World, host: Host) -> None:

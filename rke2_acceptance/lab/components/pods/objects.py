@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from rke2_acceptance.lab.api.objects import KubeObject, build_metadata, format_timestamp
+from rke2_acceptance.lab.api.objects import KubeObject, build_metadata, copy_json, format_timestamp
 from rke2_acceptance.lab.model.seed import Seed
 
 # This annotation marks the mirror pod of a static pod. Its value is the manifest's hash.
@@ -13,6 +13,8 @@ MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 
 # A controller adds these labels to those in its template.
 CONTROLLER_ADDED_LABELS = frozenset({"controller-revision-hash", "pod-template-hash"})
+
+_PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 2_000_001_000}
 
 
 @dataclass(slots=True)
@@ -45,6 +47,31 @@ class PodTemplate:
     environment: dict[str, str] = field(default_factory=dict)
     # Whether the pod has the settings that the Pod Security level `restricted` requires.
     is_restricted: bool = False
+    priority_class: str = ""
+    # The resources and the ports of the first container.
+    resources: KubeObject = field(default_factory=dict)
+    ports: list[KubeObject] = field(default_factory=list)
+    # The label selector of the pods with which it may not share a node.
+    anti_affinity: KubeObject | None = None
+
+
+def get_priority(spec: KubeObject) -> int:
+    """Return the priority that admission gives to a pod with this spec."""
+    return _PRIORITIES.get(spec.get("priorityClassName", ""), 0)
+
+
+def get_qos_class(spec: KubeObject) -> str:
+    """Return the quality of service class of a pod with this spec."""
+    resources = [container.get("resources") or {} for container in spec["containers"]]
+    if not any(resources):
+        return "BestEffort"
+    is_guaranteed = all(
+        (limit := entry.get("limits", {}).get(name))
+        and entry.get("requests", {}).get(name, limit) == limit
+        for entry in resources
+        for name in ("cpu", "memory")
+    )
+    return "Guaranteed" if is_guaranteed else "Burstable"
 
 
 def derive_manifest_hash(seed: Seed, pod_name: str, image: str) -> str:
@@ -74,7 +101,8 @@ def build_pod(seed: Seed, template: PodTemplate, created: datetime) -> KubeObjec
     if kind in ("ReplicaSet", "DaemonSet"):
         metadata["generateName"] = f"{owner}-"
     spec = _build_pod_spec(template) | ({"nodeName": template.node} if template.node else {})
-    status = {"phase": template.phase, "qosClass": "BestEffort"} | _build_pod_status(
+    spec["priority"] = get_priority(spec)
+    status = {"phase": template.phase, "qosClass": get_qos_class(spec)} | _build_pod_status(
         template, format_timestamp(created)
     )
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec, "status": status}
@@ -84,6 +112,10 @@ def _build_pod_spec(template: PodTemplate) -> KubeObject:
     """Return the pod's spec without a node name, which also serves as a controller's template."""
     names, exists = (template.container, *template.sidecars), {"operator": "Exists"}
     containers: list[KubeObject] = [{"image": template.image, "name": name} for name in names]
+    if template.resources:
+        containers[0]["resources"] = copy_json(template.resources)
+    if template.ports:
+        containers[0]["ports"] = [dict(port) for port in template.ports]
     if template.environment:
         variables = template.environment.items()
         containers[0]["env"] = [{"name": name, "value": value} for name, value in variables]
@@ -96,7 +128,9 @@ def _build_pod_spec(template: PodTemplate) -> KubeObject:
             "seccompProfile": {"type": "RuntimeDefault"},
         }
     spec = {
+        "affinity": template.anti_affinity and _build_anti_affinity(template.anti_affinity),
         "containers": containers,
+        "priorityClassName": template.priority_class,
         "dnsPolicy": "ClusterFirst",
         "restartPolicy": "OnFailure" if template.phase == "Succeeded" else "Always",
         "terminationGracePeriodSeconds": 30,
@@ -106,6 +140,12 @@ def _build_pod_spec(template: PodTemplate) -> KubeObject:
         "volumes": [{"emptyDir": {}, "name": name} for name in template.scratch],
     }
     return {key: value for key, value in spec.items() if value}
+
+
+def _build_anti_affinity(selector: KubeObject) -> KubeObject:
+    """Return the affinity of a pod that may not share a node with the selected pods."""
+    term = {"labelSelector": copy_json(selector), "topologyKey": "kubernetes.io/hostname"}
+    return {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
 
 
 def build_owner_references(kind: str, name: str, uid: str, **flags: bool) -> list[KubeObject]:

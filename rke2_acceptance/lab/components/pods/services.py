@@ -22,13 +22,14 @@ from rke2_acceptance.lab.model.world import World
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 _FIRST_DYNAMIC_OFFSET = 16
-_DNS_PORTS = [("udp-53", 53, "UDP", 53), ("tcp-53", 53, "TCP", 53)]
+_Port = tuple[str, int, str, int | str]
+_DNS_PORTS: list[_Port] = [("udp-53", 53, "UDP", 53), ("tcp-53", 53, "TCP", 53)]
 # Each row has the name, the offset in the service range, the selector and the ports. The first two
 # Services exist before a CNI is installed.
-_BUILT_IN_SERVICES: tuple[tuple[str, int, dict[str, str], list[tuple[str, int, str, int]]], ...] = (
+_BUILT_IN_SERVICES: tuple[tuple[str, int, dict[str, str], list[_Port]], ...] = (
     ("kubernetes", 1, {}, [("https", 443, "TCP", 6443)]),
     ("rke2-coredns-rke2-coredns", 10, {"k8s-app": "kube-dns"}, _DNS_PORTS),
-    ("rke2-metrics-server", 11, {"app": "rke2-metrics-server"}, [("https", 443, "TCP", 10250)]),
+    ("rke2-metrics-server", 11, {"app": "rke2-metrics-server"}, [("https", 443, "TCP", "https")]),
     ("hubble-relay", 12, {"k8s-app": "hubble-relay"}, [("grpc", 80, "TCP", 4245)]),
     ("hubble-peer", 13, {"k8s-app": "cilium"}, [("peer-service", 443, "TCP", 4244)]),
     ("hubble-ui", 14, {"k8s-app": "hubble-ui"}, [("http", 80, "TCP", 8081)]),

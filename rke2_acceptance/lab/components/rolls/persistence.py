@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from rke2_acceptance.lab.api.objects import KubeObject
+from rke2_acceptance.lab.cluster import kubelet
 from rke2_acceptance.lab.components.nodes import layers, taints
 from rke2_acceptance.lab.components.rolls import installer
 from rke2_acceptance.lab.components.rolls.history import Action, History
@@ -130,9 +131,10 @@ def _replay_restart(world: World, action: Action) -> None:
 
 @replayable("rebooted")
 def _replay_reboot(world: World, action: Action) -> None:
-    """Give the host and its Node the boot ID that they got."""
+    """Give the host and its Node the boot ID that they got, and count its pods' restarts."""
     boot_id = world.hosts[action.node].boot_id = action.details["boot_id"]
-    if world.objects.peek("Node", "", action.node):
+    if node := world.objects.peek("Node", "", action.node):
+        kubelet.record_past_reboot(world, node, action.at)
         world.objects.merge("Node", "", action.node, {"status": {"nodeInfo": {"bootID": boot_id}}})
 
 

@@ -15,7 +15,9 @@ from rke2_acceptance.inventory.text import format_count, format_first_names, san
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
-from rke2_acceptance.queries.kube.storage import LonghornReplica
+from rke2_acceptance.queries.kube.pods import summarize_pod
+from rke2_acceptance.queries.kube.scheduling import Scheduler
+from rke2_acceptance.queries.kube.storage import LonghornReplica, PersistentVolume
 from rke2_acceptance.queries.kube.workloads import Budgets
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.rolls.checks import preflight
@@ -74,18 +76,20 @@ class Placement:
     groups: Mapping[str, _PodGroup]
     budgets: Mapping[Budget, Sequence[PodObject]]
     volumes: Mapping[str, Mapping[str, bool]]
+    scheduler: Scheduler
 
 
 def read_placement(roll: RollContext) -> Query[Placement]:
     """Query everything that a batch is judged by."""
-    nodes, pods, workloads, budgets, volumes = yield (
+    nodes, pods, workloads, budgets, volumes, persistent_volumes = yield (
         read_nodes(roll),
         read_pods(roll),
         query_workloads(roll),
         roll.query(Budgets).all_budgets.subquery(),
         _read_volumes(roll),
+        preflight.read_persistent_volumes(roll),
     )
-    return build_placement(nodes, pods, workloads, budgets, volumes)
+    return build_placement(nodes, pods, workloads, budgets, volumes, persistent_volumes)
 
 
 def build_placement(
@@ -94,6 +98,7 @@ def build_placement(
     workloads: Mapping[str, Workload],
     budgets: Iterable[Budget],
     volumes: Mapping[str, Mapping[str, bool]],
+    persistent_volumes: Iterable[PersistentVolume] = (),
 ) -> Placement:
     """Return the placement of these objects, with the pods sorted by owner and by budget."""
     by_namespace: dict[str, list[PodObject]] = {}
@@ -108,7 +113,8 @@ def build_placement(
         ]
         for budget in budgets
     }
-    return Placement(nodes, pods, _group_pods(pods, workloads), covered, volumes)
+    scheduler = Scheduler(nodes, map(summarize_pod, pods), persistent_volumes)
+    return Placement(nodes, pods, _group_pods(pods, workloads), covered, volumes, scheduler)
 
 
 def _read_volumes(roll: RollContext) -> Query[dict[str, dict[str, bool]]]:
@@ -323,7 +329,7 @@ class _Batch:
 
     def check_room(self) -> Iterator[Finding]:
         """Yield a finding if the pods of the batch would not all fit on the other nodes."""
-        nodes = self._placement.nodes
+        scheduler = self._placement.scheduler
         evicted = {
             pod
             for key, group in self._placement.groups.items()
@@ -331,17 +337,15 @@ class _Batch:
             for pod in group.pods
             if not pod.spec.node_name
         }
-        moving = [
-            pod
+        leaving = [
+            summarize_pod(pod)
             for pod in (*self._list_inside(self._placement.pods), *evicted)
             if pod.is_evicted_by_drain and pod.metadata.owner_references
             if not self._is_accepted("room", pod.spec.node_name)
-            # A pod that is tied to its node is down with it, whether that goes alone or not.
-            if any(pod.can_run_on(nodes[name]) for name in nodes if name != pod.spec.node_name)
         ]
-        free = preflight.compute_free_resources(nodes, self._placement.pods)
-        elsewhere = {name: free[name] for name in free if name not in self._names}
-        if problems := list(preflight.place_pods(moving, nodes, elsewhere)):
+        # A pod that is tied to its node is down with it, whether that goes alone or not.
+        moving = [pod for pod in leaving if not scheduler.is_tied_to_node(pod)]
+        if problems := [str(pod) for pod in scheduler.place(moving, without=self._names)]:
             observed = f"there is no room for {format_count(len(problems), 'pod')} {self._all_down}"
             yield Finding(observed, details=problems[:_MAX_LISTED])
 

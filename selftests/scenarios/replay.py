@@ -36,10 +36,11 @@ def needs_phase_b(scenario):
     return bool(gates) and not any(gate.startswith("B.") for gate in gates)
 
 
-def replay(reports, scenario, selection, *options):
+def replay(reports, scenario, selection, *options, unused_replies=()):
     """Run the suite on the embedded lab with the scenario, and return the results.
 
     `selection` is a marker expression. Leave it empty if the options include `--gate`.
+    Every reply must match a command, except those whose indexes are in `unused_replies`.
     """
     previous_line_count = len(_read_log(reports))
     arguments = [f"--scenario={scenario}"] if scenario else []
@@ -47,7 +48,8 @@ def replay(reports, scenario, selection, *options):
     arguments += ["-m", selection] if selection else []
     result = suite("--lab", f"--reports={reports}", *arguments)
     lines = _read_log(reports)[previous_line_count:]
-    assert "lab: warning:" not in result.screen, result.screen
+    unmatched = re.findall(r"replies\[(\d+)\] never matched", result.screen)
+    assert tuple(map(int, unmatched)) == unused_replies, result.screen
     _assert_fits_screen(result.screen)
     replayed = Replay(
         rc=result.status,

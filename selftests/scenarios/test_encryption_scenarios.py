@@ -26,6 +26,13 @@ ALWAYS_REPLAYED = frozenset(
         ("secretbox-is-the-active-key", "0"),
     }
 )
+# These replies are for the gates of another phase, or for a gate that is blocked in this one.
+UNUSED_REPLIES = {
+    ("changed-while-it-was-read", "0"): (1, 2),
+    ("changed-while-it-was-read", "f"): (0,),
+    ("changed-while-it-was-read", "g"): (0,),
+    ("hostile-key-names", "f"): (1,),
+}
 FORBIDDEN_OUTPUT = ("hunter2", "68 75 6e", "68756e", "aHVudGVyMg", "\x1b", "\u202e")
 
 
@@ -47,7 +54,8 @@ def test_scenario(path, phase, before):
     expect = dict(load_scenario(path).expect)
     reports = before(Phase.G)
     gates = GATES_BY_PHASE[phase]
-    result = replay(reports, path, "", f"--gate={','.join(gates)}")
+    unused = UNUSED_REPLIES.get((path.stem, phase), ())
+    result = replay(reports, path, "", f"--gate={','.join(gates)}", unused_replies=unused)
     verdicts = {gate: verdict for gate, (verdict, _) in result.verdicts.items()}
     expected = {gate: expect.get(gate, "PASS") for gate in gates}
     if expect.get("F2.enc-i") and phase == "f":

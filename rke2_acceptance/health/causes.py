@@ -1,12 +1,17 @@
 """Causes that the findings of several checks refer to, so that one problem gets one card."""
 
+from collections.abc import Callable
 from typing import Final
 
+from rke2_acceptance.components.etcd.causes import (
+    ALARM_CAUSES,
+)
 from rke2_acceptance.queries.context import node_cause
+from rke2_acceptance.queries.findings import Finding
 
 API_CAUSE: Final = "api"
 """The Kubernetes API cannot be queried."""
-ETCD_NOSPACE_CAUSE: Final = "etcd NOSPACE alarm"
+ETCD_NOSPACE_CAUSE: Final = ALARM_CAUSES["NOSPACE"]
 """etcd refuses all writes, so Leases, heartbeats and every status go stale."""
 ETCD_QUORUM_CAUSE: Final = "etcd quorum"
 """etcd has no quorum or no leader, so the Kubernetes API fails too."""
@@ -45,3 +50,13 @@ def list_etcd_outage_causes(node: str) -> tuple[str, ...]:
 def keepalived_cause(node: str) -> str:
     """Return the cause that stands for a keepalived that is not running on that node."""
     return f"keepalived {node}"
+
+
+def list_blamed_nodes(finding: Finding, *kinds: Callable[[str], str]) -> set[str]:
+    """Return the finding's suspects, or else the nodes of its causes of these kinds."""
+    return set(finding.suspects) or {
+        cause.removeprefix(prefix)
+        for cause in (finding.cause, *finding.symptom_of)
+        for prefix in (kind("") for kind in kinds)
+        if cause.startswith(prefix)
+    }

@@ -130,6 +130,7 @@ def _sanitize(finding: Finding) -> Finding:
         diagnose=clean(finding.diagnose, _MAX_COMMAND_LENGTH),
         fix=clean(finding.fix, _MAX_COMMAND_LENGTH),
         symptom_of=clean(finding.symptom_of),
+        suspects=clean(finding.suspects),
     )
 
 
@@ -253,7 +254,7 @@ class HealthContext(Context):
     def _describe_unknown(
         self, subject: str, reason: str, symptom_of: tuple[str, ...]
     ) -> Iterable[Finding]:
-        """Return the findings that say why a part could not run, each with the node it names."""
+        """Return the findings that say why a part could not run, each with its node."""
         code = f"{self.check}.unknown"
         return policy.classify_message(
             code, subject, reason, self.cluster, level=Level.UNKNOWN, symptom_of=symptom_of
@@ -264,7 +265,7 @@ class HealthContext(Context):
     ) -> Iterator[Finding]:
         """Yield what a gate's check finds, with these further fields of `Finding`.
 
-        The place of each finding is the first node that it names, or else `subject`.
+        The place of each finding is the first node in its `where`, or else `subject`.
         """
 
         def run() -> Iterator[Finding]:

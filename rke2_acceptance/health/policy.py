@@ -5,6 +5,7 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any, Final
 
+from rke2_acceptance.inventory.finding_catalog import find_entry
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency, split_into_findings
@@ -30,13 +31,15 @@ def classify_message(
 ) -> Iterator[Finding]:
     """Yield each finding of a gate's or a query's message with a code, a node and these fields.
 
-    Its place is the first node that it names, because waivers have always matched that name, or
-    else `subject`. A finding about a node counts as a symptom when that node is down.
+    Its place is its reporter, the first node in its `where`, or else `subject`. A finding about a
+    node counts as a symptom when that node is down.
     """
+    names = {node.name for node in cluster.nodes}
     for finding in split_into_findings(message):
-        text = finding.removesuffix(finding.hint)
-        mentioned_nodes = [node.name for node in cluster.nodes if node.name in text]
-        node = min(mentioned_nodes, key=lambda name: (text.index(name), -len(name)), default=None)
+        places = (finding.reporter, *finding.where.split(", "))
+        node = next((place for place in places if place in names), None)
+        if node is None and find_entry(code) is None:
+            node = _find_node_in_custom_message(finding, names)
         # An UNKNOWN finding is never waived, so its place can be wherever the query failed.
         is_unknown = fields.get("level", finding.level) is Level.UNKNOWN
         where = node or (is_unknown and finding.where) or subject
@@ -54,6 +57,13 @@ def classify_message(
             observed=observed,
             **fields | {"symptom_of": tuple(dict.fromkeys(causes))},
         )
+
+
+def _find_node_in_custom_message(finding: Finding, names: Iterable[str]) -> str | None:
+    """Return the first node that a custom check's message names, as it need not have a `where`."""
+    text = finding.removesuffix(finding.hint)
+    mentioned = [name for name in names if name in text]
+    return min(mentioned, key=lambda name: (text.index(name), -len(name)), default=None)
 
 
 def apply_waivers(finding: Finding, waivers: Sequence[Waiver], today: date) -> Finding:
@@ -174,12 +184,16 @@ def _merge_group(group: Sequence[Finding]) -> Finding:
     # The group is only a symptom if every member has some other cause that could explain it.
     explained = all(finding.symptom_of for finding in group)
     causes = dict.fromkeys(cause for finding in group for cause in finding.symptom_of)
+    suspects = {name for finding in group for name in finding.suspects or [finding.where]}
+    has_suspects = any(finding.suspects for finding in group)
     return first.copy_with(
         details=_truncate(details),
         diagnose=tuple(commands[: max(_MAX_COMMANDS, len(first.diagnose))]),
         fix=next((finding.fix for finding in group if finding.fix), ()),
         symptom_of=tuple(causes)[:_MAX_DETAILS] if explained else (),
         waivable_as=(),
+        suspects=tuple(sorted(suspects)) if has_suspects else (),
+        occurrences=sum(finding.occurrences for finding in group),
     )
 
 

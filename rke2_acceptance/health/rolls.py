@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from rke2_acceptance.components.control_plane.charts import has_bundled_name, is_bundled
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus
-from rke2_acceptance.health.causes import etcd_member_cause
+from rke2_acceptance.health.causes import etcd_member_cause, list_blamed_nodes
+from rke2_acceptance.inventory.finding_catalog import has_policy
+from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -33,22 +35,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster, Limits
 
 _MAX_ID_LENGTH: Final = 63
-# A restart does not explain a full disk or an expiring certificate, even on the same node.
-# H24.configuration is included because keepalived's check script fails while RKE2 is stopped.
-_CAUSED_BY_RESTART: Final = frozenset(
-    "H8.member H10.stopped H10.member H12.unsynchronized H13.stopped H13.restarts H15.static-pod "  # noqa: SIM905
-    "H15.rollout H16.not-ready H16.heartbeat H16.cordoned H16.condition H16.flapping H17.not-ready "
-    "H17.crash-loop H17.restarts H17.terminating H17.static-pod H20.attachment H20.driver "
-    "H24.stopped H25.error H25.warning H25.node H25.pod-network H25.hubble-port H30.unavailable "
-    "H24.configuration H34.unreachable H35.not-ready H16.taint H17.sandbox".split()
-)
-_CAUSED_BY_REPLACEMENT: Final = frozenset({"H15.inventory", "H16.missing", "H37.node-gone"})
-# The subject of these findings is the member that reports a problem, which may be another's.
-REPORTED_BY_PEER: Final = frozenset({"H8.member", "H10.member"})
-_CHART_CODES: Final = frozenset(
-    {"H19.incomplete", "H17.crash-loop", "H17.not-ready", "H17.restarts"}
-)
-_SERVER_ERROR_CODES: Final = frozenset({"H34.client-errors", "H35.client-errors", "H35.errors"})
 _INSTALLER_PREFIX: Final = f"kube-system/{HELM_JOB_PREFIX}"
 
 
@@ -115,14 +101,16 @@ def apply_roll(finding: Finding, ctx: _Context) -> Finding:
         name = min(suspects)
         if finding.level is Level.UNKNOWN:
             return _excuse_unchecked_node(finding, ctx, roll, name)
-        is_replaced = roll.kind is RollKind.REPLACE and finding.code in _CAUSED_BY_REPLACEMENT
-        if is_replaced or is_caused_by_restart(finding, name):
+        is_replaced = roll.kind is RollKind.REPLACE
+        is_missing = is_replaced and has_policy(finding.code, Policy.CAUSED_BY_REPLACEMENT)
+        if is_missing or is_caused_by_restart(finding, name):
             return excuse(finding, roll, f"{name} is being changed")
-    is_waiting = finding.code in _CHART_CODES and _are_charts_waiting(roll, ctx)
+    may_wait = has_policy(finding.code, Policy.CAUSED_BY_WAITING_CHART)
+    is_waiting = may_wait and _are_charts_waiting(roll, ctx)
     if is_waiting and is_about_chart_installer(finding, cast("Context", ctx)):
         return excuse(finding, roll, "RKE2's charts cannot be installed until the servers are done")
     is_rotating = is_excusing(roll, RollKind.ENCRYPTION_KEY, ctx.limits, ctx.now)
-    if is_rotating and finding.code in _SERVER_ERROR_CODES:
+    if is_rotating and has_policy(finding.code, Policy.CAUSED_BY_KEY_ROTATION):
         return excuse(finding, roll, "a server cannot read Secrets until it has restarted")
     return finding
 
@@ -154,23 +142,17 @@ def is_about_chart_installer(finding: Finding, ctx: Context) -> bool:
 
 def list_suspects(finding: Finding, cluster: Cluster) -> set[str]:
     """Return the nodes whose outage the finding describes, or is put down to."""
-    causes = {finding.cause, *finding.symptom_of}
-    suspects = {
-        cause.removeprefix(prefix)
-        for cause in causes
-        for prefix in (node_cause(""), etcd_member_cause(""))
-        if cause.startswith(prefix)
-    }
-    if finding.code in REPORTED_BY_PEER and suspects - {finding.where}:
-        return suspects - {finding.where}
+    suspects = list_blamed_nodes(finding, node_cause, etcd_member_cause)
+    if finding.suspects:
+        return suspects
     return suspects | ({finding.where} & {node.name for node in cluster.nodes})
 
 
 def is_caused_by_restart(finding: Finding, name: str) -> bool:
     """Return whether draining and restarting the node would cause a finding of this kind."""
-    if finding.code == "H16.condition":
+    if has_policy(finding.code, Policy.CAUSED_BY_NODE_OUTAGE):
         return finding.cause in {node_cause(name), etcd_member_cause(name)}
-    return finding.code in _CAUSED_BY_RESTART
+    return has_policy(finding.code, Policy.CAUSED_BY_RESTART)
 
 
 def _excuse_unchecked_node(finding: Finding, ctx: _Context, roll: Roll, name: str) -> Finding:

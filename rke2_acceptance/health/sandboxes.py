@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.health.causes import workload_cause
+from rke2_acceptance.inventory.finding_catalog import has_policy
+from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding
@@ -23,19 +25,6 @@ _SANDBOX_REASONS: Final = frozenset({"FailedCreatePodSandBox", "FailedKillPod"})
 _CREATING: Final = frozenset({"ContainerCreating", "PodInitializing"})
 _CNI_AGENT: Final = re.compile(r".*[/-](canal|calico-node|cilium|flannel(-ds)?)")
 _MULTUS: Final = re.compile(r".*[/-]multus(-ds)?")
-_LACKS_PODS: Final = frozenset(
-    {
-        "H17.not-ready",
-        "H17.terminating",
-        "H19.incomplete",
-        "H21.no-endpoint",
-        "H25.missing",
-        "H30.rollout",
-        "H30.unavailable",
-        "H31.no-endpoint",
-        "H32.running",
-    }
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +139,7 @@ def check_sandboxes(ctx: Context) -> Iterator[Finding]:
 
 def attribute_to_cni(findings: Sequence[Finding], ctx: Context) -> list[Finding]:
     """Make the findings about a workload symptoms, if the CNI holds up all of its broken pods."""
-    lacks_pods = any(finding.code in _LACKS_PODS for finding in findings)
+    lacks_pods = any(has_policy(finding.code, Policy.CAUSED_BY_BROKEN_CNI) for finding in findings)
     events = find_blocking_events(ctx) if lacks_pods else {}
     if not events:
         return list(findings)
@@ -162,7 +151,9 @@ def attribute_to_cni(findings: Sequence[Finding], ctx: Context) -> list[Finding]
 
     def attribute(finding: Finding) -> Finding:
         pod_errors = errors.get(finding.cause)
-        if finding.code not in _LACKS_PODS or not pod_errors or not all(pod_errors):
+        if not has_policy(finding.code, Policy.CAUSED_BY_BROKEN_CNI):
+            return finding
+        if not pod_errors or not all(pod_errors):
             return finding
         causes = dict.fromkeys(error.cause for error in pod_errors if error)
         return finding.copy_with(symptom_of=(*causes, *finding.symptom_of), namespace="")

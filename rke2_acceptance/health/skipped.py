@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.health.causes import etcd_member_cause, full_disk_cause
-from rke2_acceptance.health.rolls import REPORTED_BY_PEER, excuse, is_excusing
+from rke2_acceptance.health.causes import etcd_member_cause, full_disk_cause, list_blamed_nodes
+from rke2_acceptance.health.rolls import excuse, is_excusing
+from rke2_acceptance.inventory.finding_catalog import has_policy
+from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
@@ -20,7 +22,7 @@ if TYPE_CHECKING:
 
 _MAX_NAMES: Final = 5
 _MAX_TEXT_LENGTH: Final = 253
-_NODE_CAUSES: Final = (node_cause(""), etcd_member_cause(""), full_disk_cause(""))
+_NODE_CAUSES: Final = (node_cause, etcd_member_cause, full_disk_cause)
 
 
 def excuse_skipped(finding: Finding, skipped: Collection[str], roll: Roll | None = None) -> Finding:
@@ -28,7 +30,9 @@ def excuse_skipped(finding: Finding, skipped: Collection[str], roll: Roll | None
 
     A problem of the whole cluster, such as lost quorum, is never put down to them.
     """
-    if not skipped or finding.urgency is Urgency.CLUSTER_DOWN or finding.code == "H15.skipped":
+    if not skipped or finding.urgency is Urgency.CLUSTER_DOWN:
+        return finding
+    if has_policy(finding.code, Policy.REPORTS_SKIPPED_NODE):
         return finding
     suspects = _list_suspects(finding)
     if finding.where in skipped:
@@ -37,9 +41,10 @@ def excuse_skipped(finding: Finding, skipped: Collection[str], roll: Roll | None
         return finding
     if not suspects.issubset(skipped):
         # What is left may be explained by a reserved node.
-        excused = {prefix + name for prefix in _NODE_CAUSES for name in skipped}
+        excused = {kind(name) for kind in _NODE_CAUSES for name in skipped}
         causes = tuple(cause for cause in finding.symptom_of if cause not in excused)
-        return finding.copy_with(symptom_of=causes)
+        others = tuple(name for name in finding.suspects if name not in skipped)
+        return finding.copy_with(symptom_of=causes, suspects=others)
     names = format_first_names(sorted(suspects), _MAX_NAMES)
     # A roll does not honour waivers, but this finding needs none.
     finding = finding.copy_with(waived=False)
@@ -56,14 +61,7 @@ def list_excused_nodes(roll: Roll | None, limits: Limits, now: datetime) -> list
 def _list_suspects(finding: Finding) -> set[str]:
     """Return the nodes, and the claims as `claim NAME`, that the finding is put down to."""
     causes = {finding.cause, *finding.symptom_of}
-    suspects = {
-        cause.removeprefix(prefix)
-        for cause in causes
-        for prefix in _NODE_CAUSES
-        if cause.startswith(prefix)
-    }
-    if finding.code in REPORTED_BY_PEER:
-        suspects.discard(finding.where)
+    suspects = list_blamed_nodes(finding, *_NODE_CAUSES)
     return suspects | {cause for cause in causes if cause.startswith("claim ")}
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rke2_acceptance.inventory.finding_catalog import list_codes
 from rke2_acceptance.inventory.parts import Part
 
 if TYPE_CHECKING:
@@ -16,112 +17,59 @@ class Check(NamedTuple):
     """A health check.
 
     Attributes:
-        kinds: The kinds of its findings, separated by spaces. The code of a finding is the id
-            of its check, a dot and its kind.
         requires: The parts without which the check is left out.
     """
 
     id: str
     name: str
-    kinds: str = ""
     requires: tuple[Part, ...] = ()
 
     @property
     def codes(self) -> tuple[str, ...]:
         """Return the finding codes that a waiver can name."""
-        return tuple(f"{self.id}.{kind}" for kind in self.kinds.split())
+        return list_codes(self.id)
 
 
 _ETCD: Final = (Part.ETCD,)
 CHECKS: Final = (
-    Check("H1", "node-certificates", "not-yet-valid expiry probe-expiry"),
-    Check("H2", "supervisor-certificate", "expiry"),
-    Check("H3", "ca-certificates", "expiry"),
-    Check("H4", "kubeconfig-certificate", "expiry", (Part.KUBECONFIG,)),
-    Check("H5", "snapshots", "older failed disabled overdue missing corrupt", _ETCD),
-    Check("H6", "snapshot-copies", "upload no-copy token", _ETCD),
-    Check("H7", "etcd-quota", "nospace quota growth fragmented error alarm", _ETCD),
-    Check("H8", "etcd-consistency", "no-leader diverged member alarm", _ETCD),
-    Check(
-        "H9",
-        "etcd-performance",
-        "fsync commit peer-latency slow-requests failed-requests elections proposals",
-        _ETCD,
-    ),
-    Check("H10", "etcd-members", "stopped quorum member alarm even", _ETCD),
-    Check(
-        "H11",
-        "disks-and-memory",
-        "read-only memory disk inodes disk-filling inodes-filling",
-    ),
-    Check("H12", "clocks", "skew unsynchronized"),
-    Check("H13", "services", "failed-unit crash-loop stopped disabled restarts rancher-agent"),
-    Check("H14", "oom-kills", "container kernel"),
-    Check("H15", "versions", "mixed inventory binary static-pod rollout roll-overdue skipped"),
-    Check(
-        "H16",
-        "nodes",
-        "missing unlisted not-ready heartbeat cordoned condition flapping taint",
-    ),
-    Check("H17", "pods", "crash-loop not-ready terminating restarts static-pod sandbox"),
-    Check("H18", "leader-leases", "no-leader"),
-    Check("H19", "charts", "missing failed incomplete"),
-    Check(
-        "H20",
-        "volumes",
-        "claim volume released attachment driver monitors ended-pod space inodes replicas",
-    ),
-    Check("H21", "webhooks", "no-endpoint ca-bundle"),
-    Check("H22", "api-services", "unavailable"),
-    Check("H24", "keepalived", "vip configuration stopped", (Part.KEEPALIVED,)),
-    Check(
-        "H25",
-        "cilium",
-        "missing error warning addresses identities pod-network probes-disabled "
-        "other-cni node pod-cidr policies hubble-port",
-        (Part.CILIUM,),
-    ),
-    Check("H26", "hubble", "lost-events", (Part.HUBBLE, Part.CILIUM_CLI)),
-    Check(
-        "H27",
-        "argocd",
-        "not-installed missing stale deleting error warning unhealthy suspended out-of-sync "
-        "sync-stuck sync-failed",
-        (Part.ARGOCD,),
-    ),
-    Check("H29", "secrets-encryption", "encryption plaintext"),
-    Check("H30", "controllers", "unavailable generation rollout misscheduled add-on rancher-agent"),
-    Check("H31", "dns", "no-endpoint cache"),
-    Check("H32", "jobs", "failed running cron-job"),
-    Check(
-        "H33",
-        "capacity",
-        "pods overcommit quota-overcommit quota autoscaler disruption-budget",
-    ),
-    Check(
-        "H34",
-        "kubelets",
-        "unreachable evictions client-certificate server-certificate pleg pod-start client-errors",
-    ),
-    Check(
-        "H35",
-        "api-servers",
-        "down not-ready errors terminated client-errors aggregated vip",
-    ),
-    Check("H36", "namespaces", "terminating"),
-    Check(
-        "H37",
-        "inventory",
-        "node-added node-gone role address cni network profile part-added part-gone "
-        "scaled-down endpoint",
-    ),
-    Check("H40", "kernel-tables", "pids file-descriptors conntrack"),
-    Check(
-        "H41",
-        "raid-and-network",
-        "bond receive-errors transmit-errors raid-degraded raid-disk",
-    ),
-    Check("H42", "load", "load cpu page-faults disk-queue"),
+    Check("H1", "node-certificates"),
+    Check("H2", "supervisor-certificate"),
+    Check("H3", "ca-certificates"),
+    Check("H4", "kubeconfig-certificate", (Part.KUBECONFIG,)),
+    Check("H5", "snapshots", _ETCD),
+    Check("H6", "snapshot-copies", _ETCD),
+    Check("H7", "etcd-quota", _ETCD),
+    Check("H8", "etcd-consistency", _ETCD),
+    Check("H9", "etcd-performance", _ETCD),
+    Check("H10", "etcd-members", _ETCD),
+    Check("H11", "disks-and-memory"),
+    Check("H12", "clocks"),
+    Check("H13", "services"),
+    Check("H14", "oom-kills"),
+    Check("H15", "versions"),
+    Check("H16", "nodes"),
+    Check("H17", "pods"),
+    Check("H18", "leader-leases"),
+    Check("H19", "charts"),
+    Check("H20", "volumes"),
+    Check("H21", "webhooks"),
+    Check("H22", "api-services"),
+    Check("H24", "keepalived", (Part.KEEPALIVED,)),
+    Check("H25", "cilium", (Part.CILIUM,)),
+    Check("H26", "hubble", (Part.HUBBLE, Part.CILIUM_CLI)),
+    Check("H27", "argocd", (Part.ARGOCD,)),
+    Check("H29", "secrets-encryption"),
+    Check("H30", "controllers"),
+    Check("H31", "dns"),
+    Check("H32", "jobs"),
+    Check("H33", "capacity"),
+    Check("H34", "kubelets"),
+    Check("H35", "api-servers"),
+    Check("H36", "namespaces"),
+    Check("H37", "inventory"),
+    Check("H40", "kernel-tables"),
+    Check("H41", "raid-and-network"),
+    Check("H42", "load"),
 )
 _BY_ID_OR_NAME: Final = {key.lower(): check for check in CHECKS for key in (check.id, check.name)}
 

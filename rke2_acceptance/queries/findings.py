@@ -133,6 +133,11 @@ class Finding(str):  # noqa: SLOT000
         notify: Whether the webhook reports it.
         remaining: Counts of what is left to do, given as `{"outdated pods": 3}`. A gate of a roll
             keeps waiting while one of them falls to new lows.
+        suspects: The nodes that are at fault. A roll excuses the finding only if it is changing or
+            skipping all of them. By default they follow from `where`, `cause` and `symptom_of`.
+        reporter: The node whose view of other nodes this is. Health lists the finding under it.
+        occurrences: How many events it counts, such as restarts. A roll compares this number to
+            tell whether they go on.
         since: When health runs first saw it without interruption. The suite sets this.
         waived: Whether a waiver turned it into a warning. The suite sets this.
         excused_by: The id of the open roll that turned it into a warning. The suite sets this.
@@ -154,6 +159,9 @@ class Finding(str):  # noqa: SLOT000
     waivable_as: tuple[tuple[str, str], ...] = ()
     notify: bool = True
     remaining: tuple[tuple[str, int], ...] = ()
+    suspects: tuple[str, ...] = ()
+    reporter: str = ""
+    occurrences: int = 0
     since: str = ""
     waived: bool = False
     excused_by: str = ""
@@ -177,6 +185,9 @@ class Finding(str):  # noqa: SLOT000
         waivable_as: Iterable[tuple[str, str]] = (),
         notify: bool = True,
         remaining: Mapping[str, int] | None = None,
+        suspects: Iterable[str] = (),
+        reporter: str = "",
+        occurrences: int = 0,
     ) -> Self:
         """Create a finding. If `observed` is a finding, the omitted parts are copied from it."""
         arguments = {
@@ -194,6 +205,9 @@ class Finding(str):  # noqa: SLOT000
             "namespace": namespace,
             "waivable_as": tuple(waivable_as),
             "remaining": tuple(entry for entry in (remaining or {}).items() if entry[1] > 0),
+            "suspects": tuple(suspects),
+            "reporter": reporter,
+            "occurrences": occurrences,
         }
         changes: dict[str, Any] = {name: value for name, value in arguments.items() if value}
         if not notify:

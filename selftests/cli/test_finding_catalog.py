@@ -7,10 +7,11 @@ import pytest
 from rke2_acceptance.cli import catalog
 from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.health.policy import apply_waivers
+from rke2_acceptance.inventory.finding_catalog import find_entry, load_catalog
 from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.installation import PACKAGE_DIR, SUITE_DIR
 from rke2_acceptance.inventory.loader import load_inventory
-from rke2_acceptance.queries.finding_catalog import find_entry, list_repair_steps, load_catalog
+from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import Finding
 from rke2_acceptance.report.advice import add_target_options
 from rke2_acceptance.report.health.cards import build_health_cards
@@ -45,8 +46,9 @@ def test_every_code_in_the_source_has_an_entry():
     assert {code for code in codes if find_entry(code) is None} == set()
 
 
-def test_the_catalog_has_exactly_the_codes_that_a_waiver_can_name():
+def test_every_code_belongs_to_a_check_and_every_check_has_a_code():
     assert {code for code in load_catalog() if code.startswith("H")} == set(CODES)
+    assert all(check.codes for check in CHECKS)
 
 
 def test_only_the_alarms_of_etcd_share_a_repair():

@@ -4,11 +4,11 @@ from itertools import permutations
 
 import pytest
 
+from rke2_acceptance.inventory.finding_catalog import find_entry
 from rke2_acceptance.network.diagnosis import Symptom, diagnose
 from rke2_acceptance.network.evidence import Evidence
 from rke2_acceptance.network.findings import build_findings
 from rke2_acceptance.network.probes import Kind, Probe, ProbeResult
-from rke2_acceptance.queries.finding_catalog import find_entry
 
 NODES = ("a", "b", "c", "d")
 PASSED = ProbeResult(("",))

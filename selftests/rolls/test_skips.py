@@ -105,7 +105,7 @@ def test_a_skipped_server_is_contacted_only_if_it_keeps_the_roll(state_host, is_
         ({"where": "shop/db", "symptom_of": ["node a", "claim shop/data"]}, False),
         ({"where": "shop/db", "symptom_of": ["node a", "full disk b"]}, False),
         ({"where": "shop/db"}, False),
-        ({"where": "b", "code": "H10.member", "symptom_of": ["node b", "node a"]}, True),
+        ({"where": "b", "suspects": ["a"], "symptom_of": ["node b", "node a"]}, True),
         ({"where": "b", "code": "H10.member", "symptom_of": ["node b"]}, False),
         ({"where": "a", "urgency": Urgency.CLUSTER_DOWN}, False),
     ],

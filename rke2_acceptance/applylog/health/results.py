@@ -42,6 +42,8 @@ class _LoggedFields(_RequiredFields, total=False):
     namespace: str
     waivable_as: tuple[tuple[str, str], ...]
     notify: bool
+    suspects: tuple[str, ...]
+    occurrences: int
     since: str
     waived: bool
     excused_by: str

@@ -8,12 +8,18 @@ from __future__ import annotations
 import re
 from collections import Counter
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from msgspec import field
 
+from rke2_acceptance.components.etcd.causes import (
+    list_query_failures,
+    member_id_cause,
+)
 from rke2_acceptance.components.etcd.etcdctl import (
     build_etcd_finding,
+    build_peer_finding,
     find_server_name_by_url,
     require_valid_etcd_ids,
     run_etcdctl,
@@ -23,7 +29,6 @@ from rke2_acceptance.inventory.text import format_count
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, combine_findings
 from rke2_acceptance.queries.host.partial_results import (
-    list_unknown_reasons,
     parse_or_unknown,
     unexpected_result_error,
 )
@@ -261,31 +266,36 @@ def _check_membership(
         )
         for member_list, reporters in lists.items()
     ]
+    first_reporter = next((reporters[0] for reporters in lists.values()), "")
     if (count := len({member_list.cluster_id for member_list in lists})) > 1:
         yield build_etcd_finding(
-            f"there are {count} etcd clusters", expected="expected 1", details=details
+            f"there are {count} etcd clusters",
+            expected="expected 1",
+            details=details,
+            reporter=first_reporter,
         )
     elif len(lists) > 1:
         yield build_etcd_finding(
-            "the etcd member lists differ", expected="expected identical lists", details=details
+            "the etcd member lists differ",
+            expected="expected identical lists",
+            details=details,
+            reporter=first_reporter,
         )
     for listing, reporters in lists.items():
         for finding in _check_member_list(listing, cluster, required_nodes, allowed_nodes):
             yield Finding(
-                finding, details=[*finding.details, f"in the member list of {', '.join(reporters)}"]
+                finding,
+                details=[*finding.details, f"in the member list of {', '.join(reporters)}"],
+                reporter="" if finding.where else reporters[0],
             )
     for view in membership.views:
         for probe in () if isinstance(view.health, Unknown) else view.health:
             if not probe.healthy:
-                owner, url = (
-                    find_server_name_by_url(probe.endpoint, cluster)
-                    or map_client_urls(view.member_list, cluster).get(probe.endpoint, ""),
-                    excerpt(probe.endpoint),
-                )
-                observed = f"{view.node} reports that etcd on {owner or url} is unhealthy"
-                yield build_etcd_finding(
-                    observed, owner, details=[f"{url}: {excerpt(probe.error)}"]
-                )
+                url = probe.endpoint
+                owners = map_client_urls(view.member_list, cluster)
+                owner = find_server_name_by_url(url, cluster) or owners.get(url, "")
+                observed = f"{view.node} reports that etcd on {owner or excerpt(url)} is unhealthy"
+                yield build_peer_finding(observed, view.node, owner, url, probe.error)
 
 
 def _check_member_list(
@@ -297,18 +307,21 @@ def _check_member_list(
     """Yield findings unless each required node has one voter and only allowed nodes have any."""
     voters = Counter[str]()
     for member in member_list.members:
-        owners, details = find_member_nodes(member, cluster), [format_member(member)]
+        owners = find_member_nodes(member, cluster)
+        build_finding = partial(
+            build_etcd_finding,
+            details=[format_member(member)],
+            symptom_of=[member_id_cause(member.id)],
+        )
         if not member.started:
-            yield build_etcd_finding("an etcd member has not started", details=details)
+            yield build_finding("an etcd member has not started")
         elif member.learner:
-            yield build_etcd_finding(
-                "an etcd member is a learner", ", ".join(owners), "expected a voter", details
+            yield build_finding(
+                "an etcd member is a learner", ", ".join(owners), "expected a voter"
             )
         elif len(owners) != 1:
             owner_names = " and ".join(owners) or "no control plane of the inventory"
-            yield build_etcd_finding(
-                f"an etcd member belongs to {owner_names}", ", ".join(owners), details=details
-            )
+            yield build_finding(f"an etcd member belongs to {owner_names}", ", ".join(owners))
         else:
             voters.update(owners)
     if missing := ", ".join(sorted(required_nodes.difference(voters))):
@@ -322,13 +335,17 @@ def _check_member_list(
             yield build_etcd_finding(observed, name, "but the inventory says that it runs no etcd")
             continue
         if count > 1:
-            details = [
-                format_member(member)
+            members = [
+                member
                 for member in member_list.members
                 if name in find_member_nodes(member, cluster)
             ]
             yield build_etcd_finding(
-                f"{name} has {count} members in etcd", name, "expected 1", details
+                f"{name} has {count} members in etcd",
+                name,
+                "expected 1",
+                map(format_member, members),
+                symptom_of=[member_id_cause(member.id) for member in members],
             )
         if name not in allowed_nodes:
             yield build_etcd_finding(
@@ -342,7 +359,7 @@ def _list_inconclusive_reasons(
     """Yield the reasons why the view of a required node is missing or incomplete."""
     for view in (item for item in membership.views if item.node in required_nodes):
         if isinstance(view.member_list, Unknown) or isinstance(view.health, Unknown):
-            yield from list_unknown_reasons(view.member_list, view.health)
+            yield from list_query_failures(view.node, view.member_list, view.health)
             continue
         for member in view.member_list.members:
             if not any(item.endpoint in member.client_urls for item in view.health):

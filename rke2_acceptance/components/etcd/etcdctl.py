@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
+from rke2_acceptance.components.etcd.causes import (
+    endpoint_cause,
+    list_alarm_causes,
+)
 from rke2_acceptance.components.nodes.listeners import (
     ETCD_CLIENT_PORT,
     LOOPBACK,
@@ -18,7 +22,7 @@ from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.requests import HostCommand
-from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.queries.results import ParseError, excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -101,7 +105,7 @@ def find_server_name_by_url(url: str, cluster: Cluster) -> str:
 
 
 def build_etcd_finding(
-    observed: str, where: str = "", expected: str = "", details: Iterable[str] = ()
+    observed: str, where: str = "", expected: str = "", details: Iterable[str] = (), **fields: Any
 ) -> Finding:
     """Build a finding whose hint warns against changes, since a hasty repair can destroy etcd."""
     hint = f"change nothing; {format_unit_hint(where or 'each control plane', 'rke2-server')}"
@@ -112,4 +116,17 @@ def build_etcd_finding(
         details=details,
         hint=Diagnose(hint),
         code=FindingCode.CHANGE_NOTHING,
+        suspects=where.split(", ") if where else (),
+        **fields,
+    )
+
+
+def build_peer_finding(observed: str, reporter: str, owner: str, url: str, error: str) -> Finding:
+    """Build the finding that one server cannot use a member. `owner` is its node, if it has one."""
+    return build_etcd_finding(
+        observed,
+        owner,
+        details=[f"{excerpt(url)}: {excerpt(error)}"],
+        reporter=reporter,
+        symptom_of=(endpoint_cause(url), *list_alarm_causes(error)),
     )

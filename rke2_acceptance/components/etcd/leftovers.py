@@ -5,6 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from rke2_acceptance.components.etcd.causes import (
+    endpoint_cause,
+    member_id_cause,
+)
 from rke2_acceptance.components.etcd.etcd import find_member_nodes
 from rke2_acceptance.queries.results import Unknown
 
@@ -26,10 +30,10 @@ class LeftoverMember:
     responds: bool
     is_removable: bool
 
-    def is_named_in(self, text: str) -> bool:
-        """Return whether a message contains the member's ID or one of its client URLs."""
-        names = (f"member {self.member.id:x} ", *self.member.client_urls)
-        return any(name in text for name in names if name)
+    @property
+    def causes(self) -> set[str]:
+        """Return the causes by which a finding refers to the member."""
+        return {member_id_cause(self.member.id), *map(endpoint_cause, self.member.client_urls)}
 
 
 def list_leftover_members(membership: Membership, cluster: Cluster) -> list[LeftoverMember]:

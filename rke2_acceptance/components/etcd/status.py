@@ -9,9 +9,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import field
 
+from rke2_acceptance.components.etcd.causes import (
+    list_alarm_causes,
+    list_query_failures,
+)
 from rke2_acceptance.components.etcd.etcd import Etcd, map_client_urls
 from rke2_acceptance.components.etcd.etcdctl import (
     build_etcd_finding,
+    build_peer_finding,
     find_server_name_by_url,
     require_valid_etcd_ids,
     run_etcdctl,
@@ -229,19 +234,20 @@ def check_etcd_members_caught_up(
         Finding("etcd was not queried", where=name) for name in names if name not in views
     ]
     findings = [
-        finding
+        finding if finding.where else Finding(finding, reporter=status.node)
         for status in statuses
         for finding in (
             *_check_member_statuses(status, cluster, names),
             *check_single_leader(status.list_members(cluster), f"seen from {status.node}"),
         )
     ]
-    return combine_findings(findings, [*not_queried, *list_unknown_reasons(*views.values())])
+    failures = [reason for name in views for reason in list_query_failures(name, views[name])]
+    return combine_findings(findings, [*not_queried, *failures])
 
 
 def _check_member_statuses(
     cluster_status: EtcdClusterStatus, cluster: Cluster, node_names: list[str]
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield a finding for each member that is absent, a learner, lagging or reports an error."""
     details = [f"seen from {cluster_status.node}"]
     unreachable = set()
@@ -251,9 +257,7 @@ def _check_member_statuses(
             observed = (
                 f"{cluster_status.node} cannot get the status of etcd on {owner or excerpt(url)}"
             )
-            yield build_etcd_finding(
-                observed, owner, details=[f"{excerpt(url)}: {excerpt(reason)}"]
-            )
+            yield build_peer_finding(observed, cluster_status.node, owner, url, reason)
     members = {member.node: member for member in cluster_status.list_members(cluster)}
     for name in node_names:
         if name in members:
@@ -274,7 +278,9 @@ def check_member(
     if not member.responds:
         yield build_finding(f"{subject} does not respond")
     for error in member.errors:
-        yield build_finding(f"{subject} reports the error {excerpt(error)}")
+        yield build_finding(
+            f"{subject} reports the error {excerpt(error)}", symptom_of=list_alarm_causes(error)
+        )
     if member.lag > MAX_RAFT_LAG_ENTRIES and not allow_lag:
         yield build_finding(
             f"{subject} is {member.lag} entries behind the leader",

@@ -213,11 +213,11 @@ def _check_status(ctx: HealthContext) -> Iterator[Finding]:
     if cli.is_uninstalled(status):
         finding = cli.describe_uninstalled(ctx.cluster)
         yield _classify_gate_finding(
-            ctx, "H25.missing", AGENT_DAEMONSET, finding, urgency=Urgency.CLUSTER_DOWN
+            "H25.missing", AGENT_DAEMONSET, finding, urgency=Urgency.CLUSTER_DOWN
         )
         return
     for component, finding in cli.check_cilium_deployments(status, ctx.cluster):
-        yield _classify_gate_finding(ctx, "H25.missing", component, finding)
+        yield _classify_gate_finding("H25.missing", component, finding)
     for component, name, problems in status.problems:
         yield from _check_error_entry(ctx, status, pods, (component, name, problems))
     for component, counts in status.pod_counts:
@@ -264,15 +264,17 @@ def _check_error_entry(
     if affected and not crashing and all(_is_in_transition(ctx, pod) for pod in affected):
         return
     finding = cli.describe_problems(status, component, name, problems, ctx.cluster)
+    # A waiver may name any node that Cilium's own output mentions.
+    output = f"{name} {problems.errors} {problems.warnings}"
+    mentioned = [("H25", node.name) for node in ctx.cluster.nodes if node.name in output]
+    finding = Finding(finding, waivable_as=mentioned)
     fields: dict[str, Any] = {"symptom_of": _list_node_causes(affected)}
     if component == AGENT_DAEMONSET and name in pods and pods[name].node:
         fields |= {"subject": pods[name].node, "urgency": Urgency.NODE_DOWN}
     if problems.errors:
-        yield _classify_gate_finding(ctx, "H25.error", component, finding, **fields)
+        yield _classify_gate_finding("H25.error", component, finding, **fields)
     else:
-        yield _classify_gate_finding(
-            ctx, "H25.warning", component, finding, level=Level.WARN, **fields
-        )
+        yield _classify_gate_finding("H25.warning", component, finding, level=Level.WARN, **fields)
 
 
 def _is_harmless(status: CiliumStatusReport, agent: str, warning: object) -> bool:
@@ -491,15 +493,8 @@ def _describe_unknown(
     )
 
 
-def _classify_gate_finding(
-    ctx: HealthContext, code: str, component: str, finding: Finding, **fields: Any
-) -> Finding:
-    """Return a gate's finding about a Cilium component with a code, a cause and these fields.
-
-    A waiver may name `cilium`, or any node that the finding mentions.
-    """
-    text = " ".join((finding.where, finding.observed, finding.expected, *finding.details))
-    node_waivers = (("H25", node.name) for node in ctx.cluster.nodes if node.name in text)
+def _classify_gate_finding(code: str, component: str, finding: Finding, **fields: Any) -> Finding:
+    """Return a gate's finding about a Cilium component with a code, a cause and these fields."""
     return Finding(
         finding.observed,
         code=code,
@@ -507,7 +502,7 @@ def _classify_gate_finding(
         expected=finding.expected,
         details=finding.details,
         cause=f"workload kube-system/{component}",
-        waivable_as=(*_WAIVABLE_AS_CILIUM, *node_waivers),
+        waivable_as=(*_WAIVABLE_AS_CILIUM, *finding.waivable_as),
         hint=finding.hint,
         **fields,
     )

@@ -5,6 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.etcd.causes import (
+    ALARM_CAUSES,
+    list_alarm_causes,
+)
 from rke2_acceptance.components.etcd.etcd import (
     Etcd,
     check_etcd_voter_on_every_server,
@@ -55,7 +59,6 @@ if TYPE_CHECKING:
 
 _UNREACHABLE_CAUSE: Final = "etcd unreachable"
 _SIZE_CAUSE: Final = "etcd size"
-_ALARM_CAUSES: Final = {"NOSPACE": ETCD_NOSPACE_CAUSE, "CORRUPT": "etcd CORRUPT alarm"}
 _COUNT_OBJECTS_COMMAND: Final = (
     "kubectl get --raw /metrics | grep -E '^apiserver_(storage|resource)_objects'"
     " | sort -gk2 | tail"
@@ -243,6 +246,7 @@ def _check_database(ctx: HealthContext, node: Node, cause: str) -> Iterator[Find
             yield Finding(
                 f"etcd reports an error: {error}",
                 code="H7.error",
+                symptom_of=list_alarm_causes(error),
                 where=node.name,
                 diagnose=(format_unit_hint(node.name, "rke2-server"),),
             )
@@ -273,11 +277,12 @@ def _is_api_writing(ctx: HealthContext) -> bool:
 
 def _find_leftover(ctx: HealthContext, finding: Finding) -> LeftoverMember | None:
     """Return the leftover member that a server's report about the members is about, if any."""
-    if finding.code not in {"H8.member", "H10.member"}:
+    if not finding.symptom_of:
         return None
-    text = " ".join((finding.observed, *finding.details))
     leftovers = list_leftover_members(ctx.query(Etcd).membership(), ctx.cluster)
-    return next((leftover for leftover in leftovers if leftover.is_named_in(text)), None)
+    return next(
+        (leftover for leftover in leftovers if leftover.causes & {*finding.symptom_of}), None
+    )
 
 
 def _describe_leftover(ctx: HealthContext, leftover: LeftoverMember, report: Finding) -> Finding:
@@ -313,13 +318,12 @@ def _describe_leftover(ctx: HealthContext, leftover: LeftoverMember, report: Fin
 def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[Finding]:
     """Yield the findings with their causes, because every member reports the same problem."""
     servers = [node.name for node in ctx.cluster.etcd_nodes]
-    remote = [node.name for node in ctx.cluster.etcd_nodes if not node.runs_api_server]
     for finding in findings:
-        commands = " ".join((*finding.diagnose, *finding.fix))
         name = finding.where
-        text = " ".join((finding.observed, *finding.details))
-        # The alarm names come from etcd's own output, which the gates quote unchanged.
-        if alarm := next((alarm for alarm in _ALARM_CAUSES if alarm in text), None):
+        # One member can report that another one is unhealthy.
+        others = [server for server in finding.suspects if server != name]
+        alarms = (alarm for alarm, cause in ALARM_CAUSES.items() if cause in finding.symptom_of)
+        if alarm := next(alarms, None):
             yield Finding(
                 f"etcd has a {alarm} alarm",
                 code=f"{finding.check}.alarm",
@@ -327,12 +331,11 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
                 urgency=Urgency.CLUSTER_DOWN if alarm == "CORRUPT" else Urgency.DEGRADED,
                 diagnose=finding.diagnose,
                 fix=finding.fix,
-                cause=_ALARM_CAUSES[alarm],
+                cause=ALARM_CAUSES[alarm],
                 waivable_as=((finding.check, name),),
             )
         elif finding.level is Level.UNKNOWN:
-            # The member of an etcd-only server is queried through another server's kubectl.
-            members = [name, *(server for server in remote if f"etcd-{server} " in commands)]
+            members = [name, *others]
             outages = (API_CAUSE, _UNREACHABLE_CAUSE)
             yield finding.copy_with(symptom_of=(*_list_member_causes(members), *outages))
         elif leftover := _find_leftover(ctx, finding):
@@ -341,12 +344,6 @@ def _attach_causes(ctx: HealthContext, findings: Iterable[Finding]) -> Iterator[
             yield finding
         else:
             cause = etcd_member_cause(name) if name in servers else "etcd members"
-            # One member can report that another one is unhealthy.
-            others = [
-                server
-                for server in servers
-                if server != name and server in finding.observed.split()
-            ]
             causes = (*list_etcd_outage_causes(name), *_list_member_causes(others))
             yield finding.copy_with(cause=cause, symptom_of=causes)
 
@@ -429,7 +426,7 @@ def _check_counters(ctx: HealthContext, node: Node, metrics: Metrics) -> Iterato
     if elections:
         level = Level.FAIL if elections > limits.etcd_elections else Level.WARN
         message = f"etcd had {format_count(elections, 'leader election')} in 24 hours"
-        yield _build_finding("H9.elections", node, message, level)
+        yield _build_finding("H9.elections", node, message, level).copy_with(occurrences=elections)
     slow = measure("slow requests", "etcd_server_slow_apply_total")
     if slow > limits.etcd_slow_applies:
         yield _build_finding(

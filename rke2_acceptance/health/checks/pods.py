@@ -205,6 +205,7 @@ def check_restarts(ctx: HealthContext) -> Iterator[Finding]:
                 f"a container of pod {pod.name} had {format_count(restarts, 'restart')} in "
                 f"24 hours",
                 level=Level.FAIL if restarts > limit else Level.WARN,
+                occurrences=restarts,
             )
     ctx.measure_growth(_ALL_RESTARTS, 0)
     ctx.record(Measurement("container_restarts", most, maximum=limit, trend=True))

@@ -189,6 +189,7 @@ def _check_unit(ctx: HealthContext, node: Node, unit: Unit, cause: str) -> Itera
         yield Finding(
             f"systemd restarted {unit.name} {restarts} times in 24 hours",
             code="H13.restarts",
+            occurrences=restarts,
             where=node.name,
             expected=f"expected at most {limit}",
             diagnose=(format_unit_hint(node.name, unit.name),),

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 from rke2_acceptance.health import registry
 from rke2_acceptance.health.causes import ETCD_QUORUM_CAUSE
 from rke2_acceptance.health.context import HealthContext
+from rke2_acceptance.inventory.finding_catalog import all_codes_have_policy
+from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.health_checks import explain_left_out
 from rke2_acceptance.queries.context import VALUES, Context
 from rke2_acceptance.queries.findings import Finding, Findings, Level, Urgency, get_level
@@ -37,8 +39,6 @@ RollCheck: TypeAlias = Callable[["RollContext"], Query[Findings]]
 
 _PINS_OF_RKE2: Final = frozenset({"rke2", "kubernetes", "etcd"})
 _SAME_IN_EVERY_STEP: Final = frozenset({"checks", "network"})
-# Their grace period is for a node that an autoscaler adds, a user's deployment, or a burst of load.
-_KEEPS_GRACE_PERIOD: Final = frozenset({"H16", "H27", "H42"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,7 +131,8 @@ class RollContext(Context):
         for check_id in check_ids:
             if explain_left_out(cluster, check_id) and not cluster.discovery_errors:
                 continue
-            has_grace = not after_change or check_id in _KEEPS_GRACE_PERIOD
+            keeps_grace = all_codes_have_policy(check_id, Policy.KEEPS_GRACE_PERIOD)
+            has_grace = keeps_grace or not after_change
             checked = cluster if has_grace else without_grace
             ctx = self.add_history(HealthContext.without_history(checked, client, check_id))
             ctx = replace(ctx, now=now, hosts=hosts, roll=self.state if excuse_roll else None)

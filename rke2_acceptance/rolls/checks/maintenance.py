@@ -9,7 +9,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from rke2_acceptance.health.rolls import REPORTED_BY_PEER
+from rke2_acceptance.health.causes import list_blamed_nodes
+from rke2_acceptance.inventory.finding_catalog import has_policy
+from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import node_cause
 from rke2_acceptance.queries.findings import Finding, Urgency
@@ -29,19 +31,7 @@ if TYPE_CHECKING:
 SAVED_STATE: Final = "node_states"
 """The key of the facts that have the saved values of each node."""
 
-# Every start of RKE2 renews the certificates that expire within 120 days.
-_RENEWED_AT_START: Final = frozenset({"H1.expiry", "H2.expiry"})
-_REPAIRED_ON_NODE: Final = {
-    RollKind.RESTART: _RENEWED_AT_START,
-    RollKind.REBOOT: _RENEWED_AT_START,
-    RollKind.CERTIFICATES: _RENEWED_AT_START,
-}
-_REPAIRED_IN_CLUSTER: Final = {
-    # A copied kubeconfig is renewed by copying it again after the rotation.
-    RollKind.CERTIFICATES: {"H4.expiry"},
-    # The gate `before.encryption` rejects the problems that a rotation does not repair.
-    RollKind.ENCRYPTION_KEY: {"H29.encryption", "H29.plaintext"},
-}
+_RESTARTING_KINDS: Final = frozenset({RollKind.RESTART, RollKind.REBOOT, RollKind.CERTIFICATES})
 
 
 def explain_refusal(cluster: Cluster, kind: RollKind, names: Collection[str]) -> str:
@@ -135,9 +125,13 @@ def is_repaired(finding: Finding, roll: Roll) -> bool:
     """Return whether the roll is expected to repair the health finding."""
     if roll.kind is RollKind.REPLACE:
         return any(_is_caused_by_node(finding, name) for name in roll.nodes)
-    return finding.code in _REPAIRED_IN_CLUSTER.get(roll.kind, ()) or (
-        finding.where in roll.nodes and finding.code in _REPAIRED_ON_NODE.get(roll.kind, ())
-    )
+    if has_policy(finding.code, Policy.REPAIRED_BY_RESTART):
+        return roll.kind in _RESTARTING_KINDS and finding.where in roll.nodes
+    if has_policy(finding.code, Policy.REPAIRED_BY_KEY_ROTATION):
+        return roll.kind is RollKind.ENCRYPTION_KEY
+    if has_policy(finding.code, Policy.REPAIRED_BY_CERTIFICATE_ROTATION):
+        return roll.kind is RollKind.CERTIFICATES
+    return False
 
 
 def _is_caused_by_node(finding: Finding, name: str) -> bool:
@@ -147,9 +141,4 @@ def _is_caused_by_node(finding: Finding, name: str) -> bool:
     """
     if finding.urgency is Urgency.CLUSTER_DOWN:
         return False
-    if finding.where == name:
-        return True
-    suspects = {cause for cause in finding.symptom_of if cause.startswith(node_cause(""))}
-    if finding.code in REPORTED_BY_PEER:
-        suspects.discard(node_cause(finding.where))
-    return suspects == {node_cause(name)}
+    return finding.where == name or list_blamed_nodes(finding, node_cause) == {name}

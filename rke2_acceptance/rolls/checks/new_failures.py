@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import hashlib
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.health.rolls import is_about_chart_installer
+from rke2_acceptance.inventory.finding_catalog import find_entry, has_policy
+from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.kube.lists import get_pods
@@ -25,22 +26,7 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.rolls.checks.context import RollContext
 
-COUNTER_CODES: Final = frozenset({"H9.elections", "H13.restarts", "H17.restarts"})
-"""The findings that count a day's events, to which every restart of a node adds."""
-
 _COUNTERS: Final = "health_counters"
-_DIGEST_LENGTH: Final = 10
-_MIXED_VERSIONS: Final = frozenset({"H15.mixed", "H15.binary"})
-_WORKLOAD_CHECKS: Final = frozenset({"H17", "H30"})
-_LACKS_PODS: Final = frozenset({"H17.not-ready", "H30.unavailable"})
-_WORKLOAD_GATES: Final = ("next.addons", "next.workloads", "node.pods", "after.workloads")
-# The gates that ask the same question as a health check, so that one acceptance does for both.
-_GATES_BY_CHECK: Final = {
-    "H16": ("next.nodes", "after.nodes"),
-    "H17": _WORKLOAD_GATES,
-    "H20.replicas": ("next.volumes", "after.volumes"),
-    "H30": _WORKLOAD_GATES,
-}
 
 
 def list_hosts_to_check(roll: RollContext) -> set[str]:
@@ -61,13 +47,14 @@ def is_ended_by_upgrade(finding: Finding, roll: RollContext) -> bool:
     """Return whether the roll is an upgrade, and the finding comes from mixed versions."""
     if roll.state.kind is not RollKind.UPGRADE:
         return False
-    if finding.check in {"H17", "H19"} and is_about_chart_installer(finding, roll):
+    may_be_chart = has_policy(finding.code, Policy.ENDED_BY_CHART_UPGRADE)
+    if may_be_chart and is_about_chart_installer(finding, roll):
         # RKE2's charts cannot be installed for as long as a server has the old version.
         with suppress(InconclusiveError):
             nodes = roll.query(Nodes).via_api().nodes
             servers = {node.name for node in roll.cluster.control_planes}
             return len({node.kubelet for node in nodes if node.name in servers}) > 1
-    return finding.code in _MIXED_VERSIONS
+    return has_policy(finding.code, Policy.ENDED_BY_UPGRADE)
 
 
 def is_yet_to_be_repaired(finding: Finding, roll: RollContext) -> bool:
@@ -77,9 +64,10 @@ def is_yet_to_be_repaired(finding: Finding, roll: RollContext) -> bool:
     is_node_step = roll.check.startswith("node.")
     if is_node_step or finding.where in roll.state.list_nodes(NodeStatus.PASSED):
         # Until the last server has the new key, even those that have it report a mismatch.
-        return finding.check == "H29" and is_repaired(finding, roll.state)
+        needs_new_key = has_policy(finding.code, Policy.REPAIRED_BY_KEY_ROTATION)
+        return needs_new_key and is_repaired(finding, roll.state)
     # An operator may cordon the next node before asking for it.
-    if finding.code == "H16.cordoned" and finding.where == roll.node.name:
+    if has_policy(finding.code, Policy.CAUSED_BY_CORDON) and finding.where == roll.node.name:
         return True
     return is_repaired(finding, roll.state) or is_ended_by_upgrade(finding, roll)
 
@@ -91,14 +79,16 @@ def is_left_to_workload_gates(finding: Finding, roll: RollContext) -> bool:
     """
     if finding.level is Level.UNKNOWN:
         return False
-    if finding.check == "H32":
+    if has_policy(finding.code, Policy.USER_ACTIVITY):
         return True
     namespace, has_namespace, _ = finding.where.partition("/")
-    if finding.check not in _WORKLOAD_CHECKS or not has_namespace or finding.code == "H30.add-on":
+    if not has_namespace:
         return False
     if not is_system_namespace(namespace):
-        return finding.code != "H17.crash-loop" or has_pod_records(roll)
-    return finding.code in _LACKS_PODS and not any(
+        if has_policy(finding.code, Policy.WORKLOAD_IF_RECORDED):
+            return has_pod_records(roll)
+        return has_policy(finding.code, Policy.WORKLOAD)
+    return has_policy(finding.code, Policy.SYSTEM_WORKLOAD) and not any(
         pod.owner == "Node" and pod.workload == finding.where for pod in get_pods(roll)
     )
 
@@ -108,28 +98,29 @@ def find_gate_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str |
     if finding.level is Level.UNKNOWN:
         return None
     by_name = {entry: reason for entry, reason in accepted.items() if "=" in entry}
-    gates = _GATES_BY_CHECK.get(finding.code) or _GATES_BY_CHECK.get(finding.check, ())
+    catalog_entry = find_entry(finding.code)
+    gates = catalog_entry.accepted_with if catalog_entry else ()
     return find_acceptance(by_name, gates, [finding.where])
 
 
 @dataclass
 class CounterWatch:
-    """Remembers since when each finding about a counter has been the same, during one gate."""
+    """Remembers since when each counter has had its current value, during one gate."""
 
-    _first_seen: dict[str, tuple[str, float]] = field(default_factory=dict)
+    _first_seen: dict[str, tuple[int, float]] = field(default_factory=dict)
 
     def has_stopped_rising(self, finding: Finding, roll: RollContext) -> bool:
         """Return whether it is as it was for the previous node, or for the whole settling time."""
-        text = " ".join((finding.observed, *finding.details)).encode(errors="replace")
-        digest = hashlib.sha256(text).hexdigest()[:_DIGEST_LENGTH]
-        roll.saved.setdefault(_COUNTERS, {})[finding.id] = digest
+        count = finding.occurrences
+        roll.saved.setdefault(_COUNTERS, {})[finding.id] = count
+        # Release 0.3 stored a digest, which equals no count and so costs one settling time.
         if any(
-            event.data.get("facts", {}).get(_COUNTERS, {}).get(finding.id) == digest
+            event.data.get("facts", {}).get(_COUNTERS, {}).get(finding.id) == count
             for event in roll.state.events
         ):
             return True
-        earlier_digest, since = self._first_seen.get(finding.id, ("", 0.0))
-        if digest != earlier_digest:
-            self._first_seen[finding.id] = (digest, time.monotonic())
+        earlier_count, since = self._first_seen.get(finding.id, (None, 0.0))
+        if count != earlier_count:
+            self._first_seen[finding.id] = (count, time.monotonic())
             return False
         return time.monotonic() - since >= roll.limits.roll_settle

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.drills.locks import DrillLocks
 from rke2_acceptance.health.registry import HOST_CHECKS
+from rke2_acceptance.inventory.finding_catalog import has_policy
+from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.health_checks import CHECKS, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND
 from rke2_acceptance.queries.context import WARNINGS, node_cause
@@ -29,7 +31,6 @@ from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.rolls.checks.context import find_acceptance
 from rke2_acceptance.rolls.checks.maintenance import is_repaired
 from rke2_acceptance.rolls.checks.new_failures import (
-    COUNTER_CODES,
     CounterWatch,
     find_gate_acceptance,
     is_ended_by_upgrade,
@@ -47,11 +48,6 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.checks.context import RollContext
 
 _ALL_CHECKS: Final = tuple(check.id for check in CHECKS)
-# What these report as a risk can still be the end of a change, so it is worth waiting for.
-_SETTLING_CHECKS: Final = frozenset({"H2", "H15", "H16", "H29"})
-_NEVER_ACCEPTED: Final = frozenset(
-    {"H7.nospace", "H7.alarm", "H8.alarm", "H10.alarm", "H10.quorum"}
-)
 _MAX_DETAILS: Final = 4
 
 
@@ -75,7 +71,7 @@ def require_health_before(roll: RollContext) -> None:
     blocking = [
         finding
         for finding in unaccepted
-        if finding.code in _NEVER_ACCEPTED
+        if _is_never_accepted(finding)
         or not (is_repaired(finding, state) or is_ended_by_upgrade(finding, roll))
     ]
     require_no_findings(
@@ -135,7 +131,7 @@ class _NewFailures:
         failing = {finding.check for finding in new}
         self._failing_ids = [check_id for check_id in self.check_ids if check_id in failing]
         findings = _report(new)
-        if all(finding.code in COUNTER_CODES for finding in new):
+        if all(has_policy(finding.code, Policy.COUNTER) for finding in new):
             return tuple(map(ProvisionalFinding, findings))
         return tuple(map(PermanentFinding, findings)) if all(map(_is_lasting, new)) else findings
 
@@ -156,7 +152,7 @@ class _NewFailures:
             finding
             for finding in _select_failures(roll, check_ids, findings)
             if finding.id not in known_ids
-            if finding.code in _NEVER_ACCEPTED or not is_yet_to_be_repaired(finding, roll)
+            if _is_never_accepted(finding) or not is_yet_to_be_repaired(finding, roll)
         ]
         new = []
         for finding in _drop_accepted(roll, failures, accepted):
@@ -172,15 +168,21 @@ class _NewFailures:
             return f"accepted: {reason}"
         if is_left_to_workload_gates(finding, roll):
             return "only pods that the roll has lost stop it"
-        if finding.code in COUNTER_CODES and self._counters.has_stopped_rising(finding, roll):
+        is_counter = has_policy(finding.code, Policy.COUNTER)
+        if is_counter and self._counters.has_stopped_rising(finding, roll):
             return "the count has stopped rising"
         return ""
+
+
+def _is_never_accepted(finding: Finding) -> bool:
+    """Return whether the finding stops a roll whatever was accepted or waived."""
+    return has_policy(finding.code, Policy.NEVER_ACCEPTED)
 
 
 def _is_lasting(finding: Finding) -> bool:
     """Return whether waiting is pointless: it renews no certificate and makes no backup."""
     is_risk = finding.level is Level.FAIL and finding.urgency is Urgency.AT_RISK
-    return is_risk and finding.check not in _SETTLING_CHECKS
+    return is_risk and not has_policy(finding.code, Policy.SETTLES)
 
 
 def _select_failures(
@@ -200,7 +202,7 @@ def _select_failures(
     return [
         finding.copy_with(level=Level.FAIL) if finding.waived else finding
         for finding in findings
-        if finding.level is not Level.WARN or finding.code in _NEVER_ACCEPTED
+        if finding.level is not Level.WARN or _is_never_accepted(finding)
     ]
 
 
@@ -220,7 +222,7 @@ def _drop_accepted(
 
 def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | None:
     """Return the reason of an acceptance, by `NAME` or `NAME=OBJECT`, that covers the finding."""
-    if finding.code in _NEVER_ACCEPTED:
+    if _is_never_accepted(finding):
         return None
     check = find_check(finding.check)
     names = [finding.code, *((check.id, check.name) if check else ())]
@@ -237,7 +239,7 @@ def _find_acceptance(finding: Finding, accepted: Mapping[str, str]) -> str | Non
 def _report(findings: Sequence[Finding]) -> Findings:
     """Return one finding for each cause, or raise `InconclusiveError` if none is a failure."""
     # Without a healthy etcd, most checks cannot run, and accepting that would not help.
-    is_etcd_broken = any(finding.code in _NEVER_ACCEPTED for finding in findings)
+    is_etcd_broken = any(_is_never_accepted(finding) for finding in findings)
     problems = tuple(
         _describe_problem(problem, is_etcd_broken=is_etcd_broken)
         for problem in group_by_cause(findings)

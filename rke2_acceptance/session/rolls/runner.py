@@ -14,6 +14,7 @@ from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.health.history import HealthHistory
 from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.applylog.state.drills import find_running_drills
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.health.boots import list_planned_reboots
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Gate
@@ -35,7 +36,6 @@ from rke2_acceptance.session.rolls.procedure import ROLL, RollPhase
 from rke2_acceptance.session.rolls.shared_state import redact_event_data
 from rke2_acceptance.session.rolls.waits import RollWait
 from rke2_acceptance.session.state import ROLL_CONTEXT, ROLL_MODULES, ROLL_REQUEST, SIGNAL_HANDLER
-from rke2_acceptance.transport.adaptation import PathLookupClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping, Sequence

@@ -57,7 +57,13 @@ def apply_roll(finding, roll, facts=None):
 
 def report_peer(observer, other):
     causes = (f"node {observer}", f"node {other}")
-    return Finding(f"{other} is unhealthy", code="H10.member", where=observer, symptom_of=causes)
+    return Finding(
+        f"{other} is unhealthy",
+        code="H10.member",
+        where=observer,
+        symptom_of=causes,
+        suspects=[other],
+    )
 
 
 def set_kubelet(node, version):

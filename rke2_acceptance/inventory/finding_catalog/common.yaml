@@ -1,6 +1,7 @@
 # The kinds of findings that any health check can report.
 
 unknown:
+  policy: []
   meaning: A part of the check could not run, so nothing is known about it. This is never a pass.
   limit: >-
     There is no threshold: the result is UNKNOWN.
@@ -9,11 +10,13 @@ unknown:
     that it needs.
 
 more:
+  policy: []
   meaning: The check has further findings of the same level, which are only counted.
   limit: A check lists 50 findings of each level.
   repair: Repair the listed findings, which often share a cause with the others.
 
 tenants:
+  policy: []
   meaning: >-
     Workloads outside `health.platform_namespaces` have problems, which are summarized in one
     warning.
@@ -23,6 +26,7 @@ tenants:
     `health.platform_namespaces`.
 
 left-out:
+  policy: []
   meaning: A check failed in an earlier run, and the part that it checks has since been removed.
   limit: It fails once.
   repair: Restore the part, or run the checks again if it was removed on purpose.

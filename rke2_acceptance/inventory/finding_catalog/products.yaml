@@ -1,6 +1,7 @@
 # The findings about products that only some clusters have.
 
 H24.vip:
+  policy: []
   meaning: keepalived's VIP is on no server, on several, or on the wrong node.
   limit: Exactly one server must hold it.
   repair: >-
@@ -8,23 +9,28 @@ H24.vip:
     keepalived and its check script on the server that should hold it.
 
 H24.configuration:
+  # keepalived's check script fails while RKE2 is stopped.
+  policy: [caused-by-restart]
   meaning: keepalived's configuration differs from the inventory, or its check script does not work.
   repair: >-
     Correct keepalived's configuration or the inventory. Reload keepalived on one server at a time,
     and on the VIP's holder last.
 
 H24.stopped:
+  policy: [caused-by-restart]
   meaning: keepalived is not running on a server, which therefore cannot take over the VIP.
   limit: It fails if keepalived is stopped, and warns if it is not installed.
   repair: Install keepalived or correct the error in its journal, and start it.
 
 H25.missing:
+  policy: [caused-by-broken-cni]
   meaning: A workload of Cilium is missing, is scaled to zero or lacks pods.
   repair: >-
     Restore the workload from Cilium's chart, and check that its node selector and tolerations cover
     the nodes.
 
 H25.error:
+  policy: [caused-by-restart]
   meaning: >-
     `cilium status` reports an error for a component.
   limit: A pod may take {transition} s to start.
@@ -32,6 +38,7 @@ H25.error:
     Correct the error in the log of that Cilium pod, or revert the last change to Cilium's values.
 
 H25.warning:
+  policy: [caused-by-restart]
   meaning: >-
     `cilium status` reports a warning for a component.
   limit: There is no threshold, and it only warns.
@@ -40,21 +47,25 @@ H25.warning:
     replaced.
 
 H25.addresses:
+  policy: []
   meaning: A node is running out of pod addresses. Without any, it starts no pod.
   limit: It fails at {pod_addresses_used_percent} % in use.
   repair: Move pods to other nodes.
 
 H25.identities:
+  policy: []
   meaning: >-
     The cluster is running out of Cilium identities, usually because one label has many values.
   limit: It fails at {cilium_identities_used_percent} % of 65,535.
   repair: Remove the label that differs for every pod, or exclude it in Cilium's `labels` setting.
 
 H25.pod-network:
+  policy: [caused-by-restart]
   meaning: Cilium's own probes do not reach a node through the pod network.
   repair: Allow the tunnel (UDP 8472 for VXLAN), ICMP and TCP 4240 between the nodes.
 
 H25.probes-disabled:
+  policy: []
   meaning: Cilium's health checking is off, so this check cannot test the pod network.
   limit: There is no threshold, and it only warns.
   repair: >-
@@ -62,51 +73,60 @@ H25.probes-disabled:
     network`.
 
 H25.other-cni:
+  policy: []
   meaning: A second network plugin runs beside Cilium and conflicts with it.
   repair: >-
     Give every server the same `cni` setting. Find out which plugin the pods use before you remove
     the other one.
 
 H25.node:
+  policy: [caused-by-restart]
   meaning: A node has no CiliumNode, so other nodes have no route to its pods.
   repair: >-
     Make sure that cilium-operator runs, and then restart that node's Cilium pod, which registers it
     again.
 
 H25.pod-cidr:
+  policy: []
   meaning: A node's pod range overlaps another node's, or is outside the cluster's pod network.
   repair: >-
     Compare Cilium's address pool with `cluster-cidr` and the inventory. Do not edit a pool that is
     in use: a node must be drained before it gets a new range.
 
 H25.policies:
+  policy: []
   meaning: Cilium is configured never to enforce NetworkPolicies.
   repair: >-
     Review the existing policies, which will start to block traffic, and then set
     `policyEnforcementMode` to `default` in Cilium's values.
 
 H25.hubble-port:
+  policy: [caused-by-restart]
   meaning: Hubble's port on a node is unreachable, so the relay misses that node's flows.
   repair: Allow TCP 4244 between the nodes, and check that Hubble is enabled in that node's agent.
 
 H26.lost-events:
+  policy: []
   meaning: A Cilium agent has lost events in the last 24 hours, so Hubble's flows have gaps.
   limit: There is no threshold, and it only warns.
   repair: >-
     Give the agent more CPU, or raise Cilium's monitor aggregation so that there are fewer events.
 
 H27.not-installed:
+  policy: [keeps-grace-period]
   meaning: Argo CD is one of the cluster's parts, but its Application CRD does not exist.
   limit: It fails, but only warns before the runbook has installed Argo CD.
   repair: Install Argo CD, or remove `argocd` from `parts` in the inventory.
 
 H27.missing:
+  policy: [keeps-grace-period]
   meaning: The root Application does not exist, or Argo CD has no Application at all.
   limit: It fails if the inventory names a root Application, and otherwise warns.
   repair: >-
     Apply the Application's manifest again, or correct `names.argocd_application` in the inventory.
 
 H27.stale:
+  policy: [keeps-grace-period]
   meaning: Argo CD has stopped comparing an Application with Git, so its status is out of date.
   limit: It fails after {argocd_status_age} s.
   repair: >-
@@ -114,6 +134,7 @@ H27.stale:
     namespace.
 
 H27.deleting:
+  policy: [keeps-grace-period]
   meaning: An Application is being deleted.
   limit: The root Application fails at once, and any other warns after {transition} s.
   repair: >-
@@ -121,26 +142,31 @@ H27.deleting:
     resources. If it was, repair the resource that blocks it.
 
 H27.error:
+  policy: [keeps-grace-period]
   meaning: An Application has an error condition, such as ComparisonError.
   repair: >-
     Correct the repository's address, credentials or manifests, as the condition's message says.
 
 H27.warning:
+  policy: [keeps-grace-period]
   meaning: An Application has a warning condition, such as a resource that two Applications share.
   limit: There is no threshold, and it only warns.
   repair: Correct the resource that the condition names in Git.
 
 H27.unhealthy:
+  policy: [keeps-grace-period]
   meaning: An Application is not Healthy.
   limit: It may be Progressing for {transition} s.
   repair: Repair the resource that Argo CD shows as unhealthy, or revert the commit that broke it.
 
 H27.suspended:
+  policy: [keeps-grace-period]
   meaning: A resource of an Application is paused or suspended.
   limit: There is no threshold, and it only warns.
   repair: Resume the resource when the reason for suspending it has passed.
 
 H27.out-of-sync:
+  policy: [keeps-grace-period]
   meaning: An Application differs from Git.
   limit: >-
     It fails if automated sync should have corrected it, and warns if it waits for a manual sync.
@@ -148,6 +174,7 @@ H27.out-of-sync:
     Review the difference. Commit it to Git if it is intended, and otherwise sync the Application.
 
 H27.sync-stuck:
+  policy: [keeps-grace-period]
   meaning: A sync of an Application does not finish.
   limit: It fails after {transition} s.
   repair: >-
@@ -155,6 +182,7 @@ H27.sync-stuck:
     again.
 
 H27.sync-failed:
+  policy: [keeps-grace-period]
   meaning: An Application matches Git, but its last sync failed.
   limit: There is no threshold, and it only warns.
   repair: Correct the hook or the resource that failed, and sync the Application again.

@@ -1,17 +1,20 @@
 # The findings about Kubernetes objects and components.
 
 H15.mixed:
+  policy: [settles, ended-by-upgrade]
   meaning: The kubelets run different versions.
   limit: It fails, except during the first {roll_mixed_versions} s of an open upgrade.
   repair: Finish the upgrade, one node at a time and servers first.
 
 H15.inventory:
+  policy: [settles, caused-by-replacement]
   meaning: A node or etcd differs from the version or the description in the inventory.
   repair: >-
     If the change was intended, update the inventory. Otherwise find out what made it, and do not
     downgrade a server to match.
 
 H15.binary:
+  policy: [settles, ended-by-upgrade]
   meaning: >-
     The rke2 binary on disk is not the version that is running, so the next restart changes the
     version.
@@ -20,10 +23,12 @@ H15.binary:
     updates.
 
 H15.static-pod:
+  policy: [settles, caused-by-restart]
   meaning: A Kubernetes component runs another version than its node's kubelet.
   repair: Look for an image override in RKE2's configuration, or finish the upgrade.
 
 H15.rollout:
+  policy: [settles, caused-by-restart]
   meaning: >-
     Cilium or the Ceph driver has an unfinished rollout, or runs another version than the inventory
     pins.
@@ -33,34 +38,44 @@ H15.rollout:
     the inventory.
 
 H15.roll-overdue:
+  policy: [settles]
   meaning: An upgrade or maintenance has been open for so long that it may have been forgotten.
   limit: It is reported after {roll_mixed_versions} s.
   repair: Ask whoever opened the roll to finish it or to abandon it.
 
 H15.skipped:
+  policy: [settles, reports-skipped-node]
   meaning: A roll has skipped this node, which is still behind the others.
   limit: There is no threshold, and it only warns.
   repair: >-
     Give the node the same upgrade or maintenance, or remove it from the cluster and the inventory.
 
 H16.missing:
+  policy: [settles, keeps-grace-period, caused-by-replacement]
+  accepted_with: [next.nodes, after.nodes]
   meaning: A node of the inventory is not registered with the cluster.
   repair: >-
     Look in RKE2's journal on the node for why it cannot join. If it was removed on purpose, remove
     it from the inventory.
 
 H16.unlisted:
+  policy: [settles, keeps-grace-period]
+  accepted_with: [next.nodes, after.nodes]
   meaning: A registered node is not in the inventory, so it is checked through the API only.
   limit: There is no threshold, and it only warns.
   repair: Add the node to the inventory.
 
 H16.not-ready:
+  policy: [settles, keeps-grace-period, caused-by-restart]
+  accepted_with: [next.nodes, after.nodes]
   meaning: A node is NotReady, or still has the taint of a node that is not ready.
   repair: >-
     Make sure that the machine is up, that RKE2 and the CNI's pod run on it, and that it reaches the
     servers on TCP 6443 and 9345.
 
 H16.heartbeat:
+  policy: [settles, keeps-grace-period, caused-by-restart]
+  accepted_with: [next.nodes, after.nodes]
   meaning: A node counts as Ready, but its kubelet has stopped renewing its Lease.
   limit: It fails if the Lease is older than {lease_age} s.
   repair: >-
@@ -68,21 +83,29 @@ H16.heartbeat:
     the controller manager has a leader.
 
 H16.cordoned:
+  policy: [settles, keeps-grace-period, caused-by-restart, caused-by-cordon]
+  accepted_with: [next.nodes, after.nodes]
   meaning: A node is cordoned, so it gets no new pods.
   repair: Find out who cordoned the node, and uncordon it when their work is done.
 
 H16.condition:
+  policy: [settles, keeps-grace-period, caused-by-node-outage]
+  accepted_with: [next.nodes, after.nodes]
   meaning: A node has a condition that names a problem, such as DiskPressure.
   repair: >-
     Free the resource or repair the component that the condition names. Whatever set the condition
     then clears it.
 
 H16.flapping:
+  policy: [settles, keeps-grace-period, caused-by-restart]
+  accepted_with: [next.nodes, after.nodes]
   meaning: A node keeps changing between Ready and NotReady.
   limit: It warns above {node_flaps} recoveries in 24 hours.
   repair: Look for reboots, a lack of memory, and packet loss between the node and the servers.
 
 H16.taint:
+  policy: [settles, keeps-grace-period, caused-by-restart]
+  accepted_with: [next.nodes, after.nodes]
   meaning: >-
     A node keeps a taint that should be temporary. Its cloud provider or a driver has not
     initialized it, an autoscaler has not removed it, or it is marked as shut down.
@@ -92,6 +115,12 @@ H16.taint:
     manager or the autoscaler.
 
 H17.crash-loop:
+  policy:
+    - caused-by-restart
+    - caused-by-waiting-chart
+    - ended-by-chart-upgrade
+    - workload-if-recorded
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A container keeps exiting soon after it starts.
   limit: >-
     It fails in CrashLoopBackOff, or after more than {pod_restarts} restarts of a container that
@@ -101,6 +130,14 @@ H17.crash-loop:
     change.
 
 H17.not-ready:
+  policy:
+    - caused-by-restart
+    - caused-by-waiting-chart
+    - caused-by-broken-cni
+    - ended-by-chart-upgrade
+    - workload
+    - system-workload
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A pod has not become Ready.
   limit: It fails after {transition} s.
   repair: >-
@@ -108,6 +145,8 @@ H17.not-ready:
     network or a passing readiness probe.
 
 H17.terminating:
+  policy: [caused-by-restart, caused-by-broken-cni, ended-by-chart-upgrade, workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A deleted pod still exists.
   limit: It fails {transition} s after the pod's grace period.
   repair: >-
@@ -115,6 +154,8 @@ H17.terminating:
     when you know that its containers have stopped.
 
 H17.restarts:
+  policy: [counter, caused-by-restart, caused-by-waiting-chart, ended-by-chart-upgrade, workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A container has restarted in the last 24 hours, and no boot of its node explains it.
   limit: Any restart warns, and more than {pod_restarts} fail.
   repair: >-
@@ -122,12 +163,16 @@ H17.restarts:
     If all pods of a node have restarted, find out whether the node keeps rebooting.
 
 H17.static-pod:
+  policy: [caused-by-restart, ended-by-chart-upgrade, workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A node lacks a static pod that its role requires, such as kube-apiserver or kube-proxy.
   repair: >-
     Correct the error in RKE2's journal or the kubelet's log. RKE2 writes the manifest again when it
     restarts; restart a server only while the others are healthy.
 
 H17.sandbox:
+  policy: [caused-by-restart, ended-by-chart-upgrade, workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: >-
     The CNI cannot give the pods on a node a network, because its token is rejected, it has no free
     address, or its agent has not set up the node.
@@ -137,6 +182,7 @@ H17.sandbox:
     that pod's log.
 
 H18.no-leader:
+  policy: []
   meaning: >-
     The scheduler or the controller manager has no leader, so pods are not scheduled or replaced.
   limit: It fails if the Lease is older than both {leader_lease_age} s and its own duration.
@@ -145,18 +191,21 @@ H18.no-leader:
     accepts writes.
 
 H19.missing:
+  policy: [ended-by-chart-upgrade]
   meaning: The cluster has no HelmChart, although RKE2's bundled charts are not disabled.
   repair: >-
     Look in the journal of rke2-server for manifests that it could not apply, and in its
     server/manifests directory for .skip files.
 
 H19.failed:
+  policy: [ended-by-chart-upgrade]
   meaning: The installation of a HelmChart has failed.
   repair: >-
     Correct the values in the chart or its HelmChartConfig that the log of its helm-install Job
     rejects. Do not delete the HelmChart, which uninstalls it.
 
 H19.incomplete:
+  policy: [caused-by-waiting-chart, caused-by-broken-cni, ended-by-chart-upgrade]
   meaning: The Job that installs a chart has failed or is stuck.
   limit: A running Job may take {transition} s.
   repair: >-
@@ -164,6 +213,7 @@ H19.incomplete:
     scheduled and can pull its image.
 
 H20.claim:
+  policy: []
   meaning: A PersistentVolumeClaim is still Pending, or has lost its volume.
   limit: A claim may be Pending for {transition} s.
   repair: >-
@@ -171,6 +221,7 @@ H20.claim:
     one, restore its PersistentVolume.
 
 H20.volume:
+  policy: []
   meaning: A PersistentVolume has failed or is still Pending.
   limit: A volume may be Pending for {transition} s.
   repair: >-
@@ -178,6 +229,7 @@ H20.volume:
     still needed before deleting it.
 
 H20.released:
+  policy: []
   meaning: A released volume with the reclaim policy Delete has not been deleted.
   limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
   repair: >-
@@ -185,12 +237,14 @@ H20.released:
     still attached.
 
 H20.attachment:
+  policy: [caused-by-restart]
   meaning: A volume cannot be attached to a node or detached from it.
   repair: >-
     Repair the CSI driver or its connection to the storage. Do not force a detach while a node may
     still write to the volume.
 
 H20.driver:
+  policy: [caused-by-restart]
   meaning: >-
     Pods of the Ceph CSI driver are missing or not Ready, so Ceph volumes cannot be provisioned or
     mounted.
@@ -200,33 +254,40 @@ H20.driver:
     is gone.
 
 H20.monitors:
+  policy: []
   meaning: A node cannot connect to Ceph's monitors.
   limit: It fails if no monitor answers on a port within {ceph_port} s, and warns if only some do.
   repair: Check the monitors, and the link, routes and firewall rules for the Ceph network.
 
 H20.ended-pod:
+  policy: []
   meaning: A pod of the Ceph driver has ended but was not removed.
   limit: There is no threshold, and it only warns.
   repair: Delete the pod that has ended.
 
 H20.space:
+  policy: []
   meaning: A mounted volume is running out of space.
   limit: >-
     It warns below {volume_free_warning_percent} % free, and fails below {volume_free_percent} %.
   repair: Delete data, or request more storage in the claim.
 
 H20.inodes:
+  policy: []
   meaning: A mounted volume is running out of inodes.
   limit: >-
     It warns below {volume_free_warning_percent} % free, and fails below {volume_free_percent} %.
   repair: Delete small files that are no longer needed, or request more storage in the claim.
 
 H20.replicas:
+  policy: []
+  accepted_with: [next.volumes, after.volumes]
   meaning: A Longhorn volume is faulted, or has fewer healthy replicas than it should.
   limit: A faulted volume fails. A degraded one warns, and fails after {neglected} s.
   repair: Bring back the node or the disk of the missing replica, or make room for a new one.
 
 H21.no-endpoint:
+  policy: [caused-by-broken-cni]
   meaning: >-
     An admission webhook has no ready pod, so the API server rejects every request that it matches.
   limit: It fails unless the webhook's failurePolicy is Ignore.
@@ -235,6 +296,7 @@ H21.no-endpoint:
     product was uninstalled.
 
 H21.ca-bundle:
+  policy: []
   meaning: The CA by which the API server trusts a webhook has expired or expires soon.
   limit: >-
     It fails with fewer than {webhook_ca_days} days left. A CA that lives under 89 days needs only a
@@ -242,6 +304,7 @@ H21.ca-bundle:
   repair: Renew the webhook's CA and certificate with the tool that installed it.
 
 H22.unavailable:
+  policy: []
   meaning: An aggregated API is unavailable, which also blocks the deletion of namespaces.
   limit: It fails after {transition} s.
   repair: >-
@@ -249,16 +312,21 @@ H22.unavailable:
     only if its product was uninstalled.
 
 H29.encryption:
+  # The gate `before.encryption` rejects the problems that a rotation does not repair.
+  policy: [settles, repaired-by-key-rotation]
   meaning: A server does not encrypt Secrets as configured, or the servers disagree about the keys.
   repair: >-
     Compare the encryption status of all servers, and take a snapshot before any change. Finish an
     interrupted key rotation instead of starting another.
 
 H29.plaintext:
+  policy: [settles, repaired-by-key-rotation]
   meaning: Encryption is enabled, but etcd stores a sample Secret as plaintext.
   repair: Take a snapshot, and then rotate the keys, which encrypts all data again.
 
 H30.unavailable:
+  policy: [caused-by-restart, caused-by-broken-cni, workload, system-workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: >-
     A Deployment, StatefulSet or DaemonSet has fewer available pods than it wants, or a server has
     no kube-vip pod.
@@ -268,6 +336,8 @@ H30.unavailable:
     policy or webhook that rejects them.
 
 H30.generation:
+  policy: [workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A workload was changed, but its controller has not reacted.
   limit: It fails after {transition} s.
   repair: >-
@@ -275,16 +345,22 @@ H30.generation:
     workload.
 
 H30.rollout:
+  policy: [caused-by-broken-cni, workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: The rollout of a workload is stuck.
   limit: It fails after {transition} s without progress, or at the workload's own deadline.
   repair: Repair the new pods, or roll the workload back to its previous revision.
 
 H30.misscheduled:
+  policy: [workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: A DaemonSet has pods on nodes that should not run them.
   limit: It warns after {transition} s.
   repair: Add a toleration or a label if the pods belong on those nodes, and otherwise delete them.
 
 H30.add-on:
+  policy: []
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: >-
     The workload of a bundled chart, of the CNI or of kube-vip is missing, is scaled to zero or does
     not cover its nodes.
@@ -294,6 +370,8 @@ H30.add-on:
     add-on on purpose, list its chart under `disable` in RKE2's configuration.
 
 H30.rancher-agent:
+  policy: [workload]
+  accepted_with: [next.addons, next.workloads, node.pods, after.workloads]
   meaning: >-
     One of Rancher's agents in the cluster is missing or scaled to zero, so Rancher cannot manage
     the cluster.
@@ -301,6 +379,7 @@ H30.rancher-agent:
   repair: Scale the agent up, or apply the cluster's registration manifest from Rancher again.
 
 H31.no-endpoint:
+  policy: [caused-by-broken-cni]
   meaning: >-
     The cluster's DNS Service is missing or has no ready endpoint, so pods cannot resolve names.
   limit: At least one endpoint must be ready.
@@ -310,11 +389,13 @@ H31.no-endpoint:
     loop.
 
 H31.cache:
+  policy: []
   meaning: Pods use a link-local name server, but no DaemonSet runs a DNS cache.
   limit: There is no threshold, and it only warns.
   repair: Restore the node-local DNS cache, unless the hosts run one themselves.
 
 H32.failed:
+  policy: [user-activity]
   meaning: A Job has failed.
   limit: There is no threshold, and it only warns.
   repair: >-
@@ -322,6 +403,7 @@ H32.failed:
     Job.
 
 H32.running:
+  policy: [caused-by-broken-cni, user-activity]
   meaning: A Job has been running for unusually long.
   limit: It warns after the Job's own deadline, or else after {job_duration} s.
   repair: >-
@@ -329,11 +411,13 @@ H32.running:
     `activeDeadlineSeconds`.
 
 H32.cron-job:
+  policy: [user-activity]
   meaning: All runs of a CronJob since its last success have failed.
   limit: It warns at once, and fails after {neglected} s.
   repair: Correct the error in the log of its last Job, or suspend the CronJob if it is not needed.
 
 H33.pods:
+  policy: []
   meaning: A node runs almost as many pods as its kubelet allows.
   limit: It warns above {node_pods_percent} %.
   repair: >-
@@ -341,21 +425,25 @@ H33.pods:
     pod range.
 
 H33.overcommit:
+  policy: []
   meaning: The pods' requests for CPU or memory would not fit on the other nodes if a node failed.
   limit: It only warns. Static pods, DaemonSets and pods that are tied to their node do not move.
   repair: Add a node, or lower the requests that exceed what the pods use.
 
 H33.quota-overcommit:
+  policy: []
   meaning: The ResourceQuotas together promise much more than the cluster has.
   limit: It warns above {quota_overcommit_percent} % of the CPU or memory.
   repair: Lower the quotas, or add nodes.
 
 H33.quota:
+  policy: []
   meaning: A namespace has almost used up a ResourceQuota, so new objects may be rejected.
   limit: It warns above {quota_used_percent} %.
   repair: Raise the quota, or remove what the namespace no longer needs.
 
 H33.autoscaler:
+  policy: []
   meaning: A HorizontalPodAutoscaler cannot scale, stays at its maximum, or misses its target.
   limit: It warns after {transition} s.
   repair: >-
@@ -363,11 +451,13 @@ H33.autoscaler:
     resource requests and has metrics.
 
 H33.disruption-budget:
+  policy: []
   meaning: A PodDisruptionBudget has fewer healthy pods than it requires, so it blocks drains.
   limit: It warns after {transition} s.
   repair: Repair or add pods, or correct a budget that requires more pods than the workload has.
 
 H34.unreachable:
+  policy: [caused-by-restart]
   meaning: The API server cannot reach a kubelet, so logs and exec fail for its pods.
   limit: A kubelet must answer within {kubelet_request} s.
   repair: >-
@@ -375,12 +465,14 @@ H34.unreachable:
     10250 is open between the nodes.
 
 H34.evictions:
+  policy: []
   meaning: A kubelet has evicted pods in the last 24 hours.
   limit: There is no threshold, and it only warns.
   repair: >-
     Free the disk space or memory that the eviction names, or correct the pod's requests and limits.
 
 H34.client-certificate:
+  policy: []
   meaning: A kubelet has failed to renew its client certificate in the last 24 hours.
   limit: There is no threshold, and it only warns.
   repair: >-
@@ -388,6 +480,7 @@ H34.client-certificate:
     kubelet's log.
 
 H34.server-certificate:
+  policy: []
   meaning: A kubelet has failed to renew its serving certificate in the last 24 hours.
   limit: There is no threshold, and it only warns.
   repair: >-
@@ -395,6 +488,7 @@ H34.server-certificate:
     should approve it.
 
 H34.pleg:
+  policy: []
   meaning: A kubelet is slow to list its containers, which can make the node NotReady.
   limit: It warns if more than {kubelet_slow_percent} % of the listings take over {pleg_relist} s.
   repair: >-
@@ -402,11 +496,13 @@ H34.pleg:
     node.
 
 H34.pod-start:
+  policy: []
   meaning: A kubelet is slow to start or update pods.
   limit: It warns if more than {kubelet_slow_percent} % may have taken over {pod_sync} s.
   repair: Look in the pods' events for slow image pulls, volume mounts or network setup.
 
 H34.client-errors:
+  policy: [caused-by-key-rotation]
   meaning: A kubelet's requests to the API get server errors.
   limit: It warns above {api_error_percent} % of a day's requests.
   repair: >-
@@ -414,18 +510,21 @@ H34.client-errors:
     answers them.
 
 H35.down:
+  policy: []
   meaning: The Kubernetes API refuses connections or is not ready at the cluster's endpoint.
   repair: >-
     If the servers' own API servers are ready, repair the load balancer or the VIP. Otherwise start
     with etcd, the disks and the journal of rke2-server.
 
 H35.not-ready:
+  policy: [caused-by-restart]
   meaning: The API server on one server is not ready.
   repair: >-
     Repair what its readiness check or RKE2's journal names, which is often the local etcd member.
     Stop no other server meanwhile.
 
 H35.errors:
+  policy: [caused-by-key-rotation]
   meaning: An API server answers many requests with 5xx errors.
   limit: It warns above {api_error_percent} % of a day's requests.
   repair: >-
@@ -433,18 +532,21 @@ H35.errors:
     etcd.
 
 H35.terminated:
+  policy: []
   meaning: An API server terminates requests because it is overloaded.
   limit: It warns above {api_terminated_percent} % of a day's requests.
   repair: >-
     Find and limit the client that sends the most requests, or give the servers more CPU and memory.
 
 H35.client-errors:
+  policy: [caused-by-key-rotation]
   meaning: An API server's own requests get server errors.
   limit: It warns above {api_error_percent} % of a day's requests.
   repair: >-
     Find the webhook or the aggregated API that fails in the API server's log, and repair its pods.
 
 H35.aggregated:
+  policy: []
   meaning: Aggregated APIs, such as that of metrics-server, were repeatedly unavailable.
   limit: It warns above {aggregated_api_errors} times in 24 hours.
   repair: >-
@@ -452,6 +554,7 @@ H35.aggregated:
     them.
 
 H35.vip:
+  policy: []
   meaning: kube-vip's address is on no server, or on several.
   limit: Exactly one server must hold it.
   repair: >-
@@ -459,6 +562,7 @@ H35.vip:
     is the leader; only that one may have the address.
 
 H36.terminating:
+  policy: []
   meaning: A deleted namespace does not disappear.
   limit: It warns after {stuck_deletion} s, and fails after {neglected} s.
   repair: >-
@@ -466,11 +570,13 @@ H36.terminating:
     Removing a finalizer by hand leaves its resources behind.
 
 H37.node-added:
+  policy: []
   meaning: The cluster has a node that the inventory does not list.
   limit: There is no threshold, and it only warns.
   repair: If the node is meant to be there, add it to the inventory.
 
 H37.node-gone:
+  policy: [caused-by-replacement]
   meaning: >-
     A node of the inventory, or one that an earlier run discovered, is no longer in the cluster.
   repair: >-
@@ -478,37 +584,45 @@ H37.node-gone:
     with --forget=NAME.
 
 H37.role:
+  policy: []
   meaning: A node has another role than the inventory says.
   repair: Correct the node's role in the inventory, or find out who installed it differently.
 
 H37.address:
+  policy: []
   meaning: A node has another address than the inventory says.
   repair: Update the inventory, or give the node its address back and fix it with `node-ip`.
 
 H37.cni:
+  policy: []
   meaning: The cluster runs another network plugin than the inventory says.
   repair: Correct `network.cni` in the inventory, or find out who changed the plugin.
 
 H37.network:
+  policy: []
   meaning: The pod range, the Service range or the cluster's domain differs from the inventory.
   repair: >-
     Correct the inventory's `network` table, and check that all servers have the same settings.
 
 H37.endpoint:
+  policy: []
   meaning: The nodes join through an address that the inventory does not name.
   limit: There is no threshold, and it only warns.
   repair: Add the address to the inventory as `network.endpoint` or in `network.tls_san`.
 
 H37.profile:
+  policy: []
   meaning: A server's CIS profile differs from the inventory.
   repair: Make `profile` the same on all servers and in the inventory.
 
 H37.part-added:
+  policy: []
   meaning: A product is installed but not listed in the inventory, so it is not checked.
   limit: There is no threshold, and it only warns.
   repair: Add the product to `parts` in the inventory.
 
 H37.part-gone:
+  policy: []
   meaning: >-
     A product of the inventory, or one that an earlier run discovered, is no longer installed.
   repair: >-
@@ -516,6 +630,7 @@ H37.part-gone:
     with --forget=NAME.
 
 H37.scaled-down:
+  policy: []
   meaning: An agent that an autoscaler may remove is gone.
   limit: It warns once.
   repair: If no autoscaler removed the node, find out who did.

@@ -1,6 +1,7 @@
 # The findings of the network test.
 
 network.blocked:
+  policy: []
   meaning: Neither TCP nor UDP passes between pods on some nodes.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -8,11 +9,13 @@ network.blocked:
   repair: Let the pod network's traffic pass between all nodes, in both directions.
 
 network.forwarding:
+  policy: []
   meaning: A node does not forward packets, so its pods are cut off.
   repair: >-
     Turn on IP forwarding, and correct the sysctl file or the hardening tool that turned it off.
 
 network.mtu:
+  policy: []
   meaning: Only packets of the pods' full MTU are lost.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -20,6 +23,7 @@ network.mtu:
   repair: Raise the MTU of the link, or lower the pods' MTU in the network plugin's settings.
 
 network.tcp:
+  policy: []
   meaning: TCP fails between pods, although UDP works.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -27,6 +31,7 @@ network.tcp:
   repair: Remove the rule that drops TCP, or turn off checksum offload on the tunnel's interface.
 
 network.udp:
+  policy: []
   meaning: UDP fails between pods, although TCP works.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -34,6 +39,7 @@ network.udp:
   repair: Remove the rule that drops UDP, or turn off checksum offload on the tunnel's interface.
 
 network.host:
+  policy: []
   meaning: Pods reach each other, but a host does not reach them.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -41,16 +47,19 @@ network.host:
   repair: Correct the host's firewall rule or route, or turn off checksum offload.
 
 network.loss:
+  policy: []
   meaning: Probes pass only some of the time.
   limit: It warns about one such probe, and fails for more.
   repair: Relieve or replace the link or the node, or enlarge the conntrack table.
 
 network.services:
+  policy: []
   meaning: Services fail from a node, although their pod answers.
   limit: A new Service may take {network_service} s to work.
   repair: Restart kube-proxy or its replacement on the node, and stop whatever removes its rules.
 
 network.api:
+  policy: []
   meaning: Only the Service of the Kubernetes API fails.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -58,6 +67,7 @@ network.api:
   repair: Repair the API server, or let pods reach its port on every server.
 
 network.dns-pod:
+  policy: []
   meaning: A DNS pod answers no query.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -65,6 +75,7 @@ network.dns-pod:
   repair: Correct its configuration or the firewall rule, or delete the pod to have it replaced.
 
 network.dns:
+  policy: []
   meaning: Lookups fail from a node, although the DNS pods work.
   limit: >-
     A probe times out after {network_probe} s, and is repeated {network_retries} times before it
@@ -72,12 +83,14 @@ network.dns:
   repair: Allow UDP 53, repair the node's DNS cache, or correct `cluster-dns`.
 
 network.address:
+  policy: []
   meaning: Two test pods have the same address, or one lacks an IP version.
   repair: >-
     Give each node a pod range of its own for every IP version. Drain a node before its range
     changes.
 
 network.policy:
+  policy: []
   meaning: Traffic fails, and a cluster-wide policy may deny it.
   limit: >-
     There is no threshold: the result is UNKNOWN.
@@ -85,35 +98,41 @@ network.policy:
     Allow traffic within the test's namespace and to DNS in the policies that the message names.
 
 network.node:
+  policy: []
   meaning: A node was not tested, because it is not Ready.
   limit: >-
     There is no threshold: the result is UNKNOWN.
   repair: Bring the node back. `rke2-acceptance health` shows why it is not Ready.
 
 network.pod:
+  policy: []
   meaning: A node was not tested, because its test pod did not start or has stopped.
   limit: It is UNKNOWN after at most {network_pod_ready} s.
   repair: Make sure that the node has room for one more pod and can pull the test's image.
 
 network.image:
+  policy: []
   meaning: The image's wget or nslookup does not work even inside the pod.
   limit: >-
     There is no threshold: the result is UNKNOWN.
   repair: Use an unmodified busybox image for the test pods.
 
 network.exec:
+  policy: []
   meaning: The probes could not be run in a pod.
   limit: >-
     There is no threshold: the result is UNKNOWN.
   repair: Let the API server reach that node's kubelet, and allow exec in the test's namespace.
 
 network.ssh:
+  policy: []
   meaning: The probes could not be run on a host.
   limit: >-
     There is no threshold: the result is UNKNOWN.
   repair: Restore the SSH login to that host. `rke2-acceptance ping` shows why it fails.
 
 network.unknown:
+  policy: []
   meaning: The test could not start or finish.
   limit: >-
     There is no threshold: the result is UNKNOWN.
@@ -121,6 +140,7 @@ network.unknown:
     Make sure that the API is up, and that it lets the test create a namespace, pods and a Service.
 
 network.leftover:
+  policy: []
   meaning: An expired namespace of another run could not be removed.
   limit: There is no threshold, and it only warns.
   repair: Repair the finalizer or the APIService that the namespace's conditions name.

@@ -1,12 +1,14 @@
 # The findings about certificates, etcd and the nodes' operating systems.
 
 H1.not-yet-valid:
+  policy: []
   meaning: A certificate of the node starts in the future, so its peers reject it.
   repair: >-
     Correct the node's clock. If the certificate was issued while the clock was wrong, rotate the
     node's certificates.
 
 H1.expiry:
+  policy: [repaired-by-restart]
   meaning: A certificate that RKE2 issued to the node has expired or expires soon.
   limit: >-
     It warns from {certificate_warn_days} days before expiry, and fails with fewer than
@@ -16,6 +18,7 @@ H1.expiry:
     full.
 
 H1.probe-expiry:
+  policy: []
   meaning: >-
     The certificate with which kube-controller-manager or kube-scheduler answers Rancher's probes
     has expired or expires soon. Rancher then cannot change or upgrade the cluster.
@@ -27,6 +30,7 @@ H1.probe-expiry:
     .key aside and stop its container. Neither a restart of RKE2 nor its own rotation renews it.
 
 H2.expiry:
+  policy: [settles, repaired-by-restart]
   meaning: >-
     The certificate on port 9345, through which nodes join and reconnect, has expired or expires
     soon.
@@ -36,6 +40,7 @@ H2.expiry:
   repair: Restart rke2-server on one server at a time, and not while etcd is full.
 
 H3.expiry:
+  policy: []
   meaning: >-
     A certificate authority of the cluster expires soon, and everything that it signed will stop
     working with it.
@@ -43,6 +48,7 @@ H3.expiry:
   repair: Plan a rotation with `rke2 certificate rotate-ca`. A restart renews no CA.
 
 H4.expiry:
+  policy: [repaired-by-certificate-rotation]
   meaning: >-
     The client certificate in the admin host's kubeconfig has expired or expires soon. RKE2 never
     renews a copy.
@@ -50,18 +56,21 @@ H4.expiry:
   repair: Copy rke2.yaml from a server again, and set its `server` to the cluster's API endpoint.
 
 H5.older:
+  policy: []
   meaning: A snapshot other than the newest has failed, or its file is gone.
   limit: There is no threshold, and it only warns.
   repair: >-
     Look for the cause in the journal of rke2-server, and do not plan a restore from that snapshot.
 
 H5.failed:
+  policy: []
   meaning: The newest etcd snapshot of a server has failed.
   repair: >-
     Repair what the journal of rke2-server reports, and then take a snapshot with `rke2
     etcd-snapshot save`.
 
 H5.disabled:
+  policy: []
   meaning: Scheduled etcd snapshots are turned off on a server.
   limit: There is no threshold, and it only warns.
   repair: >-
@@ -69,6 +78,7 @@ H5.disabled:
     and restart one server at a time.
 
 H5.overdue:
+  policy: []
   meaning: A server has no snapshot, or its newest one is older than its schedule allows.
   limit: It fails {snapshot_grace} s after a snapshot was due. A new server only warns.
   repair: >-
@@ -76,12 +86,14 @@ H5.overdue:
     `rke2 etcd-snapshot save`.
 
 H5.missing:
+  policy: []
   meaning: The cluster lists a server's newest snapshot, but its file is gone.
   repair: >-
     Find out what deletes files from the snapshot directory, and take a snapshot with `rke2
     etcd-snapshot save`.
 
 H5.corrupt:
+  policy: []
   meaning: >-
     A server's newest snapshot is truncated or does not match its checksum, so it cannot be
     restored.
@@ -89,12 +101,14 @@ H5.corrupt:
     Check the disk for errors and free space, and take a snapshot with `rke2 etcd-snapshot save`.
 
 H6.upload:
+  policy: []
   meaning: The newest upload of a snapshot to S3 has failed.
   repair: >-
     Correct the endpoint, bucket or credentials in the `etcd-s3` settings, and take a snapshot to
     test the upload.
 
 H6.no-copy:
+  policy: []
   meaning: >-
     No recent etcd snapshot is known to exist outside the servers, so losing them may lose the
     cluster.
@@ -107,6 +121,7 @@ H6.no-copy:
     inventory.
 
 H6.token:
+  policy: []
   meaning: >-
     Snapshots were made with different server tokens. A restore needs the token of its snapshot.
   limit: It fails if the servers' newest snapshots differ, and warns about older ones.
@@ -114,6 +129,7 @@ H6.token:
     Keep the earlier token until those snapshots are gone, and take a new snapshot on each server.
 
 H7.nospace:
+  policy: [never-accepted]
   meaning: >-
     etcd has reached its quota and raised the NOSPACE alarm, so the cluster refuses all writes.
   repair: >-
@@ -121,17 +137,20 @@ H7.nospace:
     first. `rke2-acceptance health etcd-quota` prints the commands for your servers.
 
 H7.quota:
+  policy: []
   meaning: The database of an etcd member is close to its quota, at which all writes stop.
   limit: It fails at {etcd_quota_percent} % of the quota.
   repair: Delete the objects that have piled up, compact etcd, and defragment one member at a time.
 
 H7.growth:
+  policy: []
   meaning: etcd will soon reach its quota if it keeps growing at this rate.
   limit: It warns if that is less than {forecast} s away.
   repair: >-
     Find the kind of object whose number is growing, and stop the controller or job that creates it.
 
 H7.fragmented:
+  policy: []
   meaning: Much of an etcd member's file is unused, but still counts towards the quota.
   limit: >-
     It warns if less than {etcd_in_use_percent} % of the file is in use, and that is more than
@@ -139,24 +158,28 @@ H7.fragmented:
   repair: Defragment one member at a time. A member does not respond while it is being defragmented.
 
 H7.error:
+  policy: []
   meaning: An etcd member reports an error in its own status.
   repair: >-
     Read the log of that etcd member. If it has no leader, bring back the other members or its
     connection to them on TCP 2380.
 
 H7.alarm:
+  policy: [never-accepted]
   meaning: An etcd member's status shows an alarm, so etcd refuses writes.
   repair: >-
     For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
     the member whose data differs before you restart anything or disarm the alarm.
 
 H8.no-leader:
+  policy: []
   meaning: An etcd member has no leader, so it cannot serve the API.
   repair: >-
     Unless a restore is under way, start the stopped members, and allow TCP 2380 between the
     servers. Do not remove a member or reset the cluster.
 
 H8.diverged:
+  policy: []
   meaning: >-
     etcd members have applied the same entries but have different revisions, so their data differs.
   repair: >-
@@ -164,6 +187,7 @@ H8.diverged:
     take a snapshot on a good member, and replace the one that differs.
 
 H8.member:
+  policy: [caused-by-restart]
   meaning: >-
     An etcd member lags behind, is left over from a removed server, or disagrees with the others
     about the cluster or its leader.
@@ -172,12 +196,14 @@ H8.member:
     server until it has caught up.
 
 H8.alarm:
+  policy: [never-accepted]
   meaning: etcd reported an alarm while its members were being compared.
   repair: >-
     For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
     the member whose data differs before you restart anything or disarm the alarm.
 
 H9.fsync:
+  policy: []
   meaning: etcd's writes to its log are slow, which delays every change and can cause elections.
   limit: >-
     It warns if more than {etcd_slow_percent} % take over {etcd_fsync_warn} s, and fails if they
@@ -185,16 +211,19 @@ H9.fsync:
   repair: Move other I/O off etcd's disk, or give etcd a dedicated SSD.
 
 H9.commit:
+  policy: []
   meaning: etcd's commits to its database are slow.
   limit: It fails if more than {etcd_slow_percent} % take over {etcd_commit_fail} s.
   repair: Find out what competes with etcd for its disk, or move the database to a faster one.
 
 H9.peer-latency:
+  policy: []
   meaning: Round trips between etcd members are slow.
   limit: It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s.
   repair: Check the links between the servers for loss and saturation.
 
 H9.slow-requests:
+  policy: []
   meaning: etcd answers or applies requests slowly.
   limit: >-
     It warns if more than {etcd_slow_percent} % take over {etcd_request_warn} s, or more than
@@ -202,6 +231,7 @@ H9.slow-requests:
   repair: Look for clients that list many objects, and for a saturated disk or CPU on the server.
 
 H9.failed-requests:
+  policy: []
   meaning: etcd answers requests with server errors.
   limit: It warns above {etcd_failed_requests_percent} % of the requests.
   repair: >-
@@ -209,28 +239,33 @@ H9.failed-requests:
     causes them.
 
 H9.elections:
+  policy: [counter]
   meaning: etcd has changed its leader. Writes pause during each election.
   limit: Any election warns, and more than {etcd_elections} in 24 hours fail.
   repair: >-
     Unless servers were restarted, find out what competes with etcd for its disk, CPU or network.
 
 H9.proposals:
+  policy: []
   meaning: etcd could not commit some writes, usually during an election or without quorum.
   limit: It warns above {etcd_failed_proposals} in 24 hours.
   repair: Find the member that was slow or unreachable at the time, and repair its disk or its link.
 
 H10.stopped:
+  policy: [caused-by-restart]
   meaning: etcd is not running on a server that should have a member.
   repair: >-
     Repair what the journal of rke2-server reports. Start the unit unless it was stopped for
     maintenance or a restore. Stop no other server until this member is back.
 
 H10.quorum:
+  policy: [never-accepted]
   meaning: Too few etcd members are running and connected to elect a leader, so the API is down.
   limit: More than half of the members must run.
   repair: Start the stopped members again. Do not remove a member or reset the cluster.
 
 H10.member:
+  policy: [caused-by-restart]
   meaning: >-
     The healthy, voting members of etcd do not match the servers. One is missing, unhealthy, still a
     learner or left over.
@@ -240,27 +275,32 @@ H10.member:
     gone for good, after a snapshot and while the others are healthy.
 
 H10.alarm:
+  policy: [never-accepted]
   meaning: etcd reported an alarm when asked about the health of its members.
   repair: >-
     For NOSPACE, follow the steps that `rke2-acceptance health etcd-quota` prints. For CORRUPT, find
     the member whose data differs before you restart anything or disarm the alarm.
 
 H10.even:
+  policy: []
   meaning: >-
     etcd has an even number of members, which survives no more failures than one member fewer would.
   limit: There is no threshold, and it only warns.
   repair: Add one more server with etcd.
 
 H11.read-only:
+  policy: []
   meaning: A file system that RKE2 writes to is mounted read-only.
   repair: If the kernel logged disk errors, repair the file system before remounting it.
 
 H11.memory:
+  policy: []
   meaning: A node has little memory available, so its kernel may kill processes.
   limit: It fails below {memory_available_percent} % available.
   repair: Move workloads to other nodes, give the largest ones memory limits, or add memory.
 
 H11.disk:
+  policy: []
   meaning: A file system that RKE2 writes to is nearly full, so the kubelet will evict pods.
   limit: It fails below {disk_free_percent} % free.
   repair: >-
@@ -268,11 +308,13 @@ H11.disk:
     containerd's directories by hand.
 
 H11.inodes:
+  policy: []
   meaning: A file system that RKE2 writes to has few inodes left, so soon no file can be created.
   limit: It fails below {disk_free_percent} % free.
   repair: Find the workload that creates many small files, and remove those that it no longer needs.
 
 H11.disk-filling:
+  policy: []
   meaning: A file system will soon be full if it keeps filling at this rate.
   limit: >-
     It warns if less than {disk_forecast_percent} % is free and it will be full within {forecast} s.
@@ -280,6 +322,7 @@ H11.disk-filling:
     Find the directory that is growing and limit what writes to it, or enlarge the file system.
 
 H11.inodes-filling:
+  policy: []
   meaning: A file system will soon run out of inodes at this rate.
   limit: >-
     It warns if less than {disk_forecast_percent} % are free and they will run out within {forecast}
@@ -287,6 +330,7 @@ H11.inodes-filling:
   repair: Find the directory whose number of files is growing, and make its workload clean up.
 
 H12.skew:
+  policy: []
   meaning: >-
     A node's clock differs from the workstation's. Certificates, tokens and Leases depend on the
     time.
@@ -296,10 +340,12 @@ H12.skew:
     this machine's clock first.
 
 H12.unsynchronized:
+  policy: [caused-by-restart]
   meaning: The node's kernel reports that its clock is not synchronized.
   repair: Enable chrony or systemd-timesyncd, and let it reach its time servers on UDP 123.
 
 H13.failed-unit:
+  policy: []
   meaning: A systemd unit other than RKE2 and keepalived has failed.
   limit: There is no threshold, and it only warns.
   repair: >-
@@ -307,28 +353,42 @@ H13.failed-unit:
     reset-failed`.
 
 H13.crash-loop:
+  policy: []
   meaning: A systemd unit other than RKE2 and keepalived has exited and waits to be restarted.
   limit: There is no threshold, and it only warns.
   repair: Repair the error in the unit's journal, or disable the unit if it is not needed.
 
 H13.stopped:
+  policy: [caused-by-restart]
   meaning: The unit of RKE2 or keepalived is not running on a node.
   repair: >-
     Find out in its journal why it stopped. Unless it was stopped for maintenance or a restore,
     repair that and start the unit.
 
 H13.disabled:
+  policy: []
   meaning: The unit of RKE2 or keepalived will not start at the next boot.
   repair: Enable the unit with systemctl, which does not restart it.
 
 H13.restarts:
+  policy: [counter, caused-by-restart]
   meaning: systemd keeps restarting RKE2 or keepalived.
   limit: It fails above {service_restarts} restarts in 24 hours.
   repair: >-
     Repair the error that the journal shows before each exit. On a server, also check whether etcd
     is slow or memory is short.
 
+H13.configuration:
+  policy: []
+  meaning: >-
+    RKE2's configuration files have a misspelled key, which RKE2 ignores, or cannot be parsed.
+  limit: There is no threshold, and it only warns.
+  repair: >-
+    Correct the file before RKE2 restarts. A corrected key takes effect at that restart, so first
+    check that you still want its value.
+
 H13.rancher-agent:
+  policy: []
   meaning: >-
     rancher-system-agent is not working on a node that Rancher provisioned, so Rancher can neither
     configure nor upgrade it.
@@ -338,11 +398,13 @@ H13.rancher-agent:
     Rancher's pending changes, which may restart RKE2.
 
 H14.container:
+  policy: []
   meaning: A container was OOM-killed in the last 24 hours.
   limit: It fails in kube-system, and warns elsewhere.
   repair: Raise the container's memory limit, or find out why it needs more.
 
 H14.kernel:
+  policy: []
   meaning: A node's kernel has OOM-killed a process in the last 24 hours.
   limit: There is no threshold, and it only warns.
   repair: >-
@@ -350,6 +412,7 @@ H14.kernel:
     memory was in use.
 
 H40.pids:
+  policy: []
   meaning: A node is running out of process IDs.
   limit: >-
     It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
@@ -359,6 +422,7 @@ H40.pids:
     kernel.threads-max.
 
 H40.file-descriptors:
+  policy: []
   meaning: A node is running out of file descriptors.
   limit: >-
     It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
@@ -366,6 +430,7 @@ H40.file-descriptors:
   repair: Find the workload that keeps files open, or raise the sysctl fs.file-max.
 
 H40.conntrack:
+  policy: []
   meaning: A node's conntrack table is filling up. When it is full, new connections are dropped.
   limit: >-
     It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
@@ -375,11 +440,13 @@ H40.conntrack:
     net.netfilter.nf_conntrack_max.
 
 H41.bond:
+  policy: []
   meaning: A member of a bonded interface has no link.
   limit: There is no threshold, and it only warns.
   repair: Check the cable, the transceiver and the switch port of that member.
 
 H41.receive-errors:
+  policy: []
   meaning: An interface receives packets with errors.
   limit: It warns above {network_errors_percent} % of the packets.
   repair: >-
@@ -387,21 +454,25 @@ H41.receive-errors:
     MTU.
 
 H41.transmit-errors:
+  policy: []
   meaning: An interface fails to send packets.
   limit: It warns above {network_errors_percent} % of the packets.
   repair: Check the link's speed and duplex, and the kernel's log for errors of the driver.
 
 H41.raid-degraded:
+  policy: []
   meaning: A software RAID array lacks a disk.
   limit: It fails, but only warns while the array is being rebuilt.
   repair: Replace the missing disk unless a rebuild is already running, and let the rebuild finish.
 
 H41.raid-disk:
+  policy: []
   meaning: A disk in a software RAID array is marked as failed.
   limit: There is no threshold, and it only warns.
   repair: Remove the failed disk from the array, and add a new one.
 
 H42.load:
+  policy: [keeps-grace-period]
   meaning: More processes wait on a node than its CPUs and disks can serve.
   limit: It warns above a 15-minute load average of {load_per_cpu} per CPU.
   repair: >-
@@ -409,16 +480,19 @@ H42.load:
     hanging mount.
 
 H42.cpu:
+  policy: [keeps-grace-period]
   meaning: A node's CPUs have no reserve.
   limit: It warns above a daily average of {cpu_busy_percent} %.
   repair: Give the busiest pods CPU requests that match their use, or add CPUs or nodes.
 
 H42.page-faults:
+  policy: [keeps-grace-period]
   meaning: A node keeps reading memory pages back from disk.
   limit: It warns above a daily average of {major_faults_per_second} major faults per second.
   repair: Add memory, or raise the limit of the container that is short of it.
 
 H42.disk-queue:
+  policy: [keeps-grace-period]
   meaning: A node's disk is saturated.
   limit: It warns above a daily average of {disk_queue_length} queued requests.
   repair: Move the workload that causes the I/O to another disk, or use a faster one.

@@ -213,7 +213,7 @@ H19.incomplete:
     scheduled and can pull its image.
 
 H20.claim:
-  policy: []
+  policy: [user-activity-if-pending]
   meaning: A PersistentVolumeClaim is still Pending, or has lost its volume.
   limit: A claim may be Pending for {transition} s.
   repair: >-

@@ -45,6 +45,8 @@ class Policy(StrEnum):
 
     USER_ACTIVITY = "user-activity"
     """It is no damage that a roll does, so it only warns once the roll is open."""
+    USER_ACTIVITY_IF_PENDING = "user-activity-if-pending"
+    """It only warns if its claim is Pending, and so is new. A claim that was lost stops a roll."""
     WORKLOAD = "workload"
     """Outside RKE2's namespaces, the gates that compare workloads with the baseline decide."""
     WORKLOAD_IF_RECORDED = "workload-if-recorded"

@@ -318,28 +318,3 @@ class PodObject(Object, frozen=True):
             for term in self.spec.affinity.pod_anti_affinity.required
             if term.label_selector is not None
         )
-
-    def get_request(self, resource: str) -> float:
-        """Return how much of an allocatable resource it takes."""
-        if resource == "pods":
-            return 1
-        requests = (container.resources.requests for container in self.spec.containers)
-        return sum(parse_quantity(request.get(resource, 0)) for request in requests)
-
-    def can_run_on(self, node: RegisteredNode) -> bool:
-        """Return whether the node's taints and labels let the scheduler put it there."""
-        labels = node.metadata.labels
-        fields = {"metadata.name": node.name}
-        return (
-            self.spec.node_selector.items() <= labels.items()
-            and all(
-                taint.effect == "PreferNoSchedule"
-                or any(toleration.tolerates(taint) for toleration in self.spec.tolerations)
-                for taint in node.taints
-            )
-            and any(
-                all(expression.matches(labels) for expression in term.match_expressions)
-                and all(expression.matches(fields) for expression in term.match_fields)
-                for term in self.spec.affinity.node_affinity.required.terms
-            )
-        )

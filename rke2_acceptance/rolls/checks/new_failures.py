@@ -12,8 +12,9 @@ from rke2_acceptance.inventory.finding_catalog import find_entry, has_policy
 from rke2_acceptance.inventory.finding_catalog.policy import Policy
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Level
-from rke2_acceptance.queries.kube.lists import get_pods
+from rke2_acceptance.queries.kube.lists import get_objects, get_pods
 from rke2_acceptance.queries.kube.nodes import Nodes
+from rke2_acceptance.queries.kube.storage import Claim
 from rke2_acceptance.rolls.checks.context import find_acceptance
 from rke2_acceptance.rolls.checks.maintenance import is_repaired
 from rke2_acceptance.rolls.checks.next_node import list_nodes_that_may_be_down
@@ -81,6 +82,9 @@ def is_left_to_workload_gates(finding: Finding, roll: RollContext) -> bool:
         return False
     if has_policy(finding.code, Policy.USER_ACTIVITY):
         return True
+    if has_policy(finding.code, Policy.USER_ACTIVITY_IF_PENDING):
+        claims = get_objects(roll, Claim)
+        return any(str(claim) == finding.where and claim.phase == "Pending" for claim in claims)
     namespace, has_namespace, _ = finding.where.partition("/")
     if not has_namespace:
         return False

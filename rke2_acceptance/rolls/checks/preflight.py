@@ -12,7 +12,6 @@ from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, combine_fin
 from rke2_acceptance.queries.host.files import is_file_missing
 from rke2_acceptance.queries.host.machine import MachineIdentity, Machines
 from rke2_acceptance.queries.kube.lists import read_pages, request_list
-from rke2_acceptance.queries.kube.model import parse_quantity
 from rke2_acceptance.queries.kube.pods import summarize_pod
 from rke2_acceptance.queries.kube.scheduling import Obstacle, Scheduler, UnplacedPod
 from rke2_acceptance.queries.kube.storage import PersistentVolume
@@ -35,7 +34,6 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.findings import Findings
-    from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.kube.pod_model import PodObject
     from rke2_acceptance.queries.kube.workloads import Budget
     from rke2_acceptance.queries.query import Query
@@ -43,7 +41,6 @@ if TYPE_CHECKING:
 
 MACHINE_ID_FILE: Final = Path("/etc/machine-id")
 
-_RESOURCES: Final = ("memory", "cpu", "pods")
 _MAX_LISTED: Final = 5
 _MAX_NAME_LENGTH: Final = 320
 
@@ -293,45 +290,6 @@ def _is_spare_add_on(unplaced: UnplacedPod, ready_on: Mapping[str, set[str]]) ->
         and is_system_namespace(pod.namespace)
         and bool(ready_on.get(pod.workload, set()) - {pod.node})
     )
-
-
-def compute_free_resources(
-    nodes: Mapping[str, RegisteredNode], pods: Sequence[PodObject]
-) -> dict[str, dict[str, float]]:
-    """Return what no pod has requested on each node that accepts new pods."""
-    free = {
-        name: {key: parse_quantity(node.status.allocatable.get(key, 0)) for key in _RESOURCES}
-        for name, node in nodes.items()
-        if node.is_ready and not node.spec.unschedulable
-    }
-    for pod in pods:
-        if pod.spec.node_name in free:
-            _subtract_requests(free[pod.spec.node_name], pod)
-    return free
-
-
-def place_pods(
-    pods: Sequence[PodObject],
-    nodes: Mapping[str, RegisteredNode],
-    free: Mapping[str, dict[str, float]],
-) -> Iterator[str]:
-    """Put each pod on the first node with room, largest first, and describe those left over."""
-    for pod in sorted(pods, key=lambda pod: list(map(pod.get_request, _RESOURCES)), reverse=True):
-        requests = {key: amount for key in _RESOURCES if (amount := pod.get_request(key))}
-        problem = "no other available node matches its selector, affinity and tolerations"
-        for name in (name for name in free if pod.can_run_on(nodes[name])):
-            if not (short := [key for key in requests if requests[key] > free[name][key]]):
-                _subtract_requests(free[name], pod)
-                break
-            problem = f"the other nodes that could run it have too few free resources ({short[0]})"
-        else:
-            yield f"{_format_name(pod)}: {problem}"
-
-
-def _subtract_requests(available: dict[str, float], pod: PodObject) -> None:
-    """Reduce a node's free resources by what the pod requests."""
-    for key in available:
-        available[key] -= pod.get_request(key)
 
 
 def _format_name(name: Budget | PodObject) -> str:

@@ -53,6 +53,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'the network test under real faults' $(python) -m machines acceptance --fault pod-network
 	@.ci/step 'hardened hosts' $(python) -m machines acceptance --fault hardened
 	@.ci/step 'checks between the nodes of a roll' $(python) -m machines acceptance --fault roll-checks
+	@.ci/step 'the upgrade playbook on real pods' $(python) -m machines acceptance --fault pod-upgrade
 	@.ci/step 'the real upgrade controller' $(python) -m machines acceptance --fault controller
 	@.ci/step 'the runbook under every fault' $(python) -m machines acceptance --fault all-faults
 	@.ci/step 'interrupted restores' $(python) -m machines acceptance --fault seal

@@ -44,6 +44,7 @@ from machines.expectations import (
     EXPECTED_BEFORE_PHASE_B,
     EXPECTED_BEFORE_ROUTING,
     EXPECTED_WHEN_HEALTHY,
+    PHASE_C_DRILLS,
     READ_ONLY_SELECTION,
     SECRET_IN_ETCD_SELECTION,
     SEQUENTIAL_FAULTS,
@@ -159,7 +160,7 @@ class AcceptanceRun:
         worker_faults = [fault for fault in selected_faults if fault.phase is topology.Phase.D]
         ceph_faults = [fault for fault in selected_faults if fault.phase is topology.Phase.F]
         if worker_faults or ceph_faults or selected & {Stage.WORKERS, Stage.CEPH}:
-            self._verify_worker_phases()
+            self._verify_worker_phases(after_drills=Stage.DRILLS in selected)
         if ceph_faults or Stage.CEPH in selected:
             self._verify_ceph_routing()
         self._verify_faults(
@@ -195,10 +196,19 @@ class AcceptanceRun:
             self._run_pytest("drills-f6", ("-m", "destructive", AUTHORIZE_OPTION)).require_verdicts(
                 "PASS", "ATTESTED"
             )
+        self._verify_phase_c_again("F6")
         with self.counter.step("restored: every gate PASS, exit 0"):
             self._require_all_pass("restored", READ_ONLY_SELECTION)
 
-    def _verify_worker_phases(self) -> None:
+    def _verify_phase_c_again(self, phase: str) -> None:
+        """Require that phase C passes after this later phase, without repeating a drill."""
+        with self.counter.step(f"after {phase}: `pytest -m gate_c` runs no drill, exit 0"):
+            result = self._run_pytest(f"gate-c-after-{phase.lower()}", ("-m", "gate_c"))
+            result.require_verdicts("PASS")
+            if repeated := [gate for gate in PHASE_C_DRILLS if gate in result.verdicts]:
+                raise UnexpectedResultError(f"the drills {repeated} got a new verdict")
+
+    def _verify_worker_phases(self, *, after_drills: bool) -> None:
         """Verify phases D, D2 and W, except for the gates that need a real Cilium."""
         reports = self.folder / "reports"
         with self.counter.step("workers join"):
@@ -210,6 +220,8 @@ class AcceptanceRun:
             self._require_all_pass("joined", WORKERS_JOINED_SELECTION)
             # E.6 counts only if it was recorded after the log saw the workers join.
             suite.attest_unsupported_gates(reports, ("E.6", *UNSUPPORTED_D2_GATES))
+        if after_drills:
+            self._verify_phase_c_again("D")
         with self.counter.step("health: every check except Cilium and Hubble passes, exit 0"):
             health.prepare_for_health_run()
             health.require_health_passes(self._copy_reports("health"))

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from machines.topology import Machine
 
 DATA_DIR: Final = "/var/lib/rancher/rke2"
+CONFIG_PATH: Final = "/etc/rancher/rke2/config.yaml"
 KUBECONFIG_PATH: Final = "/etc/rancher/rke2/rke2.yaml"
 ENCRYPTION_CONFIG_PATH: Final = f"{DATA_DIR}/server/cred/encryption-config.json"
 SERVER_UNIT: Final = "rke2-server.service"
@@ -216,7 +217,7 @@ def _configure_and_start(
     """Configure keepalived and the RKE2 server on a machine, and start both services."""
     _write_keepalived_files(container, real_pods=real_pods)
     config = render.render_server_config(container.machine, token, real_pods=real_pods)
-    container.write_file("/etc/rancher/rke2/config.yaml", config, mode=0o600)
+    container.write_file(CONFIG_PATH, config, mode=0o600)
     _write_rke2_files(container, pki, token, encryption_config)
     container.check_output("systemctl", "enable", "--now", "keepalived.service")
     container.check_output("systemctl", "enable", "--now", "--no-block", SERVER_UNIT)

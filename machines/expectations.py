@@ -36,6 +36,7 @@ READ_ONLY_SELECTION: Final = ("-m", "(gate_b or gate_c) and not drill")
 _PHASE_C_SELECTION: Final = ("-m", "gate_c and not drill")
 _PHASE_B_SELECTION: Final = ("-m", "gate_b")
 
+PHASE_C_DRILLS: Final = ("C.5", "C.6")
 PHASE_D_GATES: Final = ("D.1", "D.2", "D.3", "D.4", "D.5", "D.6")
 D2_READ_ONLY_GATES: Final = (
     *("D2.nodes", "D2.labels", "D2.coredns", "D2.autoscaler", "D2.metrics", "D2.operator"),

@@ -85,8 +85,8 @@ def run_health_command(
     return result
 
 
-def require_health_passes(reports: Path) -> None:
-    """Raise `UnexpectedResultError` unless the run exits with 0 and has at most warnings."""
+def require_health_passes(reports: Path) -> list[str]:
+    """Return the ids of a run's warnings, or raise unless it exits 0 and finds nothing worse."""
     result = run_health_command(reports, "--format=json")
     if not result.stdout.startswith("{"):
         raise UnexpectedResultError(
@@ -101,6 +101,7 @@ def require_health_passes(reports: Path) -> None:
     if result.returncode or problems or not document["checks"]:
         summary = f"exit {result.returncode}: {document['error'] or document['status']}"
         raise UnexpectedResultError("\n".join([summary, *problems]))
+    return [finding["id"] for finding in document["findings"]]
 
 
 def require_one_card(reports: Path, code: str, text: str) -> None:

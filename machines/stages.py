@@ -30,6 +30,7 @@ class Stage(StrEnum):
         POD_NETWORK: On real pods, the network command under real faults.
         HARDENED: On real pods, nodes without TCP forwarding and with a sudo password.
         ROLL_CHECKS: On real pods, a roll that a custom check and the network test stop.
+        POD_UPGRADE: On real pods, health, `upgrade check` and the upgrade playbook.
         CONTROLLER: On real pods, an upgrade by the real system-upgrade-controller.
         ALL_FAULTS: The runbook's stages, PLANS and FIRST_SEAL, with every fault of the runbook.
     """
@@ -49,6 +50,7 @@ class Stage(StrEnum):
     POD_NETWORK = "pod-network"
     HARDENED = "hardened"
     ROLL_CHECKS = "roll-checks"
+    POD_UPGRADE = "pod-upgrade"
     CONTROLLER = "controller"
     ALL_FAULTS = "all-faults"
 

@@ -63,7 +63,7 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
     Raises:
         UnexpectedResultError: The run timed out after ten minutes.
     """
-    before = len(_read_apply_log(reports))
+    before = len(read_apply_log(reports))
     command = [
         *network.build_nsenter_prefix(network.WORKSTATION_NAMESPACE),
         *(sys.executable, "-m", "pytest", "-vv", "-p", "no:cacheprovider"),
@@ -88,7 +88,7 @@ def run_suite(selection: Sequence[str], *, reports: Path, output: Path, **env: s
             f"pytest timed out after {_PYTEST_TIMEOUT_SECONDS:.0f} s ({error})"
         ) from None
     output.write_text(result.stdout)
-    lines = _read_apply_log(reports)[before:]
+    lines = read_apply_log(reports)[before:]
     unwrapped = result.stdout.replace("\n" + " " * 12, " ")
     return SuiteRun(result.returncode, collect_verdicts(lines), lines, unwrapped)
 
@@ -116,7 +116,7 @@ def attest_unsupported_gates(reports: Path, gates: Sequence[str]) -> None:
     )
 
 
-def _read_apply_log(reports: Path) -> list[dict[str, Any]]:
+def read_apply_log(reports: Path) -> list[dict[str, Any]]:
     """Return the parsed lines of the lab's apply log, or an empty list if there is no log."""
     path = reports / topology.CLUSTER_NAME / "apply-log.jsonl"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []

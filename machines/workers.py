@@ -171,9 +171,7 @@ def wait_until_passing(
 
 def _start_agent(container: Container, token: str) -> None:
     """Configure the RKE2 agent on a worker with the join token, and start its service."""
-    container.write_file(
-        "/etc/rancher/rke2/config.yaml", render.render_agent_config(token), mode=0o600
-    )
+    container.write_file(cluster.CONFIG_PATH, render.render_agent_config(token), mode=0o600)
     (container.root / "etc/rancher/rke2").chmod(0o750)
     container.check_output("systemctl", "enable", "--now", "--no-block", AGENT_UNIT)
 

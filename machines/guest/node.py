@@ -58,6 +58,24 @@ class Node:
         if any(condition["type"] == "Ready" for condition in conditions):
             status["conditions"] = [{"type": "Ready", "lastHeartbeatTime": _format_current_time()}]
         self._patch_status(status)
+        previous_boot_id = registered.get("status", {}).get("nodeInfo", {}).get("bootID")
+        if previous_boot_id and previous_boot_id != status["nodeInfo"]["bootID"]:
+            self._report_reboot()
+
+    def _report_reboot(self) -> None:
+        """Add a restart to each running container, which a kubelet does but kwok does not."""
+        now = _format_current_time()
+        query = f"fieldSelector=spec.nodeName%3D{self._config.node_name},status.phase%3DRunning"
+        for pod in self._api.request("GET", f"/api/v1/pods?{query}")["items"]:
+            statuses = pod["status"].get("containerStatuses", [])
+            for status in statuses:
+                status["restartCount"] += 1
+                status["lastState"] = {
+                    "terminated": {"exitCode": 255, "reason": "Unknown", "finishedAt": now}
+                }
+                status["state"] = {"running": {"startedAt": now}}
+            path = "/api/v1/namespaces/{namespace}/pods/{name}/status".format(**pod["metadata"])
+            self._api.request("PATCH", path, {"status": {"containerStatuses": statuses}})
 
     def patch_metadata(self, labels: Mapping[str, str], annotations: Mapping[str, str]) -> None:
         """Add RKE2's labels and annotations, and these extra ones, to the existing Node.

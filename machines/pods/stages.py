@@ -5,7 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from machines import dirs
-from machines.pods import controller, hardened, health, network, overlay, roll_checks, stage
+from machines.pods import (
+    controller,
+    hardened,
+    health,
+    network,
+    overlay,
+    roll_checks,
+    stage,
+    upgrade,
+)
 from machines.stages import Stage
 
 if TYPE_CHECKING:
@@ -20,6 +29,7 @@ def _verify_basics(directory: Path, step: Step) -> None:
     with step("real pods: blocking the VXLAN port stops the traffic between two pods"):
         overlay.verify_overlay()
     health.verify_health_is_green(directory, step)
+    upgrade.verify_readiness(directory, step)
     network.verify_basics(directory, step)
 
 
@@ -29,6 +39,7 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.POD_NETWORK: network.verify_all,
     Stage.HARDENED: hardened.verify_hardened_hosts,
     Stage.ROLL_CHECKS: roll_checks.verify_roll_checks,
+    Stage.POD_UPGRADE: upgrade.verify_upgrade,
     Stage.CONTROLLER: controller.verify_controller,
 }
 

@@ -10,7 +10,7 @@ class NodeLimits:
     certificate_fail_days: float = 30.0
     """Health: a certificate with fewer days left fails, which leaves time for a planned restart."""
     certificate_warn_days: float = 120.0
-    """Health: from this many days before a certificate expires, restarting RKE2 renews it."""
+    """Health: a certificate warns from this many days left, when a current RKE2 would renew it."""
     ca_fail_days: float = 365.0
     """Health: a CA with fewer days left fails, because it would cut new certificates short."""
 

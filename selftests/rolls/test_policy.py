@@ -42,7 +42,9 @@ def test_the_codes_of_a_check_agree_on_its_grace_period():
 
 
 def test_the_gates_that_share_an_acceptance_exist():
-    gates = {declared.gate.id for step in load_procedure().steps for declared in step.gates}
+    gates = {
+        declared.gate.id for step in load_procedure().steps for declared in step._gates.values()
+    }
     assert {gate for entry in ENTRIES for gate in entry.accepted_with} <= gates
 
 

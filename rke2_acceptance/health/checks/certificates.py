@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.ceph.inventory_keys import require_inventory_key
 from rke2_acceptance.components.etcd.reclaim import format_crictl
@@ -27,6 +28,7 @@ from rke2_acceptance.queries.results import (
     require_known,
     value_or_unknown,
 )
+from rke2_acceptance.rolls.version import parse_kubernetes_version
 from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
@@ -35,6 +37,11 @@ if TYPE_CHECKING:
 
     from rke2_acceptance.health.context import HealthContext
     from rke2_acceptance.inventory.cluster import Node
+
+# A start of RKE2 renews the certificates that expire within this time. It grew in May 2025.
+_RENEWAL_PERIOD: Final = timedelta(days=120)
+_OLD_RENEWAL_PERIOD: Final = timedelta(days=90)
+_FIRST_WITH_LONGER_PERIOD: Final = ((1, 30, 13), (1, 31, 9), (1, 32, 5), (1, 33, 1))
 
 
 class AdminKubeconfig(Observer):
@@ -203,12 +210,36 @@ def _check_renewable(
             where=node.name,
             level=level,
             urgency=Urgency.AT_RISK if expiry > ctx.now else Urgency.NODE_DOWN,
-            fix=(
-                "A restart renews it. Restart one node at a time, and not while etcd is full.",
-                f"on {node.name}: sudo systemctl restart {get_rke2_unit_name(node)}",
-            ),
+            fix=_list_renewal_steps(ctx, node, expiry),
             cause=f"certificates {node.name}",
         )
+
+
+def _list_renewal_steps(ctx: HealthContext, node: Node, expiry: datetime) -> tuple[str, ...]:
+    """Return the restart that renews a certificate, or from when a restart will do so."""
+    period = _OLD_RENEWAL_PERIOD
+    if expiry - ctx.now > period:
+        version = value_or_unknown(lambda: ctx.query(Installation).binary_version(node))
+        if not isinstance(version, Unknown):
+            period = get_renewal_period(version)
+    if expiry - ctx.now > period:
+        advice = (
+            f"Restart RKE2 after {expiry - period:%Y-%m-%d}, because a restart is only sure to "
+            f"renew it in its last {period.days} days. To renew it now, rotate the certificates."
+        )
+        return (advice,)
+    return (
+        "A restart renews it. Restart one node at a time, and not while etcd is full.",
+        f"on {node.name}: sudo systemctl restart {get_rke2_unit_name(node)}",
+    )
+
+
+def get_renewal_period(version: str) -> timedelta:
+    """Return how long before its expiry a start of this RKE2 version renews a certificate."""
+    numbers = parse_kubernetes_version(version) or ()
+    same_minor = (first for first in _FIRST_WITH_LONGER_PERIOD if first[:2] == numbers[:2])
+    first = next(same_minor, _FIRST_WITH_LONGER_PERIOD[-1])
+    return _RENEWAL_PERIOD if numbers >= first else _OLD_RENEWAL_PERIOD
 
 
 def _get_level(ctx: HealthContext, expiry: datetime) -> Level | None:

@@ -123,7 +123,9 @@ def _check_settings_and_parts(ctx: HealthContext) -> Iterator[Finding]:
         if settings.cis_profile != cluster.cis_profile:
             message = f"{server.name} runs with{'' if settings.cis_profile else 'out'} profile: cis"
             expected = f"expected it to run with{'' if cluster.cis_profile else 'out'} it"
-            yield _build_finding(ctx, "profile", server.name, message, expected=expected)
+            finding = _build_finding(ctx, "profile", server.name, message, expected=expected)
+            # The catalogue's repair also says why changing the server is dangerous.
+            yield finding.copy_with(fix=())
     joined = find_shared_endpoint(list(get_objects(ctx, RegisteredNode)))
     known = (network.endpoint and network.endpoint.host, network.vip, *network.tls_san)
     if joined and str(joined) not in {str(host).lower() for host in known}:

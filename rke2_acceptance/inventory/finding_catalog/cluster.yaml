@@ -367,7 +367,9 @@ H30.add-on:
   limit: It fails, except for {transition} s after its chart has changed.
   repair: >-
     Scale the workload up again, or restore it from its chart or manifest. If you replaced a bundled
-    add-on on purpose, list its chart under `disable` in RKE2's configuration.
+    add-on on purpose, waive this finding. Listing its chart under `disable` in RKE2's configuration
+    uninstalls the chart and deletes its objects, even those that the replacement uses. For the CNI
+    or CoreDNS, that takes the pod network or DNS down.
 
 H30.rancher-agent:
   policy: [workload]
@@ -613,7 +615,10 @@ H37.endpoint:
 H37.profile:
   policy: []
   meaning: A server's CIS profile differs from the inventory.
-  repair: Make `profile` the same on all servers and in the inventory.
+  repair: >-
+    If the server was changed on purpose, update the inventory. Do not simply add `profile` to a
+    server: RKE2 will not start without the etcd user and the CIS kernel settings, and the profile's
+    Pod Security and network policies can block workloads. Removing it weakens Pod Security.
 
 H37.part-added:
   policy: []

@@ -14,8 +14,8 @@ H1.expiry:
     It warns from {certificate_warn_days} days before expiry, and fails with fewer than
     {certificate_fail_days} days left.
   repair: >-
-    Restart RKE2 on the node, which renews it. Restart one node at a time, and not while etcd is
-    full.
+    Restart RKE2 on the node, which renews it in its last 120 days, or in its last 90 before
+    v1.30.13, v1.31.9, v1.32.5 and v1.33.1. Restart one node at a time, and not while etcd is full.
 
 H1.probe-expiry:
   policy: []
@@ -37,7 +37,9 @@ H2.expiry:
   limit: >-
     It warns from {certificate_warn_days} days before expiry, and fails with fewer than
     {certificate_fail_days} days left.
-  repair: Restart rke2-server on one server at a time, and not while etcd is full.
+  repair: >-
+    Restart rke2-server on one server at a time, and not while etcd is full. This renews it in its
+    last 120 days, or in its last 90 before v1.30.13, v1.31.9, v1.32.5 and v1.33.1.
 
 H3.expiry:
   policy: []
@@ -436,8 +438,9 @@ H40.conntrack:
     It warns above {kernel_table_warn_percent} % in use, and fails above {kernel_table_fail_percent}
     %.
   repair: >-
-    Find the workload that opens the connections, or raise the sysctl
-    net.netfilter.nf_conntrack_max.
+    Find the workload that opens the connections, or add a higher `conntrack-max-per-core=N` to
+    `kube-proxy-arg` in the node's RKE2 configuration, which takes effect when RKE2 restarts.
+    Raising the sysctl net.netfilter.nf_conntrack_max helps at once, but every start overwrites it.
 
 H41.bond:
   policy: []

@@ -89,9 +89,9 @@ def is_left_to_workload_gates(finding: Finding, roll: RollContext) -> bool:
     if not has_namespace:
         return False
     if not is_system_namespace(namespace):
-        if has_policy(finding.code, Policy.WORKLOAD_IF_RECORDED):
-            return has_pod_records(roll)
-        return has_policy(finding.code, Policy.WORKLOAD)
+        return has_policy(finding.code, Policy.WORKLOAD) or (
+            has_policy(finding.code, Policy.WORKLOAD_IF_RECORDED) and has_pod_records(roll)
+        )
     return has_policy(finding.code, Policy.SYSTEM_WORKLOAD) and not any(
         pod.owner == "Node" and pod.workload == finding.where for pod in get_pods(roll)
     )

@@ -1,4 +1,4 @@
-"""The `kubernetes` package's `ApiClient` for custom checks, connected through SSH tunnels."""
+"""The `kubernetes` package's `ApiClient`, connected through SSH tunnels."""
 
 from __future__ import annotations
 
@@ -14,13 +14,18 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
 from urllib.parse import parse_qs, unquote, urlsplit
 
 from kubernetes.client import ApiClient, Configuration
+from kubernetes.client.exceptions import NotFoundException
 from urllib3 import HTTPHeaderDict, HTTPResponse
 
 from rke2_acceptance.inventory.limits import Seconds, format_timeout
 from rke2_acceptance.inventory.parts import Part
-from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding, Fix
-from rke2_acceptance.queries.kube.objects import get_api_error_message
+from rke2_acceptance.queries.kube.objects import (
+    get_api_error_message,
+    parse_response,
+    parse_response_or_none,
+)
 from rke2_acceptance.queries.requests import (
     ConnectionRejected,
     HttpResponse,
@@ -29,6 +34,8 @@ from rke2_acceptance.queries.requests import (
     NoResponse,
     format_kube_request,
 )
+from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.transport.gate_reader import validate_api_response
 from rke2_acceptance.transport.kube import bastion_kubeconfig
 
 if TYPE_CHECKING:
@@ -36,6 +43,7 @@ if TYPE_CHECKING:
 
     from urllib3 import Timeout
 
+    from rke2_acceptance.transport.gate_reader import GateReader, GetGateReader
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _API_PREFIX_PATTERN: Final = r"/(?:api/v1|apis/[^/]+/[^/]+)"
@@ -130,6 +138,7 @@ class BastionApiClient(ApiClient):
         client: Sends the requests and records them as evidence.
         may_change: Returns whether write requests are currently allowed.
         register_secret: Called with the values of Secrets, so that they are redacted.
+        get_reader: Returns the reader through which the running gate's plain reads are sent.
     """
 
     def __init__(
@@ -138,12 +147,30 @@ class BastionApiClient(ApiClient):
         *,
         may_change: Callable[[], bool],
         register_secret: Callable[[str], object],
+        get_reader: GetGateReader = lambda: None,
     ) -> None:
         self._bypassed = "the bastion" if client.cluster.bastion else "the suite's connections"
         super().__init__(Configuration(host=bastion_kubeconfig.get_api_server_url(client.cluster)))
         self.rest_client.pool_manager = cast(
-            "Any", _PoolManager(client, may_change, register_secret)
+            "Any", _PoolManager(client, may_change, register_secret, get_reader)
         )
+
+    def response_deserialize(self, response_data: Any, response_types_map: Any = None) -> Any:
+        """Convert a response to the client's model. In a gate, an invalid one is inconclusive."""
+        deserialize = super().response_deserialize
+        response = getattr(response_data, "response", None)
+        if not isinstance(response, _GateResponse):
+            return deserialize(response_data, response_types_map)
+
+        def parse(text: str) -> Any:
+            validate_api_response(text, response_types_map["200"])
+            try:
+                return deserialize(response_data, response_types_map)
+            except (TypeError, ValueError):
+                # The error's own text quotes values from the object, which may be secret.
+                raise ParseError("the kubernetes client does not accept its fields") from None
+
+        return parse_response(response.result, parse)
 
     def __setattr__(self, name: str, value: Any) -> None:
         # `kubernetes.stream` puts its own socket in this place, which would bypass the tunnels.
@@ -161,6 +188,27 @@ class _ResponseBody(io.BytesIO):
         return self.closed or self.tell() == len(self.getvalue())
 
 
+class _GateResponse(HTTPResponse):
+    """A successful response to a gate's read, with the result that it was made from."""
+
+    def __init__(self, result: HttpResponse) -> None:
+        body = _ResponseBody(result.body)
+        super().__init__(body, HTTPHeaderDict(result.headers), result.status, preload_content=False)
+        self.result = result
+
+
+class ObjectNotFoundError(NotFoundException, CheckFailedError):
+    """The object that a gate has read does not exist, which fails the gate unless it is caught."""
+
+    def __init__(self, path: str) -> None:
+        self.status = HTTPStatus.NOT_FOUND
+        self.reason = HTTPStatus.NOT_FOUND.phrase
+        self._name = "/".join(path.split("/")[-2:])
+
+    def __str__(self) -> str:
+        return Finding(f"the API has no {self._name}", expected="expected it to exist")
+
+
 @dataclass(frozen=True, slots=True)
 class _PoolManager:
     """Replaces urllib3's pool manager. A request is sent as the test made it, or is refused."""
@@ -168,6 +216,7 @@ class _PoolManager:
     client: RemoteClient
     may_change: Callable[[], bool]
     register_secret: Callable[[str], object]
+    get_reader: GetGateReader
 
     def request(
         self,
@@ -191,6 +240,9 @@ class _PoolManager:
             request, url, request_headers, has_form=bool(fields)
         ):
             self._raise_inconclusive(request, unsupported)
+        reader = self.get_reader()
+        if reader and _is_plain_read(request, request_headers):
+            return _read_for_gate(reader, KubeGet(request.path, request.limit, slim=True))
         response = self._send(request)
         if _is_inconclusive(response, impersonating="Impersonate-User" in request_headers):
             observed = f"the Kubernetes API returned HTTP {response.status}"
@@ -311,6 +363,25 @@ class _PoolManager:
         for document in {body, *body.splitlines()}:
             with suppress(ValueError, TypeError):
                 json.loads(document, object_hook=register_fields)
+
+
+def _is_plain_read(request: KubeGet | KubeChange, headers: HTTPHeaderDict) -> bool:
+    """Return whether the request means the same as the one that an observer sends for its path."""
+    return (
+        isinstance(request, KubeGet)
+        and not (request.secret or _is_watch(request.path))
+        and {name.lower() for name in headers} <= {"accept", "user-agent"}
+        and headers.get("Accept") == "application/json"
+    )
+
+
+def _read_for_gate(reader: GateReader, request: KubeGet) -> _GateResponse:
+    """Return the response, or raise `ObjectNotFoundError` or `InconclusiveError`."""
+    result = reader.read(request)
+    if parse_response_or_none(result, str) is None:
+        raise ObjectNotFoundError(request.path)
+    assert isinstance(result, HttpResponse)
+    return _GateResponse(result)
 
 
 def _is_inconclusive(response: HttpResponse, *, impersonating: bool) -> bool:

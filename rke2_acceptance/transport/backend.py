@@ -23,6 +23,7 @@ from rke2_acceptance.transport.errors import (
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
+    from rke2_acceptance.transport.gate_reader import GetGateReader
     from rke2_acceptance.transport.hostspecs import HostResolver, HostTarget
     from rke2_acceptance.transport.remote_client import RemoteClient
 
@@ -50,9 +51,16 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
     NAME = "bastion"
     HAS_RUN_ANSIBLE = True
 
-    def __init__(self, client: RemoteClient, target: HostTarget, resolver: HostResolver) -> None:
+    def __init__(
+        self,
+        client: RemoteClient,
+        target: HostTarget,
+        resolver: HostResolver,
+        get_reader: GetGateReader,
+    ) -> None:
         super().__init__(target.name)
         self.client, self.target, self.resolver = client, target, resolver
+        self.get_reader = get_reader
         self.host = target.ansible_name or target.name
         self._sudo_users: dict[threading.Thread, tuple[str, ...]] = {}
         # testinfra would run a `python3 -c` on the host to find out.
@@ -106,14 +114,19 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
 
         An exit code in `expected` is returned even if it means that a command is missing.
         """
+        result = self.execute(command, *args, expected=expected)
+        # `self.result` is avoided because it logs the output, including secrets.
+        line = result.request.command.encode()
+        return testinfra_base.CommandResult(self, result.rc, line, result.stdout, result.stderr)
+
+    def execute(self, command: str, *args: str, expected: Collection[int] = ()) -> CommandResult:
+        """Do the same as `run`, but return the result in the form that the suite's parsers take."""
         result = self._send(self.get_command(command, *args))
         if problem := self._find_missing_command(
             result, command, expected
         ) or self._find_sudo_error(result):
             raise self.client.record_inconclusive(result.request, problem)
-        # `self.result` is avoided because it logs the output, including secrets.
-        line = result.request.command.encode()
-        return testinfra_base.CommandResult(self, result.rc, line, result.stdout, result.stderr)
+        return result
 
     def _send(self, line: str) -> CommandResult:
         """Run the command line, and raise `InconclusiveError` unless its output is complete."""
@@ -124,7 +137,8 @@ class BastionBackend(testinfra_base.BaseBackend):  # type: ignore[misc]  # testi
             is_literal=True,
             is_unprivileged=not self._get_sudo_users(),
         )
-        result = self.client.send_uncached(request)
+        reader = self.get_reader()
+        result = reader.read(request) if reader else self.client.send_uncached(request)
         self.client.record_evidence(result)
         if isinstance(result, NoResponse):
             raise self.client.record_inconclusive(request, result.reason)

@@ -13,6 +13,7 @@ from testinfra.modules.socket import LinuxSocketSS
 
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.host.files import read_file_stat
 from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
 from rke2_acceptance.transport.backend import BastionBackend
 from rke2_acceptance.transport.errors import (
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 
     from testinfra.backend.base import CommandResult
 
+    from rke2_acceptance.transport.gate_reader import GetGateReader
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 # For each module: the property that says whether the object exists, and the members that need it.
@@ -145,7 +147,52 @@ class _Sysctl:
         return str(result.stdout.rstrip("\r\n"))
 
 
+def _stat_property(name: str) -> property:
+    """Return testinfra's file property, changed so that in a gate it shares a `stat` with others.
+
+    A command for each property would add many seconds to a gate on 100 nodes. Each value is used
+    only once, so a test that polls a property still sees it change.
+    """
+
+    def get_value(file: _File) -> object:
+        if file._host.backend.get_reader():
+            if name not in file.unused_values:
+                file.unused_values = _read_stat_values(file)
+            if name in file.unused_values:
+                return file.unused_values.pop(name)
+        return getattr(super(_File, file), name)
+
+    return property(get_value)
+
+
+def _read_stat_values(file: _File) -> dict[str, object]:
+    """Return the values of those file properties that one `stat` can tell."""
+    stat = read_file_stat(file._host.backend.execute('stat -c "%%a %%U %%G %%F" %s', file.path))
+    if stat is None:
+        return {"exists": False, "is_symlink": False, "is_file": False}
+    if stat.kind == "symbolic link":
+        # The other properties describe the link's target.
+        return {"is_symlink": True}
+    return {
+        "exists": True,
+        "is_symlink": False,
+        "is_file": stat.kind.startswith("regular"),
+        "user": stat.user,
+        "mode": stat.mode,
+    }
+
+
 class _File(GNUFile):  # type: ignore[misc]
+    exists = _stat_property("exists")
+    is_symlink = _stat_property("is_symlink")
+    is_file = _stat_property("is_file")
+    user = _stat_property("user")
+    mode = _stat_property("mode")
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        self.unused_values: dict[str, object] = {}
+
     def run_test(self, command: str, *args: str) -> CommandResult:
         """Tell "no" from "permission denied", for which `test` and `cat` also exit with 1."""
         is_predicate = command.startswith(("test ", "grep "))
@@ -258,12 +305,16 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
     """One host of the inventory, or the workstation."""
 
     def __init__(
-        self, client: RemoteClient, target: HostTarget | str, resolver: HostResolver | None = None
+        self,
+        client: RemoteClient,
+        target: HostTarget | str,
+        resolver: HostResolver | None = None,
+        get_reader: GetGateReader = lambda: None,
     ) -> None:
         resolver = resolver or HostResolver(client.cluster)
         if isinstance(target, str):
             target = _require_single_target(resolver.resolve(target, connection="ssh"))
-        super().__init__(BastionBackend(client, target, resolver))
+        super().__init__(BastionBackend(client, target, resolver, get_reader))
         self.backend.set_host(self)
 
     def __getattr__(self, name: str) -> Any:
@@ -299,7 +350,9 @@ class ClusterHost(Host):  # type: ignore[misc]  # testinfra is not typed
 
     def _connect(self, target: HostTarget) -> ClusterHost:
         """Return a `ClusterHost` for the target that shares this host's client."""
-        return ClusterHost(self.backend.client, target, self.backend.resolver)
+        return ClusterHost(
+            self.backend.client, target, self.backend.resolver, self.backend.get_reader
+        )
 
     def run_expect(
         self, expected: Sequence[int], command: str, *args: str, **options: Any

@@ -1,17 +1,22 @@
 """Runs a gate's test function against a fake cluster and returns the outcome."""
 
 import inspect
+import re
 import runpy
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from rke2_acceptance.gates import get_gate
 from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.host.units import SERVICE_PROPERTIES
 from rke2_acceptance.queries.polling import poll_until
 from rke2_acceptance.queries.query import BoundQueryMethod
 from rke2_acceptance.session.observers import OBSERVERS, get_observer_class
-from selftests.components.world import ROOT
+from rke2_acceptance.transport.api_client import BastionApiClient
+from rke2_acceptance.transport.gate_reader import GateReader
+from rke2_acceptance.transport.host import ClusterHost
+from selftests.components.world import ROOT, Reply, World, build_result
 
 FILES = (
     "phase_b/test_gates.py",
@@ -20,6 +25,8 @@ FILES = (
     "e/test_gates.py",
     "d/test_gates.py",
     "d2/test_gates.py",
+    "f/test_storage.py",
+    "g/test_gates.py",
 )
 
 
@@ -60,6 +67,38 @@ class FakeClock:
         self.now += seconds
 
 
+class FixtureClient:
+    """Lets `host` and `kube` use a fake cluster."""
+
+    def __init__(self, world):
+        self.world = world
+        self.cluster = world.cluster
+        self.inconclusive_requests = {}
+
+    def send(self, requests):
+        return self._answer_is_active(*requests) or self.world.send(requests)
+
+    def refresh(self, requests):
+        return self._answer_is_active(*requests) or self.world.refresh(requests)
+
+    def record_evidence(self, result):
+        """Do nothing, because the fake cluster already lists what was sent."""
+
+    def record_inconclusive(self, request, reason):
+        return InconclusiveError(reason)
+
+    def _answer_is_active(self, request):
+        """Answer `systemctl is-active` in agreement with the reply to `systemctl show`."""
+        match = re.fullmatch(r"systemctl is-active (\S+)", getattr(request, "command", ""))
+        if not match:
+            return None
+        show = f"systemctl show -p {SERVICE_PROPERTIES} {match[1]}.service"
+        reply = self.world.replies[request.host, show][0]
+        if state := re.search(r"ActiveState=(\w+)", reply.stdout):
+            reply = Reply(f"{state[1]}\n", rc=0 if state[1] in {"active", "reloading"} else 3)
+        return {request: build_result(request, reply)}
+
+
 def run_gate(world, gate, node="", before=frozenset(), standing=None):
     """Run the gate and return its outcome: PASS, FAIL or UNKNOWN, as the session would.
 
@@ -85,9 +124,17 @@ def run_gate(world, gate, node="", before=frozenset(), standing=None):
             for fixture_name in OBSERVERS
         },
     }
+    client = FixtureClient(world) if isinstance(world, World) else world
+    reader = GateReader(client)
+    fixtures["get_host"] = partial(ClusterHost, client, get_reader=lambda: reader)
     if node:
         fixtures["node"] = world.cluster.node(node)
+        fixtures["host"] = fixtures["get_host"](node)
     body = load_gate_functions()[gate]
+    if "kube" in inspect.signature(body).parameters:
+        fixtures["kube"] = BastionApiClient(
+            client, may_change=lambda: False, register_secret=str, get_reader=lambda: reader
+        )
     try:
         body(**{name: fixtures[name] for name in inspect.signature(body).parameters})
     except AssertionError as error:

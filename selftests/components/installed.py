@@ -41,7 +41,9 @@ KUBECTL = "~/bin/kubectl version --client"
 CILIUM = "timeout 10 ~/bin/cilium version --client"
 HUBBLE = "~/bin/hubble version"
 HOSTS_JSON = "~/wetopi-infrastructure/ansible/inventories/prod/hosts.json"
-STAT_HOSTS = f"stat -L -c '%a %U %Y %F' {HOSTS_JSON}"
+HOSTS_JSON_FROM_HOME = HOSTS_JSON.removeprefix("~/")
+STAT_HOSTS = f'stat -c "%a %U %G %F" {HOSTS_JSON_FROM_HOME}'
+SIZE_OF_HOSTS = f"stat -Lc %s {HOSTS_JSON_FROM_HOME}"
 SUM_HOSTS = f"sha256sum {HOSTS_JSON}"
 READ_KUBECONFIG = f"stat -L -c '%a %U %F' {KUBECONFIG} && cat {KUBECONFIG}"
 READ_ORIGINAL = "sudo -n cat /etc/rancher/rke2/rke2.yaml"
@@ -267,7 +269,9 @@ def _provision(world):
         KUBECTL: "Client Version: v1.36.3\nKustomize Version: v5.7.1\n",
         CILIUM: "cilium-cli: v0.19.1 compiled with go1.25.5 on linux/amd64\n",
         HUBBLE: "hubble v0.13.6@HEAD-3e5d4a1 compiled with go1.22.5 on linux/amd64\n",
-        STAT_HOSTS: "600 ubuntu 1788059400 regular file\n",
+        STAT_HOSTS: "600 ubuntu ubuntu regular file\n",
+        SIZE_OF_HOSTS: "2048\n",
+        f"stat -Lc %Y {HOSTS_JSON_FROM_HOME}": "1788059400\n",
         SUM_HOSTS: f"{DIGEST}  hosts.json\n",
         READ_KUBECONFIG: f"600 ubuntu regular file\n{bastion_copy}",
     }.items():

@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote
 
+from rke2_acceptance.lab.api.objects import add_required_pod_fields
 from rke2_acceptance.queries.requests import (
     ConnectionRejected,
     HostCommand,
@@ -16,7 +17,7 @@ from rke2_acceptance.queries.requests import (
     KubeGet,
     NoResponse,
 )
-from selftests.components.texts import CONFIG, CPS, FIND_RKE2, SED, unit
+from selftests.components.texts import CPS, startup_replies, unit
 from selftests.components.world import AT, Reply, World, build_result, wetopi
 
 if TYPE_CHECKING:
@@ -32,7 +33,10 @@ SELECT_PODS = "/api/v1/namespaces/kube-system/pods?labelSelector="
 LIST_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 LIST_CILIUMNODES = "/apis/cilium.io/v2/ciliumnodes"
 CLOCK = "date -u +%s.%N"
-STAT_KUBECONFIG = "sudo -n stat -c '%a %U %G %F' /var/lib/rancher/rke2/agent/kubelet.kubeconfig"
+KUBECONFIG = "/var/lib/rancher/rke2/agent/kubelet.kubeconfig"
+STAT_KUBECONFIG = f"""sudo -n /bin/sh -c 'stat -c "%a %U %G %F" {KUBECONFIG}'"""
+SIZE_OF_KUBECONFIG = f"sudo -n /bin/sh -c 'stat -Lc %s {KUBECONFIG}'"
+TEST_KUBECONFIG = f"sudo -n /bin/sh -c 'test -f {KUBECONFIG}'"
 CP_TAINT = {"key": "node-role.kubernetes.io/control-plane", "value": "true", "effect": "NoSchedule"}
 LONG_AGO = "2026-11-30T11:00:00Z"
 
@@ -117,7 +121,7 @@ class JoinedWorld(World):
                 if pod["metadata"]["namespace"] == "kube-system"
                 and pod["metadata"]["labels"].get(key) == value
             ]
-            return 200, {"kind": "PodList", "items": selected}
+            return 200, build_pod_list(selected)
         for listing, kind, items in (
             (LIST_NODES, "Node", self.nodes),
             (LIST_LEASES, "Lease", self.leases(now)),
@@ -182,6 +186,14 @@ class JoinedWorld(World):
         return pod
 
 
+def build_pod_list(pods):
+    """Return a list of copies of the pods, with the fields that a real API never omits."""
+    items = deepcopy(pods)
+    for item in items:
+        add_required_pod_fields(item)
+    return {"kind": "PodList", "items": items}
+
+
 def not_found_response(name):
     return 404, {"kind": "Status", "reason": "NotFound", "code": 404, "details": {"name": name}}
 
@@ -235,8 +247,10 @@ def build_joined_world():
         world.ahead[name] = 0.0
         world.unit(name)
         world.say(name, STAT_KUBECONFIG, Reply("600 root root regular file\n"))
-        world.say(name, FIND_RKE2, Reply(f"{CONFIG}\n"))
-        world.say(name, SED + CONFIG, Reply("server: https://10.72.0.20:9345\n"))
+        world.say(name, SIZE_OF_KUBECONFIG, Reply("464\n"))
+        world.say(name, TEST_KUBECONFIG, Reply())
+        for command, text in startup_replies("server: https://10.72.0.20:9345\n", "agent").items():
+            world.say(name, command, Reply(text))
         world.ciliumnodes[name] = {
             "metadata": {"name": name},
             "spec": {"ipam": {"podCIDRs": [f"10.64.{number}.0/24", f"fd00:{number}::/64"]}},

@@ -14,10 +14,11 @@ from rke2_acceptance.drills.locks import DrillLocks, describe_lock_owner
 from rke2_acceptance.drills.notes import format_notes
 from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlanningClient
-from rke2_acceptance.drills.recovery import UndoFailedError, get_error_message
+from rke2_acceptance.drills.recovery import UndoFailedError
 from rke2_acceptance.drills.run_drill import run_drill
 from rke2_acceptance.drills.step import StepOutcome
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.queries.assertions import get_error_message
 from rke2_acceptance.queries.findings import Finding, format_findings
 from rke2_acceptance.queries.requests import CommandResult
 from rke2_acceptance.session.changes.drills import DrillManager

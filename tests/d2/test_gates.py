@@ -2,52 +2,64 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
+from rke2_acceptance.api import (
+    Diagnose,
+    check_all,
+    check_eventually,
+    gate,
+    require_no_findings,
+)
 from rke2_acceptance.components.cilium.endpoints import check_ciliumnodes, summarize_pod_cidrs
 from rke2_acceptance.components.nodes.readiness import (
     StableReadinessCheck,
     check_no_unexpected_nodes,
     check_nodes_match_inventory,
 )
-from rke2_acceptance.components.nodes.units import check_all_units_running, check_units_stay_up
-from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
-from rke2_acceptance.components.pods.system_components import (
-    CILIUM_AGENT,
-    CILIUM_OPERATOR,
-    COREDNS,
-    COREDNS_AUTOSCALER,
-    HUBBLE_RELAY,
-    KUBE_PROXY,
-    METRICS_SERVER,
-    check_component_running,
-    check_no_pods_on_unknown_nodes,
-    check_one_ready_pod_per_node,
-    map_pods_to_nodes,
-    omit_surplus_replicas,
+from rke2_acceptance.components.nodes.settings import require_setting
+from rke2_acceptance.components.nodes.units import (
+    check_all_units_running,
+    check_units_stay_up,
 )
-from rke2_acceptance.components.workers.agents import check_exactly_workers_labelled
+from rke2_acceptance.components.pods.assertions import (
+    assert_one_ready_pod_per_node,
+    assert_pods_on_inventory_nodes,
+    assert_pods_ready,
+    get_pod_nodes,
+)
+from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
+from rke2_acceptance.queries.assertions import (
+    assert_eventually,
+    explain_failure,
+    soft_assertions,
+)
 from rke2_acceptance.queries.polling import after_restart_policy, node_ready_policy
+from rke2_acceptance.transport import lazy_kubernetes as client
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from kubernetes.client import ApiClient
+
     from rke2_acceptance.api import Cluster, Findings, Wait
     from rke2_acceptance.components.cilium.endpoints import CiliumNodes
     from rke2_acceptance.components.nodes.readiness import NodeHeartbeat
-    from rke2_acceptance.components.pods.system_components import Component, Components
     from rke2_acceptance.queries.host.units import Units
     from rke2_acceptance.queries.kube.nodes import Nodes
-    from rke2_acceptance.queries.kube.pods import PodList
 
     Record = Callable[[str, object], None]
 
 
 @gate("D2.nodes")
 def test_all_nodes_are_ready_and_stay_so(
-    node_heartbeat: NodeHeartbeat, units: Units, cluster: Cluster, wait: Wait, nodes: Nodes
+    *,
+    node_heartbeat: NodeHeartbeat,
+    units: Units,
+    cluster: Cluster,
+    wait: Wait,
+    nodes: Nodes,
+    record: Record,
 ) -> None:
     """Runbook D2: `get nodes` → 6 nodes, ALL Ready (60 x 10 s).
 
@@ -61,6 +73,7 @@ def test_all_nodes_are_ready_and_stay_so(
 
     def check() -> Findings:
         heartbeats, states = poll_heartbeats(), poll_units()
+        record("registered nodes", len(heartbeats.registered_names))
         return check_all(
             lambda: check_no_unexpected_nodes(heartbeats.registered_names, cluster),
             lambda: check_stable(heartbeats.heartbeats),
@@ -82,143 +95,194 @@ def test_all_nodes_are_ready_and_stay_so(
 
 
 @gate("D2.labels")
-def test_exactly_three_workers_carry_the_exact_label(nodes: Nodes, cluster: Cluster) -> None:
+def test_exactly_three_workers_carry_the_exact_label(
+    kube: ApiClient, cluster: Cluster, record: Record
+) -> None:
     """Runbook D2: `get nodes -l wetopi.io/role=platform` → exactly 3, each with the exact label.
 
     STOP: a platform worker without the exact label.
     """
-    require_no_findings(check_exactly_workers_labelled(nodes.via_api(), cluster))
+    label = require_setting(cluster.worker_label, "worker_label")
+    workers = {worker.name for worker in cluster.workers}
+    nodes = client.CoreV1Api(kube).list_node().items
+    values = {node.metadata.name: (node.metadata.labels or {}).get(label.key) for node in nodes}
+    labelled = {name for name, value in values.items() if value == label.value}
+    record("labelled", sorted(labelled))
 
-
-def require_component_running(
-    poll_pods: Callable[[], PodList],
-    component: Component,
-    cluster: Cluster,
-    wait: Wait,
-    record: Record,
-) -> None:
-    """Wait until the component's pods are Running and Ready, and fail the gate on timeout."""
-
-    def check() -> Findings:
-        pod_list = poll_pods()
-        record("pods", map_pods_to_nodes(pod_list, component))
-        return check_component_running(pod_list, component)
-
-    require_no_findings(
-        check_eventually(
-            check, wait, after_restart_policy(cluster.limits), f"{component.name} runs"
-        )
-    )
-
-
-def require_component_on_all_nodes(
-    poll_pods: Callable[[], PodList],
-    component: Component,
-    cluster: Cluster,
-    wait: Wait,
-    record: Record,
-) -> None:
-    """Wait until every node has one Ready pod of the component, and fail the gate on timeout."""
-
-    def check() -> Findings:
-        pod_list = poll_pods()
-        record("pods", map_pods_to_nodes(pod_list, component))
-        return (
-            *check_one_ready_pod_per_node(pod_list, component, cluster.nodes),
-            *check_no_pods_on_unknown_nodes(pod_list, component, cluster),
-        )
-
-    findings = check_eventually(
-        check, wait, after_restart_policy(cluster.limits), f"{component.name} runs on each node"
-    )
-    require_no_findings(findings)
+    with soft_assertions() as softly:
+        for name in sorted(workers | labelled):
+            with softly(name, Diagnose("kubectl get nodes --show-labels")):
+                assert name in values, f"{name} is not registered under that name"
+                assert name in workers, f"{label.key} is {label.value!r}, expected only on workers"
+                assert name in labelled, (
+                    f"{label.key} is {values[name]!r}, expected {label.value!r}"
+                )
 
 
 @gate("D2.coredns")
-def test_coredns_runs(components: Components, cluster: Cluster, wait: Wait, record: Record) -> None:
+def test_coredns_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    require_component_running(components.coredns.polling(), COREDNS, cluster, wait, record)
+    core = client.CoreV1Api(kube)
+    selector = "k8s-app=kube-dns"
+    hint = "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"CoreDNS: no pod in kube-system has the label {selector}"
+        assert_pods_ready(pods, "CoreDNS")
+
+    assert_eventually(check, wait, after_restart_policy(cluster.limits), "CoreDNS runs")
 
 
 @gate("D2.autoscaler")
 def test_the_coredns_autoscaler_runs(
-    components: Components, cluster: Cluster, wait: Wait, record: Record
+    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
 ) -> None:
     """Runbook D2: `get pods -l k8s-app=kube-dns-autoscaler` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    require_component_running(
-        components.autoscaler.polling(), COREDNS_AUTOSCALER, cluster, wait, record
-    )
+    core = client.CoreV1Api(kube)
+    selector = "k8s-app=kube-dns-autoscaler"
+    hint = "kubectl -n kube-system describe deployment rke2-coredns-rke2-coredns-autoscaler"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"CoreDNS autoscaler: no pod in kube-system has the label {selector}"
+        assert_pods_ready(pods, "CoreDNS autoscaler")
+
+    assert_eventually(check, wait, after_restart_policy(cluster.limits), "CoreDNS autoscaler runs")
 
 
 @gate("D2.metrics")
-def test_metrics_server_runs(
-    components: Components, cluster: Cluster, wait: Wait, record: Record
-) -> None:
+def test_metrics_server_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
     """Runbook D2: `get pods -l app=rke2-metrics-server` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    require_component_running(components.metrics.polling(), METRICS_SERVER, cluster, wait, record)
+    core = client.CoreV1Api(kube)
+    selector = "app=rke2-metrics-server"
+    hint = "kubectl -n kube-system describe deployment rke2-metrics-server"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"metrics-server: no pod in kube-system has the label {selector}"
+        assert_pods_ready(pods, "metrics-server")
+
+    assert_eventually(check, wait, after_restart_policy(cluster.limits), "metrics-server runs")
 
 
 @gate("D2.operator")
 def test_two_cilium_operators_run(
-    components: Components, cluster: Cluster, wait: Wait, record: Record
+    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
 ) -> None:
     """Runbook D2: `get pods -l io.cilium/app=operator` → Running+Ready, at least 2.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    poll_pods = components.operators.polling()
-    operator = replace(CILIUM_OPERATOR, min_pods=min(CILIUM_OPERATOR.min_pods, len(cluster.nodes)))
-    require_component_running(
-        lambda: omit_surplus_replicas(poll_pods(), cluster), operator, cluster, wait, record
-    )
+    core = client.CoreV1Api(kube)
+    selector = "io.cilium/app=operator"
+    minimum = min(2, len(cluster.nodes))
+    hint = "kubectl -n kube-system describe deployment cilium-operator"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
+        if {pod.spec.node_name for pod in pods} >= {node.name for node in cluster.nodes}:
+            # No two operators share a node, so on a single node the second one stays Pending.
+            pods = [pod for pod in pods if pod.spec.node_name]
+        assert_pods_ready(pods, "Cilium operator")
+        assert len(pods) >= minimum, (
+            f"Cilium operator: {len(pods)} of at least {minimum} pods with the label {selector}"
+        )
+
+    assert_eventually(check, wait, after_restart_policy(cluster.limits), "Cilium operator runs")
 
 
 @gate("D2.relay")
-def test_hubble_relay_runs(
-    components: Components, cluster: Cluster, wait: Wait, record: Record
-) -> None:
+def test_hubble_relay_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
     """Runbook D2: `get pods -l k8s-app=hubble-relay` → Running+Ready, at least 1.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    require_component_running(components.relay.polling(), HUBBLE_RELAY, cluster, wait, record)
+    core = client.CoreV1Api(kube)
+    selector = "k8s-app=hubble-relay"
+    hint = "kubectl -n kube-system describe deployment hubble-relay"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"Hubble relay: no pod in kube-system has the label {selector}"
+        assert_pods_ready(pods, "Hubble relay")
+
+    assert_eventually(check, wait, after_restart_policy(cluster.limits), "Hubble relay runs")
 
 
 @gate("D2.agents")
 def test_one_cilium_agent_runs_on_each_node(
-    components: Components, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
+    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
 ) -> None:
     """Runbook D2: `get pods -l k8s-app=cilium` → exactly one Running+Ready on each of the nodes.
 
     STOP: missing cilium-ds pod on any node.
     """
-    require_component_on_all_nodes(components.agents.polling(), CILIUM_AGENT, cluster, wait, record)
+    core = client.CoreV1Api(kube)
+    selector = "k8s-app=cilium"
+    policy = after_restart_policy(cluster.limits)
+    hint = "kubectl -n kube-system describe daemonset cilium"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
+        with soft_assertions() as softly:
+            with softly():
+                assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.nodes)
+            assert_pods_on_inventory_nodes(pods, "Cilium agent", cluster)
+
+    assert_eventually(check, wait, policy, "Cilium agent runs on each node")
     require_no_findings(
-        check_rollout_completes_in_time(
-            rollouts.cilium.polling(), cluster, wait, after_restart_policy(cluster.limits)
-        )
+        check_rollout_completes_in_time(rollouts.cilium.polling(), cluster, wait, policy)
     )
 
 
 @gate("D2.kube-proxy")
 def test_one_kube_proxy_runs_on_each_node(
-    components: Components, cluster: Cluster, wait: Wait, record: Record
+    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
 ) -> None:
     """Runbook D2: `get pods -l component=kube-proxy` → Running+Ready, one per node.
 
     STOP: the selector returns pods that are not all Running+Ready, or none.
     """
-    require_component_on_all_nodes(
-        components.kube_proxies.polling(), KUBE_PROXY, cluster, wait, record
+    core = client.CoreV1Api(kube)
+    selector = "component=kube-proxy"
+    hint = "on the node: sudo cat /var/lib/rancher/rke2/agent/pod-manifests/kube-proxy.yaml"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"kube-proxy: no pod in kube-system has the label {selector}"
+        with soft_assertions() as softly:
+            with softly():
+                assert_one_ready_pod_per_node(pods, "kube-proxy", cluster.nodes)
+            assert_pods_on_inventory_nodes(pods, "kube-proxy", cluster)
+
+    assert_eventually(
+        check, wait, after_restart_policy(cluster.limits), "kube-proxy runs on each node"
     )
 
 

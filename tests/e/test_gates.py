@@ -2,10 +2,22 @@
 
 from __future__ import annotations
 
+from datetime import UTC
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
-from rke2_acceptance.components.cilium.agents import check_agent_taint_removed, list_joined_nodes
+from rke2_acceptance.api import (
+    Diagnose,
+    Fix,
+    check_all,
+    check_eventually,
+    gate,
+    require_no_findings,
+)
+from rke2_acceptance.components.cilium.agents import (
+    AGENT_LOGS,
+    OPERATOR_LOGS,
+    list_joined_nodes,
+)
 from rke2_acceptance.components.cilium.endpoints import (
     check_pods_have_endpoints,
     summarize_pod_network,
@@ -24,22 +36,34 @@ from rke2_acceptance.components.cilium.release import (
     summarize_cilium_installation,
 )
 from rke2_acceptance.components.cilium.status import check_cilium_status, summarize_cilium_status
+from rke2_acceptance.components.pods.assertions import (
+    assert_one_ready_pod_per_node,
+    assert_pods_ready,
+    get_pod_nodes,
+)
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
 from rke2_acceptance.components.pods.system_components import (
     CILIUM_AGENT,
-    CILIUM_OPERATOR,
-    check_component_running,
     check_one_ready_pod_per_node,
-    map_pods_to_nodes,
 )
 from rke2_acceptance.components.preconditions.bastion import (
-    check_bastion_provisioned,
-    summarize_bastion_state,
+    check_bastion_setup,
+    get_bastion_hosts_json_path,
+    summarize_bastion_setup,
+)
+from rke2_acceptance.queries.assertions import (
+    assert_eventually,
+    explain_failure,
+    soft_assertions,
 )
 from rke2_acceptance.queries.polling import cilium_start_policy
+from rke2_acceptance.transport import lazy_kubernetes as client
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+
+    from kubernetes.client import ApiClient
+    from testinfra.host import Host
 
     from rke2_acceptance.api import Cluster, Findings, Wait
     from rke2_acceptance.components.cilium.endpoints import CiliumEndpoints
@@ -58,15 +82,35 @@ if TYPE_CHECKING:
 
 @gate("E.0")
 def test_the_bastion_is_provisioned(
-    provisioning: Provisioning, cluster: Cluster, record: Record
+    get_host: Callable[[str], Host], provisioning: Provisioning, cluster: Cluster, record: Record
 ) -> None:
     """Runbook 0 item 9: "Ops01 provisioning — verify BEFORE Phase E"; record exact versions.
 
     STOP: any of it missing; a kubeconfig taken before the restore is stale.
     """
-    state = provisioning.bastion_state()
-    record("provisioning", summarize_bastion_state(state))
-    require_no_findings(check_bastion_provisioned(state, cluster))
+    setup = provisioning.setup()
+    facts = summarize_bastion_setup(setup)
+    path = get_bastion_hosts_json_path(cluster)
+    # testinfra does not expand `~`, and commands start in the home directory.
+    hosts_json = get_host(cluster.admin_host).file(path.removeprefix("~/"))
+    fix = Fix("render it there or copy the workstation's over, and record which")
+
+    with soft_assertions() as softly:
+        facts["hosts.json"] = {}
+        with softly(cluster.admin_host, fix):
+            exists = hosts_json.exists
+            facts["hosts.json"] = {"there": exists}
+            assert exists, f"hosts.json does not exist, expected at {path}"
+            facts["hosts.json"] = {
+                "mode": f"{hosts_json.mode:o}",
+                "owner": hosts_json.user,
+                "changed": f"{hosts_json.mtime.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
+                "how it got there": provisioning.hosts_json_origin(),
+            }
+            assert hosts_json.is_file, f"hosts.json is not a regular file, expected one at {path}"
+            assert hosts_json.size > 0, f"hosts.json is empty, expected the inventory at {path}"
+        record("provisioning", facts)
+        require_no_findings(check_bastion_setup(setup, cluster))
 
 
 @gate("E.1")
@@ -142,46 +186,59 @@ def test_cilium_status_is_good(
 
 @gate("E.3")
 def test_an_agent_serves_each_control_plane(
-    pods: Pods, nodes: Nodes, cluster: Cluster, wait: Wait, record: Record
+    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record
 ) -> None:
     """Runbook E: `get pods -l k8s-app=cilium` → Running+Ready on all 3 CPs, one per CP.
 
     STOP: cilium-ds pod not Running+Ready on each of the 3 CPs.
     """
-    poll_pods, poll_nodes = pods.via_api.polling(), nodes.via_api.polling()
+    core = client.CoreV1Api(kube)
+    selector = "k8s-app=cilium"
+    # The operator removes this taint once the agent can serve pods, which may be after it is Ready.
+    not_ready = "node.cilium.io/agent-not-ready"
 
-    def check() -> Findings:
-        pod_list, registered = poll_pods(), poll_nodes()
-        record("agents", map_pods_to_nodes(pod_list, CILIUM_AGENT))
-        return (
-            *check_one_ready_pod_per_node(pod_list, CILIUM_AGENT, cluster.control_planes),
-            *check_agent_taint_removed(registered, cluster.control_planes),
-        )
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        taints = {
+            node.metadata.name: [taint.key for taint in node.spec.taints or []]
+            for node in core.list_node().items
+        }
+        record("agents", get_pod_nodes(pods))
+        with soft_assertions() as softly:
+            with softly(hint=Diagnose("kubectl -n kube-system describe daemonset cilium")):
+                assert pods, f"Cilium agent: no pod in kube-system has the label {selector}"
+                assert_one_ready_pod_per_node(pods, "Cilium agent", cluster.control_planes)
+            for name in (server.name for server in cluster.control_planes):
+                with softly(name, Diagnose("kubectl get nodes")):
+                    assert name in taints, f"{name} is not registered"
+                with softly(name, Diagnose(f"{AGENT_LOGS}\n{OPERATOR_LOGS}")):
+                    assert not_ready not in taints.get(name, []), (
+                        f"{name} still has the taint {not_ready}"
+                    )
 
-    findings = check_eventually(
+    assert_eventually(
         check, wait, cilium_start_policy(cluster.limits), "an agent serves each control plane"
     )
-    require_no_findings(findings)
 
 
 @gate("E.4")
-def test_the_operator_runs(pods: Pods, cluster: Cluster, wait: Wait, record: Record) -> None:
+def test_the_operator_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record: Record) -> None:
     """Runbook E: `get pods -l io.cilium/app=operator` → Running+Ready.
 
     STOP: cilium-operator not Running+Ready.
     """
-    poll_pods = pods.via_api.polling()
+    core = client.CoreV1Api(kube)
+    selector = "io.cilium/app=operator"
+    hint = "kubectl -n kube-system describe deployment cilium-operator"
 
-    def check() -> Findings:
-        pod_list = poll_pods()
-        record("operators", map_pods_to_nodes(pod_list, CILIUM_OPERATOR))
-        return check_component_running(pod_list, CILIUM_OPERATOR, min_pods=1)
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("operators", get_pod_nodes(pods))
+        assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
+        assert_pods_ready(pods, "Cilium operator")
 
-    require_no_findings(
-        check_eventually(
-            check, wait, cilium_start_policy(cluster.limits), "the Cilium operator runs"
-        )
-    )
+    assert_eventually(check, wait, cilium_start_policy(cluster.limits), "the Cilium operator runs")
 
 
 @gate("E.5")

@@ -5,22 +5,28 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
+from rke2_acceptance.api import (
+    Diagnose,
+    Fix,
+    check_all,
+    gate,
+    require_no_findings,
+)
 from rke2_acceptance.components.ceph.csi.settings import (
     check_csi_config_complete,
     check_csi_monitors_match,
     check_dedicated_ceph_user,
-    check_rbd_storage_class,
     require_attested_fsid_and_pool,
     summarize_cluster_ids,
-    summarize_storage_class,
+)
+from rke2_acceptance.components.ceph.inventory_keys import require_ceph
+from rke2_acceptance.components.pods.assertions import (
+    assert_one_ready_pod_per_node,
+    assert_pods_on_inventory_nodes,
+    assert_pods_ready,
+    get_pod_nodes,
 )
 from rke2_acceptance.components.pods.rollouts import Rollouts, check_rollout_completes_in_time
-from rke2_acceptance.components.pods.system_components import (
-    CEPH_CSI,
-    check_csi_pods_running,
-    map_pods_to_nodes,
-)
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,
@@ -33,14 +39,21 @@ from rke2_acceptance.components.secrets.encryption import (
     wait_for_encryption_status,
 )
 from rke2_acceptance.inventory.attestations import Attestation
+from rke2_acceptance.queries.assertions import (
+    assert_eventually,
+    explain_failure,
+    soft_assertions,
+)
 from rke2_acceptance.queries.polling import csi_start_policy
+from rke2_acceptance.transport import lazy_kubernetes as client
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from kubernetes.client import ApiClient
+
     from rke2_acceptance.api import Cluster, Wait
-    from rke2_acceptance.components.ceph.csi.settings import CephSettings, StorageClasses
-    from rke2_acceptance.components.pods.system_components import Components
+    from rke2_acceptance.components.ceph.csi.settings import CephSettings
     from rke2_acceptance.components.preconditions.checkouts import Checkouts
     from rke2_acceptance.components.secrets.at_rest import SecretsAtRest
     from rke2_acceptance.components.secrets.credential import CredentialCleanup
@@ -118,32 +131,85 @@ def test_the_driver_may_be_installed_with_what_there_is(
 
 @gate("F2.pods")
 def test_the_csi_driver_runs(
-    components: Components, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
+    kube: ApiClient, cluster: Cluster, wait: Wait, record: Record, rollouts: Rollouts
 ) -> None:
     """Runbook F2: `kubectl -n kube-system get pods -l app=ceph-csi-rbd` → all Running.
 
     STOP: look at the provisioner's logs.
     """
-    poll_pods = components.csi.polling()
+    core = client.CoreV1Api(kube)
+    selector = "app=ceph-csi-rbd"
     policy = csi_start_policy(cluster.limits)
-    findings = check_eventually(
-        lambda: check_csi_pods_running(poll_pods(), cluster), wait, policy, "the CSI driver runs"
+    hint = "helm -n kube-system status ceph-csi-rbd"
+
+    @explain_failure(hint=Diagnose(hint))
+    def check() -> None:
+        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        record("pods", get_pod_nodes(pods))
+        assert pods, f"Ceph CSI: no pod in kube-system has the label {selector}"
+        components = [pod.metadata.labels.get("component") for pod in pods]
+        plugins = [pod for pod in pods if pod.metadata.labels.get("component") == "nodeplugin"]
+        others = [pod for pod in pods if pod.metadata.labels.get("component") != "nodeplugin"]
+        assert plugins, "no CSI pod has the label component=nodeplugin"
+        with soft_assertions() as softly:
+            with softly():
+                assert_pods_ready(others, "Ceph CSI")
+            with softly():
+                assert_pods_ready(plugins, "CSI node plugin")
+            with softly():
+                assert "provisioner" in components, "no CSI pod has the label component=provisioner"
+            with softly(
+                hint=Diagnose("kubectl -n kube-system describe ds ceph-csi-rbd-nodeplugin")
+            ):
+                assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)
+            assert_pods_on_inventory_nodes(plugins, "CSI node plugin", cluster)
+
+    assert_eventually(check, wait, policy, "the CSI driver runs")
+    require_no_findings(
+        check_rollout_completes_in_time(rollouts.csi.polling(), cluster, wait, policy)
     )
-    record("pods", map_pods_to_nodes(components.csi(), CEPH_CSI))
-    findings = findings or check_rollout_completes_in_time(
-        rollouts.csi.polling(), cluster, wait, policy
-    )
-    require_no_findings(findings)
 
 
 @gate("F2.class")
 def test_the_storage_class_is_as_designed(
-    storage_classes: StorageClasses, cluster: Cluster, record: Record
+    kube: ApiClient, cluster: Cluster, record: Record
 ) -> None:
     """Runbook F2: provisioner rbd.csi.ceph.com, allowVolumeExpansion true.
 
     STOP: run the playbook, or correct the class by a reviewed pull request.
     """
-    storage_class = storage_classes.rbd_class()
-    record("class", summarize_storage_class(storage_class))
-    require_no_findings(check_rbd_storage_class(storage_class, cluster))
+    ceph = require_ceph(cluster)
+    secret = get_ceph_secret_ref(cluster)
+    expected = {
+        "provisioner": "rbd.csi.ceph.com",
+        "allowVolumeExpansion": True,
+        "reclaimPolicy": "Delete",  # Otherwise images stay when their claims are deleted.
+        "pool": ceph.pool,
+        "csi.storage.k8s.io/provisioner-secret-namespace": secret.namespace,
+        "csi.storage.k8s.io/provisioner-secret-name": secret.name,
+        "csi.storage.k8s.io/node-stage-secret-namespace": secret.namespace,
+        "csi.storage.k8s.io/node-stage-secret-name": secret.name,
+    }
+
+    with explain_failure(hint=Fix("run the playbook ceph-csi.yml")):
+        storage_class = client.StorageV1Api(kube).read_storage_class(ceph.storage_class)
+    parameters = storage_class.parameters or {}
+    fsid = parameters.get("clusterID", "")
+    settings = {
+        "provisioner": storage_class.provisioner,
+        "allowVolumeExpansion": bool(storage_class.allow_volume_expansion),
+        "reclaimPolicy": storage_class.reclaim_policy or "Delete",
+        "volumeBindingMode": storage_class.volume_binding_mode or "Immediate",
+        "clusterID": fsid,
+        "pool": parameters.get("pool", ""),
+    }
+    record("class", settings)
+
+    fix = Fix("correct kubernetes/ceph-csi/storageclass.yaml in a reviewed pull request")
+    with explain_failure(f"StorageClass {ceph.storage_class}", fix), soft_assertions() as softly:
+        for key, value in expected.items():
+            observed = settings.get(key, parameters.get(key))
+            with softly():
+                assert observed == value, f"{key} is {observed!r}, expected {value!r}"
+        assert fsid, "there is no clusterID, expected Ceph's fsid"
+        assert not fsid.startswith("<"), f"clusterID is {fsid!r}, expected Ceph's fsid"

@@ -5,10 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.api import check_all, check_eventually, gate, require_no_findings
+from rke2_acceptance.api import (
+    Diagnose,
+    Fix,
+    check_all,
+    check_eventually,
+    gate,
+    require_no_findings,
+)
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
+    get_target_namespace,
     summarize_application,
     summarize_last_sync,
     sync_wait_policy,
@@ -16,13 +24,18 @@ from rke2_acceptance.components.argocd.application import (
 from rke2_acceptance.components.argocd.argocd import (
     APPLICATION_CONTROLLER,
     ARGOCD_SERVER,
-    check_argocd_pods_ready,
-    check_target_namespace_active,
-    summarize_argocd_pods,
 )
-from rke2_acceptance.components.argocd.cli import check_argocd_versions, summarize_argocd_versions
+from rke2_acceptance.components.argocd.cli import (
+    check_argocd_versions,
+    get_argocd_namespace,
+    summarize_argocd_versions,
+)
 from rke2_acceptance.components.argocd.manifest import check_argocd_manifest
 from rke2_acceptance.components.argocd.repository import check_repository_connected
+from rke2_acceptance.components.pods.assertions import (
+    assert_pods_ready,
+    describe_pods,
+)
 from rke2_acceptance.components.preconditions.checkouts import check_checkout_on_clean_main
 from rke2_acceptance.components.secrets.at_rest import (
     PASSED_AT_KEY,
@@ -36,10 +49,17 @@ from rke2_acceptance.components.secrets.encryption import (
     check_encryption_enabled,
     wait_for_encryption_status,
 )
+from rke2_acceptance.queries.assertions import (
+    explain_failure,
+    soft_assertions,
+)
 from rke2_acceptance.queries.results import value_or_unknown
+from rke2_acceptance.transport import lazy_kubernetes as client
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
+
+    from kubernetes.client import ApiClient
 
     from rke2_acceptance.api import Cluster, Wait
     from rke2_acceptance.components.argocd.argocd import ArgoCd
@@ -57,14 +77,39 @@ if TYPE_CHECKING:
 
 
 @gate("G.1")
-def test_the_seven_pods_of_argo_cd_run(argocd: ArgoCd, cluster: Cluster, record: Record) -> None:
+def test_the_seven_pods_of_argo_cd_run(kube: ApiClient, cluster: Cluster, record: Record) -> None:
     """Runbook G: `kubectl -n argocd get pods` → all Running/Ready, 7/7.
 
     STOP: pods not all Running.
     """
-    pods = argocd.pods()
-    record("pods", summarize_argocd_pods(pods))
-    require_no_findings(check_argocd_pods_ready(pods, cluster))
+    owner_kinds = {
+        "argocd-application-controller": "StatefulSet",
+        "argocd-applicationset-controller": "ReplicaSet",
+        "argocd-dex-server": "ReplicaSet",
+        "argocd-notifications-controller": "ReplicaSet",
+        "argocd-redis": "ReplicaSet",
+        "argocd-repo-server": "ReplicaSet",
+        "argocd-server": "ReplicaSet",
+    }
+    namespace = get_argocd_namespace(cluster)
+    pods = client.CoreV1Api(kube).list_namespaced_pod(namespace).items
+    record("pods", describe_pods(pods))
+    unfinished = [pod for pod in pods if pod.status.phase not in {"Succeeded", "Failed"}]
+    names = [(pod.metadata.labels or {}).get("app.kubernetes.io/name", "") for pod in unfinished]
+
+    with soft_assertions() as softly:
+        for name, kind in owner_kinds.items():
+            workload = "statefulset" if kind == "StatefulSet" else "deployment"
+            with softly(hint=Diagnose(f"kubectl -n {namespace} describe {workload} {name}")):
+                assert names.count(name) == 1, f"{name} has {names.count(name)} pods, expected 1"
+        for pod, name in zip(unfinished, names, strict=True):
+            owners = [owner.kind for owner in pod.metadata.owner_references or []]
+            with softly(pod.metadata.name, Diagnose(f"kubectl -n {namespace} get pods -o wide")):
+                assert name in owner_kinds, "it is not one of Argo CD's seven pods"
+                assert owner_kinds[name] in owners, (
+                    f"its owners are {owners}, expected a {owner_kinds[name]}"
+                )
+                assert_pods_ready([pod], name)
 
 
 @gate("G.2")
@@ -122,7 +167,11 @@ def test_etcd_keeps_the_repository_credential_encrypted(cleanup: CredentialClean
 
 @gate("G.5")
 def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
-    argocd: ArgoCd, argocd_cli: ArgoCdCli, argocd_repository: ArgoCdRepository, cluster: Cluster
+    argocd: ArgoCd,
+    argocd_cli: ArgoCdCli,
+    argocd_repository: ArgoCdRepository,
+    cluster: Cluster,
+    record: Record,
 ) -> None:
     """Runbook G, step 17: `argocd repo list` → the repository's connection is Successful.
 
@@ -132,6 +181,7 @@ def test_argo_cd_reaches_the_repository_with_the_labelled_secret(
         argocd_cli.repositories.refresh(),
         value_or_unknown(lambda: argocd.clock(ARGOCD_SERVER)),
     )
+    record("connections", [entry.connection_state.status for entry in repositories.connections])
     require_no_findings(
         check_repository_connected(
             repositories, argocd_repository.secrets.refresh(), clock, cluster
@@ -185,9 +235,16 @@ def test_the_sync_of_the_root_application_succeeded(
 
 
 @gate("G.8")
-def test_the_namespace_that_the_sync_makes_is_active(argocd: ArgoCd, cluster: Cluster) -> None:
+def test_the_namespace_that_the_sync_makes_is_active(
+    kube: ApiClient, cluster: Cluster, record: Record
+) -> None:
     """Runbook G: `kubectl get ns platform` → Active, created by the sync."""
-    require_no_findings(check_target_namespace_active(argocd.namespace(), cluster))
+    name = get_target_namespace(cluster)
+    with explain_failure(hint=Fix("sync with CreateNamespace=true")):
+        phase = client.CoreV1Api(kube).read_namespace(name).status.phase
+    record("namespace", {name: phase})
+    with explain_failure(hint=Diagnose(f"kubectl describe namespace {name}")):
+        assert phase == "Active", f"namespace {name} is {phase}, expected Active"
 
 
 @gate("G.10")

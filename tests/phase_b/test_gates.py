@@ -13,17 +13,25 @@ from rke2_acceptance.components.nodes.readiness import (
     summarize_ready_states,
 )
 from rke2_acceptance.components.nodes.rke2 import check_rke2_config
-from rke2_acceptance.components.nodes.units import check_unit_running, check_unit_stays_up
+from rke2_acceptance.components.nodes.units import (
+    check_unit_stays_up,
+    confirm_unit_state,
+)
 from rke2_acceptance.components.vip.design import check_keepalived_config
 from rke2_acceptance.components.vip.vip import (
     check_vip_on_preferred_server,
     check_vip_stable,
     format_vip_locations,
 )
+from rke2_acceptance.queries.assertions import (
+    collect_failures,
+)
 from rke2_acceptance.queries.findings import wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from testinfra.host import Host
 
     from rke2_acceptance.api import Cluster, Findings, Wait
     from rke2_acceptance.components.etcd.etcd import Etcd
@@ -39,30 +47,37 @@ if TYPE_CHECKING:
 
 
 @gate("B.1")
-def test_the_api_is_ready_through_the_vip(api: Api) -> None:
+def test_the_api_is_ready_through_the_vip(api: Api, record: Record) -> None:
     """Runbook B: `curl -k https://10.72.0.20:6443/readyz` → ok.
 
     STOP: /readyz via VIP fails.
     """
-    require_no_findings(check_api_ready(api.readyz_through_vip()))
+    readyz = api.readyz_through_vip()
+    record("/readyz", str(readyz))
+    require_no_findings(check_api_ready(readyz))
 
 
 @gate("B.2")
 def test_keepalived_runs_on_the_first_control_plane(
-    units: Units, cluster: Cluster, wait: Wait
+    get_host: Callable[[str], Host], units: Units, cluster: Cluster, wait: Wait, record: Record
 ) -> None:
     """Runbook B: `systemctl is-active keepalived` on cp01 only → active.
 
     STOP: keepalived not active on cp01.
     """
-    first, poll_unit = cluster.first_control_plane, units.keepalived.polling()
-    wait_for(
-        lambda: check_unit_running(poll_unit(first), first.name),
-        wait,
-        cluster.limits,
-        f"keepalived runs on {first.name}",
-    )
+    first = cluster.first_control_plane
+    keepalived = get_host(first.name).service("keepalived")
+    poll_unit = units.keepalived.polling()
+
+    def check() -> None:
+        with confirm_unit_state(poll_unit, first):
+            assert keepalived.is_running, "keepalived is not active, expected running"
+
+    description = f"keepalived runs on {first.name}"
+    wait_for(lambda: collect_failures(check), wait, cluster.limits, description)
+    # A unit in a crash loop is active most of the time.
     require_no_findings(check_unit_stays_up(units.keepalived, first, wait))
+    record("keepalived", units.keepalived(first).active)
 
 
 @gate("B.3")

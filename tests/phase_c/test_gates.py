@@ -14,7 +14,10 @@ from rke2_acceptance.components.nodes.readiness import (
     summarize_control_plane_taints,
     summarize_ready_states,
 )
-from rke2_acceptance.components.nodes.units import check_unit_running, check_unit_stays_up
+from rke2_acceptance.components.nodes.units import (
+    check_unit_stays_up,
+    confirm_unit_state,
+)
 from rke2_acceptance.components.pods.placement import (
     check_no_workload_on_servers,
     list_finished_pods_on_servers,
@@ -26,12 +29,18 @@ from rke2_acceptance.components.vip.vip import (
     format_vip_locations,
 )
 from rke2_acceptance.health.rolls import explain_etcd_versions
+from rke2_acceptance.queries.assertions import (
+    collect_failures,
+    soft_assertions,
+)
 from rke2_acceptance.queries.findings import wait_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rke2_acceptance.api import Cluster, Findings, Node, Wait
+    from testinfra.host import Host
+
+    from rke2_acceptance.api import Cluster, Node, Wait
     from rke2_acceptance.components.etcd.etcd import Etcd
     from rke2_acceptance.components.etcd.status import EtcdStatus
     from rke2_acceptance.components.nodes.api import Api
@@ -51,7 +60,9 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
 
     STOP: member count != 3.
     """
-    require_no_findings(check_etcd_voter_on_every_server(etcd.membership(), cluster))
+    membership = etcd.membership()
+    require_no_findings(check_etcd_voter_on_every_server(membership, cluster))
+    record("voters", [view.node for view in membership.views])
     views = etcd_status.via_all_servers()
     mismatches = check_etcd_version_matches(views, cluster)
     if mismatches and (excuse := explain_etcd_versions(views, etcd_status)):
@@ -61,37 +72,41 @@ def test_etcd_has_one_living_voter_on_each_control_plane(
 
 
 @gate("C.2")
-def test_the_api_is_ready_through_the_vip(api: Api, cluster: Cluster) -> None:
+def test_the_api_is_ready_through_the_vip(api: Api, cluster: Cluster, record: Record) -> None:
     """Runbook C: `curl -k https://10.72.0.20:6443/readyz` → ok.
 
     STOP: /readyz fails.
     """
-    require_no_findings(check_api_ready(api.readyz_through_vip(), cluster))
+    readyz = api.readyz_through_vip()
+    record("/readyz", str(readyz))
+    require_no_findings(check_api_ready(readyz, cluster))
 
 
 @gate("C.3")
 def test_keepalived_runs_and_one_control_plane_holds_the_vip(
-    *, units: Units, vip: Vip, cluster: Cluster, node: Node, wait: Wait, record: Record
+    *, host: Host, units: Units, vip: Vip, cluster: Cluster, node: Node, wait: Wait, record: Record
 ) -> None:
     """Runbook C: `systemctl is-active keepalived` on all three CPs → active.
 
     STOP: keepalived not active on all three CPs.
     """
-    poll_unit, poll_vip = units.keepalived.polling(), vip.status.polling()
+    keepalived = host.service("keepalived")
+    poll_unit = units.keepalived.polling()
+    poll_vip = vip.status.polling()
 
-    def check() -> Findings:
+    def check() -> None:
         status = poll_vip()
         record("vip", format_vip_locations(status))
-        return check_all(
-            lambda: check_unit_running(poll_unit(node), node.name),
-            lambda: check_vip_on_preferred_server(status, cluster),
-        )
+        with soft_assertions() as softly:
+            with softly(), confirm_unit_state(poll_unit, node):
+                assert keepalived.is_running, "keepalived is not active, expected running"
+            require_no_findings(check_vip_on_preferred_server(status, cluster))
 
     description = f"keepalived runs on {node.name} and one node holds the VIP"
-    wait_for(check, wait, cluster.limits, description)
-    require_no_findings(
-        check_unit_stays_up(units.keepalived, node, wait) or check_vip_stable(vip, wait, record)
-    )
+    wait_for(lambda: collect_failures(check), wait, cluster.limits, description)
+    # A unit in a crash loop is active most of the time.
+    require_no_findings(check_unit_stays_up(units.keepalived, node, wait))
+    require_no_findings(check_vip_stable(vip, wait, record))
 
 
 @gate("C.4")

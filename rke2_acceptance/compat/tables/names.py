@@ -176,10 +176,11 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     },
     "subjects.argocd.argocd": {
         "CONTROLLER": "APPLICATION_CONTROLLER",
+        "DEPLOYMENTS": "compat.adapters.gate_checks:DEPLOYMENTS",
         "SERVER": "ARGOCD_SERVER",
-        "active": "check_target_namespace_active",
-        "pods_told": "summarize_argocd_pods",
-        "seven_pods": "check_argocd_pods_ready",
+        "active": "compat.adapters.gate_checks:check_target_namespace_active",
+        "pods_told": "compat.adapters.gate_checks:summarize_argocd_pods",
+        "seven_pods": "compat.adapters.gate_checks:check_argocd_pods_ready",
     },
     "subjects.argocd.cli": {
         "pinned_versions": "check_argocd_versions",
@@ -200,8 +201,8 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "names_what_is_used": "require_attested_fsid_and_pool",
     },
     "subjects.ceph.csi.storage_class": {
-        "facts": "summarize_storage_class",
-        "is_as_designed": "check_rbd_storage_class",
+        "facts": "compat.adapters.gate_checks:summarize_storage_class",
+        "is_as_designed": "compat.adapters.gate_checks:check_rbd_storage_class",
     },
     "subjects.ceph.csi.volume_life": {"VolumeLife": "VolumeLifecycle"},
     "subjects.ceph.network.address_claims": {
@@ -252,7 +253,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "subjects.ceph.tofu.plan": {"Plans": "TofuPlans"},
     "subjects.cilium.agents": {
         "members": "list_joined_nodes",
-        "served": "check_agent_taint_removed",
+        "served": "compat.adapters.gate_checks:check_agent_taint_removed",
     },
     "subjects.cilium.ciliumnodes": {
         "allocated": "summarize_pod_cidrs",
@@ -363,7 +364,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "csi_runs": "check_csi_pods_running",
         "nowhere_else": "check_no_pods_on_unknown_nodes",
         "one_on_each": "check_one_ready_pod_per_node",
-        "places": "map_pods_to_nodes",
+        "places": "compat.adapters.gate_checks:map_pods_to_nodes",
         "runs": "check_component_running",
     },
     "subjects.pods.controllers": {"Controller": "Workload"},
@@ -390,8 +391,8 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "rendered": "query_bastion_hosts_json",
     },
     "subjects.preconditions.bastion.provisioning": {
-        "found_there": "summarize_bastion_state",
-        "provisioned": "check_bastion_provisioned",
+        "found_there": "compat.adapters.gate_checks:summarize_bastion_state",
+        "provisioned": "compat.adapters.gate_checks:check_bastion_provisioned",
     },
     "subjects.preconditions.bastion.tools": {"tool": "query_tool_version"},
     "subjects.preconditions.checkout": {
@@ -501,11 +502,11 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     },
     "subjects.workers.agents": {
         "about": "build_node_finding",
-        "control_planes_tainted": "check_control_planes_tainted",
+        "control_planes_tainted": "compat.adapters.gate_checks:check_control_planes_tainted",
         "joined": "check_worker_joined",
         "labelled": "check_worker_label",
-        "labelled_exactly": "check_exactly_workers_labelled",
-        "private_kubeconfig": "check_kubelet_kubeconfig_private",
+        "labelled_exactly": "compat.adapters.gate_checks:check_exactly_workers_labelled",
+        "private_kubeconfig": "compat.adapters.gate_checks:check_kubelet_kubeconfig_private",
         "through_the_vip": "check_worker_joins_through_vip",
         "untainted": "check_node_untainted",
     },

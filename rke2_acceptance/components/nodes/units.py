@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
+from rke2_acceptance.queries.assertions import explain_failure
 from rke2_acceptance.queries.findings import (
     Diagnose,
     Finding,
@@ -14,13 +17,14 @@ from rke2_acceptance.queries.findings import (
     Wait,
     check_all,
     combine_findings,
+    require_no_findings,
 )
 from rke2_acceptance.queries.host.partial_results import list_unknown_reasons
 from rke2_acceptance.queries.host.units import Unit, Units, format_unit_hint
 from rke2_acceptance.queries.polling import WaitPolicy, check_consistently
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.inventory.limits import Limits
@@ -45,6 +49,24 @@ def check_unit_running(unit: Unit, host: str) -> Findings:
             hint=format_unit_hint(host, unit.name),
         ),
     )
+
+
+@contextmanager
+def confirm_unit_state(poll_unit: Callable[[Node], Unit], node: Node) -> Iterator[None]:
+    """Back up an assertion of testinfra's `is_running` with the unit's exact state.
+
+    If the assertion fails, the failure says what state the unit is in. If it passes, the unit must
+    also have a process, because `is_running` is true for `active (exited)` too.
+    """
+    unit = poll_unit(node)
+    findings = check_unit_running(unit, node.name)
+    try:
+        with explain_failure(node.name, format_unit_hint(node.name, unit.name)):
+            yield
+    except (CheckFailedError, InconclusiveError):
+        if not findings:
+            raise
+    require_no_findings(findings)
 
 
 def check_all_units_running(units: Mapping[str, Unit | Unknown]) -> Findings:

@@ -17,7 +17,7 @@ from rke2_acceptance.queries.kube.pods import PodList, parse_selected_pods
 from rke2_acceptance.queries.query import Observer, Query, query
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from rke2_acceptance.queries.kube.pods import Pod
 
@@ -143,39 +143,49 @@ def check_component_running(
     `min_pods` overrides the component's minimum pod count.
     """
     min_pods = component.min_pods if min_pods is None else min_pods
-    if not (pods := _select_pods(pod_list, component)):
+    if not (pods := select_pods(pod_list, component)):
         return (_build_no_pods_finding(component),)
-    findings = [_build_not_ready_finding(component, pod) for pod in pods if not pod.healthy]
+    findings = list(check_pods_ready(pods, component.name))
     if len(pods) < min_pods:
         shortfall = f"{len(pods)} of at least {min_pods} pods with the label {component.selector}"
         findings.append(Finding(f"{component.name}: {shortfall}", hint=Diagnose(component.hint)))
     return tuple(findings)
 
 
-def omit_surplus_replicas(pod_list: PodList, cluster: Cluster) -> PodList:
-    """Return the pods without unscheduled ones if every node already runs one of them.
+def check_pods_ready(pods: Iterable[Pod], name: str) -> Findings:
+    """Return a finding for each pod of the named component that is not Running and Ready."""
+    return tuple(_build_not_ready_finding(name, pod) for pod in pods if not pod.healthy)
 
-    Cilium's two operators must run on different nodes, so one stays Pending on a single node.
+
+def check_one_ready_pod_on_each(
+    pods: Sequence[Pod], name: str, nodes: Iterable[Node], hint: str = ""
+) -> Findings:
+    """Return a finding for each node that does not have exactly one of the pods, Ready.
+
+    Nodes are matched by name, because equal totals could hide two pods on one node and none on
+    another. The hint is for a node without a pod.
     """
-    if all(pod_list.on_node(node.name) for node in cluster.nodes):
-        return PodList(tuple(pod for pod in pod_list.pods if pod.node))
-    return pod_list
+    return tuple(
+        finding for node in nodes for finding in _check_one_ready_pod(pods, name, node.name, hint)
+    )
+
+
+def check_pods_on_inventory_nodes(pods: Iterable[Pod], name: str, cluster: Cluster) -> Findings:
+    """Return a finding for each of the pods that is not on an inventory node."""
+    inventory_names = {node.name for node in cluster.nodes}
+    return tuple(
+        _build_unknown_node_finding(name, pod) for pod in pods if pod.node not in inventory_names
+    )
 
 
 def check_one_ready_pod_per_node(
     pod_list: PodList, component: Component, nodes: Iterable[Node]
 ) -> Findings:
-    """Return a finding for each node that lacks exactly one Ready pod of the component.
-
-    Nodes are matched by name, because equal totals could hide two pods on one node and none on
-    another.
-    """
-    pods = _select_pods(pod_list, component)
+    """Return a finding for each node that lacks exactly one Ready pod of the component."""
+    pods = select_pods(pod_list, component)
     if not pods:
         return (_build_no_pods_finding(component),)
-    return tuple(
-        finding for node in nodes for finding in _check_one_ready_pod(pods, component, node.name)
-    )
+    return check_one_ready_pod_on_each(pods, component.name, nodes, Diagnose(component.hint))
 
 
 def check_csi_pods_running(pod_list: PodList, cluster: Cluster) -> Findings:
@@ -189,8 +199,8 @@ def check_csi_pods_running(pod_list: PodList, cluster: Cluster) -> Findings:
         *check_one_ready_pod_per_node(pod_list, CSI_NODE_PLUGIN, cluster.workers),
         *check_no_pods_on_unknown_nodes(pod_list, CSI_NODE_PLUGIN, cluster),
         *(
-            _build_not_ready_finding(CEPH_CSI, pod)
-            for pod in _select_pods(pod_list, CEPH_CSI)
+            _build_not_ready_finding(CEPH_CSI.name, pod)
+            for pod in select_pods(pod_list, CEPH_CSI)
             if not pod.healthy
             and CSI_PROVISIONER.label not in pod.labels
             and not (CSI_NODE_PLUGIN.label in pod.labels and pod.node in workers)
@@ -202,20 +212,10 @@ def check_no_pods_on_unknown_nodes(
     pod_list: PodList, component: Component, cluster: Cluster
 ) -> Findings:
     """Return a finding for each pod of the component that is not on an inventory node."""
-    inventory_names = {node.name for node in cluster.nodes}
-    return tuple(
-        _build_unknown_node_finding(component, pod)
-        for pod in _select_pods(pod_list, component)
-        if pod.node not in inventory_names
-    )
+    return check_pods_on_inventory_nodes(select_pods(pod_list, component), component.name, cluster)
 
 
-def map_pods_to_nodes(pod_list: PodList, component: Component) -> dict[str, str]:
-    """Return a mapping from the component's pod names to their nodes, for the apply log."""
-    return {pod.name: pod.node or "no node" for pod in _select_pods(pod_list, component)}
-
-
-def _select_pods(pod_list: PodList, component: Component) -> list[Pod]:
+def select_pods(pod_list: PodList, component: Component) -> list[Pod]:
     """Return the kube-system pods that have the component's label."""
     return [
         pod
@@ -230,20 +230,22 @@ def _build_no_pods_finding(component: Component) -> Finding:
     return Finding(observed, hint=Diagnose(component.hint))
 
 
-def _check_one_ready_pod(pods: Iterable[Pod], component: Component, node: str) -> Iterator[Finding]:
+def _check_one_ready_pod(
+    pods: Iterable[Pod], component: str, node: str, hint: str
+) -> Iterator[Finding]:
     """Yield a finding unless the component has exactly one pod on the node, and it is Ready."""
     node_pods = [pod for pod in pods if pod.node == node]
     if not node_pods:
         yield Finding(
-            f"{component.name}: no pod on {node}", where=node, hint=Diagnose(component.hint)
+            f"{component}: no pod on {node}", where=node, expected="expected one", hint=hint
         )
     elif len(node_pods) > 1:
-        observed = f"{component.name}: {len(node_pods)} pods on {node}"
+        observed = f"{component}: {len(node_pods)} pods on {node}"
         details = [
             f"`{sanitize(pod.name, _MAX_TEXT_LENGTH)}` ({format_pod_state(pod)})"
             for pod in node_pods
         ]
-        hint = f"{_KUBECTL} get pods -l {component.selector} -o yaml"
+        hint = f"{_KUBECTL} get pods --field-selector spec.nodeName={node} -o wide"
         yield Finding(
             observed, where=node, expected="expected one", details=details, hint=Diagnose(hint)
         )
@@ -251,24 +253,25 @@ def _check_one_ready_pod(pods: Iterable[Pod], component: Component, node: str) -
         yield _build_not_ready_finding(component, node_pods[0])
 
 
-def _build_not_ready_finding(component: Component, pod: Pod) -> Finding:
-    """Return the finding that a pod of a kube-system component is not Ready."""
+def _build_not_ready_finding(component: str, pod: Pod) -> Finding:
+    """Return the finding that a pod of a component is not Ready."""
     name, node = sanitize(pod.name, _MAX_TEXT_LENGTH), sanitize(pod.node, _MAX_TEXT_LENGTH)
-    hint = f"{_KUBECTL} describe pod {name}"
+    kubectl = f"kubectl -n {sanitize(pod.namespace, _MAX_TEXT_LENGTH)}"
+    hint = f"{kubectl} describe pod {name}"
     if pod.phase == "Running" and not pod.deleting:
-        hint = f"{_KUBECTL} logs {name}{' --previous' if pod.restarts else ''}"
+        hint = f"{kubectl} logs {name}{' --previous' if pod.restarts else ''}"
     detail = f"pod `{name}` on {node or 'no node'} is {format_pod_state(pod)}"
-    observed = f"{component.name} is not Ready{node and f' on {node}'}"
+    observed = f"{component} is not Ready{node and f' on {node}'}"
     return Finding(observed, where=node, details=[detail], hint=Diagnose(hint))
 
 
-def _build_unknown_node_finding(component: Component, pod: Pod) -> Finding:
+def _build_unknown_node_finding(component: str, pod: Pod) -> Finding:
     """Return the finding that a pod is not bound to any node of the inventory."""
     location = (
         f"`{sanitize(pod.node, _MAX_TEXT_LENGTH)}`, which is not in the inventory"
         if pod.node
         else "no node"
     )
-    observed = f"{component.name}: a pod is bound to {location}"
+    observed = f"{component}: a pod is bound to {location}"
     details = [f"pod `{sanitize(pod.name, _MAX_TEXT_LENGTH)}` is {format_pod_state(pod)}"]
     return Finding(observed, details=details, hint=Diagnose("kubectl get nodes"))

@@ -11,7 +11,7 @@ import shlex
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from rke2_acceptance.components.preconditions import checkouts
 from rke2_acceptance.components.preconditions.finding_helpers import build_missing_setting_finding
@@ -305,28 +305,36 @@ def get_bastion_hosts_json_path(cluster: Cluster) -> str:
 
 def query_bastion_hosts_json(observer: Observer) -> Query[HostsJsonCopy | None]:
     """Return details of the bastion's rendered inventory, or None if it does not exist."""
-    cluster = observer.cluster
-    path, workstation_path = (
-        quote_path(get_bastion_hosts_json_path(cluster)),
-        cluster.controller.get("hosts_json"),
-    )
-    stat, bastion_result, workstation_result = yield (
-        observer.command_on(cluster.admin_host, f"stat -L -c '%a %U %Y %F' {path}"),
-        observer.command_on(cluster.admin_host, f"sha256sum {path}"),
-        observer.command_on(WORKSTATION, f"sha256sum {shlex.quote(str(workstation_path))}")
-        if workstation_path
-        else None,
+    path = quote_path(get_bastion_hosts_json_path(observer.cluster))
+    stat, digests = yield (
+        observer.command_on(observer.cluster.admin_host, f"stat -L -c '%a %U %Y %F' {path}"),
+        _query_hosts_json_digests(observer),
     )
     if files.is_file_missing(require_executed(stat)):
         return None
     mode, owner, changed, kind = parse_stdout(require_success(stat), parse_hosts_json_stat)
     facts = {"mode": mode, "owner": owner, "changed": f"{changed:%Y-%m-%dT%H:%M:%SZ}"}
-    digest = value_or_unknown(
-        lambda: parse_stdout(require_success(bastion_result), parse_sha256sum)
+    facts["how it got there"] = _describe_origin(*digests)
+    return HostsJsonCopy(kind, facts, *digests)
+
+
+def _query_hosts_json_digests(
+    observer: Observer,
+) -> Query[tuple[str | Unknown, str | Unknown | None]]:
+    """Return the digests of the rendered inventory on the bastion and on the workstation."""
+    cluster = observer.cluster
+    path = quote_path(get_bastion_hosts_json_path(cluster))
+    workstation_path = cluster.controller.get("hosts_json")
+    bastion_result, workstation_result = yield (
+        observer.command_on(cluster.admin_host, f"sha256sum {path}"),
+        observer.command_on(WORKSTATION, f"sha256sum {shlex.quote(str(workstation_path))}")
+        if workstation_path
+        else None,
     )
-    workstation_digest = value_or_unknown(lambda: _read_digest(workstation_result))
-    facts["how it got there"] = _describe_origin(digest, workstation_digest)
-    return HostsJsonCopy(kind, facts, digest, workstation_digest)
+    return (
+        value_or_unknown(lambda: parse_stdout(require_success(bastion_result), parse_sha256sum)),
+        value_or_unknown(lambda: _read_digest(workstation_result)),
+    )
 
 
 def parse_hosts_json_stat(text: str) -> tuple[str, str, datetime, str]:
@@ -356,27 +364,6 @@ def _describe_origin(digest: str | Unknown, workstation_digest: str | Unknown | 
     if workstation_digest == digest:
         return "the same as the workstation's: a copy"
     return "not the same as the workstation's: rendered there, or changed since"
-
-
-def _check_hosts_json_exists(hosts_copy: HostsJsonCopy | None, cluster: Cluster) -> Findings:
-    """Return a finding unless hosts.json on the bastion is a non-empty regular file.
-
-    Its content is checked where it is rendered.
-    """
-    if hosts_copy and hosts_copy.kind == "regular file":
-        return ()
-    message = (
-        f"hosts.json is a {excerpt(hosts_copy.kind)}" if hosts_copy else "hosts.json does not exist"
-    )
-    hint = "render it there or copy the workstation's over, and record which"
-    return (
-        Finding(
-            message,
-            where=cluster.admin_host,
-            details=[get_bastion_hosts_json_path(cluster)],
-            hint=Fix(hint),
-        ),
-    )
 
 
 def query_leftover_secret_files(observer: Observer) -> Query[dict[str, tuple[str, ...] | Unknown]]:
@@ -444,6 +431,21 @@ class Provisioning(Observer):
     @query
     def bastion_state(self) -> Query[BastionState]:
         """Return the bastion's checkout, tools, inventory, kubeconfig and leftover secrets."""
+        state, hosts_json = yield (
+            self.setup.subquery(),
+            or_unknown(query_bastion_hosts_json(self)),
+        )
+        return cast("BastionState", replace(state, hosts_json=hosts_json))
+
+    @query
+    def hosts_json_origin(self) -> Query[str]:
+        """Describe whether the bastion's rendered inventory is a copy of the workstation's."""
+        digests = yield from _query_hosts_json_digests(self)
+        return _describe_origin(*digests)
+
+    @query
+    def setup(self) -> Query[BastionState]:
+        """Return the same as `bastion_state`, except that `hosts_json` is not read and is None."""
         parts = yield (
             or_unknown(
                 checkouts.query_checkout(
@@ -451,7 +453,7 @@ class Provisioning(Observer):
                 )
             ),
             _query_bastion_tool_versions(self.cluster),
-            or_unknown(query_bastion_hosts_json(self)),
+            None,
             or_unknown(query_bastion_kubeconfig(self.cluster)),
             or_unknown(query_server_kubeconfig(self.cluster)),
             or_unknown(self._query_registered_nodes()),
@@ -470,12 +472,11 @@ class Provisioning(Observer):
         return objects.parse_response((yield build_node_list_request(self.cluster)), parse_nodes)
 
 
-def check_bastion_provisioned(state: BastionState, cluster: Cluster) -> Findings:
-    """Return a finding for each missing or wrong item on the bastion, and each leftover."""
+def check_bastion_setup(state: BastionState, cluster: Cluster) -> Findings:
+    """Return a finding for a wrong checkout, tool or kubeconfig, and for each leftover secret."""
     return check_all(
         lambda: checkouts.check_checkout_clean_and_reviewed(state.checkout),
         *(partial(check_tool_version, tool, cluster) for tool in state.tools),
-        lambda: _check_hosts_json_exists(require_known(state.hosts_json), cluster),
         lambda: _check_bastion_kubeconfig(state.kubeconfig, state.server_kubeconfig, cluster),
         lambda: _check_servers_listed(require_known(state.registered), cluster),
         lambda: check_no_leftover_secret_files(state.leftovers),
@@ -498,12 +499,9 @@ def _check_servers_listed(registered_nodes: NodeList, cluster: Cluster) -> Findi
     )
 
 
-def summarize_bastion_state(state: BastionState) -> dict[str, Any]:
-    """Return the facts to record: the checkout's HEAD, tool versions and hosts.json's origin."""
-    checkout_state, hosts = state.checkout, state.hosts_json
-    provenance = (
-        {} if isinstance(hosts, Unknown) else hosts.provenance if hosts else {"there": False}
-    )
+def summarize_bastion_setup(state: BastionState) -> dict[str, Any]:
+    """Return the facts to record: the checkout's HEAD and the tools' versions."""
+    checkout_state = state.checkout
     versions = {
         tool.name: "not known" if isinstance(tool.version, Unknown) else tool.version or "absent"
         for tool in state.tools
@@ -511,4 +509,4 @@ def summarize_bastion_state(state: BastionState) -> dict[str, Any]:
     head = (
         {} if isinstance(checkout_state, Unknown) else checkouts.summarize_checkout(checkout_state)
     )
-    return {"checkout": head, "versions": versions, "hosts.json": provenance}
+    return {"checkout": head, "versions": versions}

@@ -1,4 +1,4 @@
-"""Checks that workers joined the cluster as designed (gates D.1 to D.4, D.6, D2.labels)."""
+"""Checks that workers joined the cluster as designed (gate D.1 and the drills of phase W)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from rke2_acceptance.components.nodes.readiness import (
 )
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
 from rke2_acceptance.queries.host.files import FileStat, read_file_stat
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import excerpt
@@ -19,9 +19,11 @@ from rke2_acceptance.queries.results import excerpt
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from kubernetes.client import V1Taint
+
     from rke2_acceptance.components.nodes.rke2_config import ConfigValues
     from rke2_acceptance.inventory.cluster import Cluster, Node, Taint
-    from rke2_acceptance.queries.kube.nodes import NodeList, RegisteredNode
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
 
 KUBELET_KUBECONFIG_PATH: Final = "/var/lib/rancher/rke2/agent/kubelet.kubeconfig"
 _MAX_TEXT_LENGTH: Final = 80
@@ -48,30 +50,6 @@ def build_node_finding(node: Node, observed: str, expected: str = "", *, hint: s
 def format_agent_journal_hint(node: Node) -> str:
     """Return the hint that shows the end of the node's rke2-agent journal."""
     return Diagnose(f"on {node.name}: sudo journalctl -u rke2-agent -n 50")
-
-
-def check_kubelet_kubeconfig_private(file_facts: FileStat | None, node: Node) -> Findings:
-    """Return a finding unless the kubelet's kubeconfig is a regular file of root, mode 0600."""
-    if file_facts is None:
-        return (
-            build_node_finding(
-                node, f"has no {KUBELET_KUBECONFIG_PATH}", hint=format_agent_journal_hint(node)
-            ),
-        )
-    if (file_facts.kind, file_facts.user, file_facts.mode) == ("regular file", "root", 0o600):
-        return ()
-    observed = f"kubelet.kubeconfig is {sanitize(str(file_facts), _MAX_TEXT_LENGTH)}"
-    hint = Diagnose(
-        f"who changed the node's credential? On {node.name}: sudo stat {KUBELET_KUBECONFIG_PATH}"
-    )
-    return (
-        Finding(
-            observed,
-            where=node.name,
-            expected="expected a file owned by root, mode 0600",
-            hint=hint,
-        ),
-    )
 
 
 def check_worker_joined(
@@ -134,47 +112,6 @@ def check_worker_label(
     )
 
 
-def check_exactly_workers_labelled(registered_nodes: NodeList, cluster: Cluster) -> Findings:
-    """Return a finding for each worker without the worker label and each other node with it."""
-    label = require_setting(cluster.worker_label, "worker_label")
-    workers = {node.name: node for node in cluster.workers}
-    findings = [
-        finding
-        for name, node in workers.items()
-        for finding in check_worker_label(registered_nodes.find_node(name), node, cluster)
-    ]
-    hint = "find out who labelled it, before workloads are scheduled there"
-    for other in registered_nodes.nodes:
-        if other.name not in workers and label in other.labels:
-            name = sanitize(other.name, _MAX_TEXT_LENGTH)
-            observed = (
-                f"{name} has the label {label.key}={label.value} but is not a platform worker"
-            )
-            findings.append(Finding(observed, where=name, hint=hint))
-    return tuple(findings)
-
-
-def check_control_planes_tainted(registered_nodes: NodeList, cluster: Cluster) -> Findings:
-    """Return a finding for each server that lacks the control-plane taint. Others are allowed."""
-    expected_taint = require_setting(cluster.control_plane_taint, "control_plane_taint")
-    findings: list[str] = []
-    hint = Fix("run play 2 of `rke2-workers.yml`; until then workloads may be scheduled there")
-    for node in cluster.control_planes:
-        if (registered := registered_nodes.find_node(node.name)) is None:
-            findings.append(build_unregistered_finding(node))
-        elif expected_taint not in registered.taints:
-            finding = build_node_finding(
-                node, f"lacks the taint {_format_taint(expected_taint)}", hint=hint
-            )
-            findings.append(
-                Finding(
-                    finding,
-                    details=(f"it has {_format_taint(taint)}" for taint in registered.taints),
-                )
-            )
-    return tuple(findings)
-
-
 def check_node_untainted(
     registered_node: RegisteredNode | None,
     node: Node,
@@ -187,13 +124,13 @@ def check_node_untainted(
     if registered_node is None:
         return (build_unregistered_finding(node),)
     taints = ", ".join(
-        _format_taint(taint) for taint in registered_node.taints if is_relevant(taint)
+        format_taint(taint) for taint in registered_node.taints if is_relevant(taint)
     )
     hint = Diagnose(f"find out what set it: kubectl describe node {node.name}")
     return (build_node_finding(node, f"has the taint {taints}", hint=hint),) if taints else ()
 
 
-def _format_taint(taint: Taint) -> str:
+def format_taint(taint: Taint | V1Taint) -> str:
     """Format a node taint as `key=value:effect`."""
     value = f"={taint.value}" if taint.value else ""
     return sanitize(f"{taint.key}{value}:{taint.effect}", _MAX_TEXT_LENGTH)

@@ -143,6 +143,19 @@ def find_resource_type(name: str) -> ResourceType | None:
     return None
 
 
+def add_required_pod_fields(pod: KubeObject) -> None:
+    """Add the fields that a real API never omits, and without which its client rejects a pod."""
+    pod.setdefault("spec", {}).setdefault("containers", [])
+    for owner in pod["metadata"].get("ownerReferences") or ():
+        for key in ("apiVersion", "name", "uid"):
+            owner.setdefault(key, "")
+    for key in ("initContainerStatuses", "containerStatuses"):
+        for container in (pod.get("status") or {}).get(key) or ():
+            container.setdefault("image", "")
+            container.setdefault("imageID", "")
+            container.setdefault("restartCount", 0)
+
+
 class ObjectStore:
     """Objects by kind, namespace and name. `version` grows with every change."""
 
@@ -161,6 +174,8 @@ class ObjectStore:
         """Create or replace an object."""
         self.version += 1
         item["metadata"]["resourceVersion"] = str(self.version)
+        if item["kind"] == "Pod":
+            add_required_pod_fields(item)
         kind, namespace, name = get_object_key(item)
         before = self.peek(kind, namespace, name)
         self._objects.setdefault(kind, {})[namespace, name] = item

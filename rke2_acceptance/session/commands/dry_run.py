@@ -68,6 +68,7 @@ class PlanSection:
         entries: The requests and notes that follow when the gate runs.
         is_complete: False if the remaining steps of a drill depend on the results.
         refusal: Why a drill cannot be planned at all, and so cannot be authorized.
+        reads: What the gate's test reads with `host` or `kube`, in words.
     """
 
     gate: Gate | None
@@ -77,6 +78,7 @@ class PlanSection:
     entries: list[PlanEntry] = field(default_factory=list)
     is_complete: bool = True
     refusal: str = ""
+    reads: str = ""
 
     @property
     def changes(self) -> list[PlannedRequests]:
@@ -218,8 +220,11 @@ class _PlanBuilder:
         # The empty results may have ended the test before it made all of its queries.
         for query, args in list_gate_queries(gate, get_node(item), self._cluster):
             getattr(query.owner(self._cluster, self._client), query.name)(*args)
+        node = get_node(item) or self._cluster.first_control_plane
+        reads = gate.reads.format(node=node.name, admin_host=self._cluster.admin_host)
+        entries = self._client.pop_entries()
         return PlanSection(
-            gate, get_gate_key(item), batch, reused, self._client.pop_entries(), is_complete
+            gate, get_gate_key(item), batch, reused, entries, is_complete, reads=reads
         )
 
     def _flush_requests(self) -> list[Request]:
@@ -239,6 +244,9 @@ class _PlanBuilder:
         if gate.needs_authorization:
             # A fixture such as `request` must not keep a drill's changes out of the plan.
             fixtures = dict.fromkeys(parameters, NotQueried()) | fixtures
+        elif gate.reads:
+            # The plan describes these reads in words, and goes on to the test's other queries.
+            fixtures |= dict.fromkeys(("host", "get_host"), NotQueried())
         try:
             test(**{name: fixtures[RENAMED_FIXTURES.get(name, name)] for name in parameters})
         except Exception:

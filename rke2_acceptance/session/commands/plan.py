@@ -126,6 +126,8 @@ def format_section(cluster: Cluster, section: PlanSection) -> Iterator[str]:
     if section.reused:
         yield "  already sent for another gate:"
         yield from _format_batch(cluster, "-", section.reused, _NESTED_INDENT)
+    if section.reads:
+        yield f"  - the test reads {section.reads}"
     for conditions, entries in groupby(section.entries, key=_format_conditions):
         if conditions:
             yield f"  {conditions}:"

@@ -143,7 +143,7 @@ def _drop_unused_fields(item: dict[str, Any]) -> dict[str, Any]:
     for key in ("managedFields", "projected", "kubectl.kubernetes.io/last-applied-configuration"):
         item.pop(key, None)
     if "image" in item and "name" in item:
-        container_keys = ("name", "image", "ready", "state", "lastState", "restartCount")
+        container_keys = ("name", "image", "imageID", "ready", "state", "lastState", "restartCount")
         return {key: item[key] for key in container_keys if key in item}
     return item
 

@@ -13,9 +13,7 @@ from rke2_acceptance.components.argocd.application import parse_application
 from rke2_acceptance.components.argocd.argocd import (
     APPLICATION_CONTROLLER,
     ARGOCD_SERVER,
-    DEPLOYMENTS,
     ArgoCd,
-    check_argocd_pods_ready,
 )
 from rke2_acceptance.components.argocd.cli import parse_repositories, parse_versions
 from rke2_acceptance.components.argocd.drift_edit import ConfigMap
@@ -26,7 +24,9 @@ from rke2_acceptance.queries.kube.model import parse_object
 from rke2_acceptance.queries.kube.namespaces import NamespaceObject
 from rke2_acceptance.queries.requests import CommandResult, HttpResponse, KubeGet, NoResponse
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.world import AT, wetopi
+from selftests.components.gate_runner import run_gate
+from selftests.components.joined import build_joined_world, build_pod_list
+from selftests.components.world import AT, Reply, wetopi
 
 PARSERS = [
     parse_application,
@@ -84,16 +84,28 @@ def argocd(pods, clock=""):
     return ArgoCd(wetopi(), SimpleNamespace(send=send, refresh=send))
 
 
+def run_pod_gate(pods):
+    world = build_joined_world()
+    world.bodies["/api/v1/namespaces/argocd/pods"] = Reply(json.dumps(build_pod_list(pods)))
+    return run_gate(world, "G.1")
+
+
+DEPLOYMENTS = (
+    "argocd-applicationset-controller",
+    "argocd-dex-server",
+    "argocd-notifications-controller",
+    "argocd-redis",
+    "argocd-repo-server",
+    ARGOCD_SERVER,
+)
 NAMES = (APPLICATION_CONTROLLER, *DEPLOYMENTS)
 
 
 @pytest.mark.parametrize("missing", [(), NAMES, *((name,) for name in NAMES)])
 def test_each_missing_pod_is_named(missing):
-    pod_list = argocd([pod(name) for name in NAMES if name not in missing]).pods()
-    assert (
-        tuple(finding.split()[0] for finding in check_argocd_pods_ready(pod_list, wetopi()))
-        == missing
-    )
+    outcome = run_pod_gate([pod(name) for name in NAMES if name not in missing])
+    outcome.expect("FAIL" if missing else "PASS")
+    assert tuple(name for name in NAMES if f"{name} has 0 pods" in outcome.text) == missing
 
 
 @pytest.mark.parametrize(
@@ -111,7 +123,7 @@ def test_each_missing_pod_is_named(missing):
     ],
 )
 def test_an_unready_or_foreign_pod_fails(first):
-    assert check_argocd_pods_ready(argocd([first, *map(pod, DEPLOYMENTS)]).pods(), wetopi())
+    run_pod_gate([first, *map(pod, DEPLOYMENTS)]).expect("FAIL", APPLICATION_CONTROLLER)
 
 
 def test_a_components_clock_is_that_of_its_node():

@@ -10,10 +10,8 @@ from hypothesis import strategies as st
 
 from rke2_acceptance.components.ceph.csi.logs import check_csi_errors_resolved, summarize_csi_logs
 from rke2_acceptance.components.ceph.csi.settings import (
-    check_rbd_storage_class,
     parse_ceph_user,
     parse_csi_config_file,
-    summarize_storage_class,
 )
 from rke2_acceptance.components.ceph.csi.volume_lifecycle import MountedDevice, find_mounted_device
 from rke2_acceptance.components.ceph.csi.volumes import (
@@ -33,7 +31,9 @@ from rke2_acceptance.queries.kube.storage import StorageClass
 from rke2_acceptance.queries.requests import HostCommand
 from rke2_acceptance.queries.results import ParseError
 from selftests.components.fuzzing import ParserFuzzTests, quick
-from selftests.components.world import World, wetopi
+from selftests.components.gate_runner import run_gate
+from selftests.components.joined import build_joined_world
+from selftests.components.world import Reply, World, wetopi
 
 CLASS = {
     "kind": "StorageClass",
@@ -85,10 +85,17 @@ SECRET = {"kind": "Secret", "data": {"userID": "a3ViZXJuZXRlcw==", "userKey": "a
 MOUNTS = "overlay / overlay rw 0 0\n/dev/rbd0 /mnt/data ext4 rw 0 0\n"
 
 
+def run_class_gate(text):
+    world = build_joined_world()
+    world.bodies[StorageClass.path_of("ceph-rbd")] = Reply(text)
+    outcome = run_gate(world, "F2.class")
+    json.dumps(outcome.facts)
+    return outcome
+
+
 def check_class_text(text):
-    storage_class = parse_object(text, StorageClass)
-    json.dumps(summarize_storage_class(storage_class))
-    return format_findings(check_rbd_storage_class(storage_class, wetopi()))
+    parse_object(text, StorageClass)
+    return run_class_gate(text).text
 
 
 def check_log_text(text):
@@ -160,25 +167,18 @@ def test_volumes_of_any_driver_are_listed_with_the_namespace_of_their_claim():
     [
         ({}, ""),
         ({"allowVolumeExpansion": None}, None),
-        ({"allowVolumeExpansion": False}, "allowVolumeExpansion is not true"),
-        ({"provisioner": "cephfs.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
-        ({"provisioner": "x.rbd.csi.ceph.com"}, "must be rbd.csi.ceph.com"),
-        ({"reclaimPolicy": "Retain"}, "images stay"),
-        ({"parameters": {**CLASS["parameters"], "pool": "kubernetes2"}}, "must be kubernetes"),
+        ({"allowVolumeExpansion": False}, "allowVolumeExpansion is False, expected True"),
+        ({"provisioner": "cephfs.csi.ceph.com"}, "expected 'rbd.csi.ceph.com'"),
+        ({"provisioner": "x.rbd.csi.ceph.com"}, "expected 'rbd.csi.ceph.com'"),
+        ({"reclaimPolicy": "Retain"}, "is 'Retain', expected 'Delete'"),
+        ({"parameters": {**CLASS["parameters"], "pool": "kubernetes2"}}, "expected 'kubernetes'"),
         ({"parameters": {**CLASS["parameters"], "clusterID": "<id>"}}, "clusterID is"),
-        ({"parameters": {}}, "its node-stage Secret is"),
+        ({"parameters": {}}, "node-stage-secret-name is None"),
     ],
 )
 def test_storage_class_settings(change, message):
-    text = json.dumps({**CLASS, **change})
-    if message is None:
-        with pytest.raises(ParseError):
-            parse_object(text, StorageClass)
-    else:
-        findings = format_findings(
-            check_rbd_storage_class(parse_object(text, StorageClass), wetopi())
-        )
-        assert (message in findings) if message else not findings
+    verdict = {None: "UNKNOWN", "": "PASS"}.get(message, "FAIL")
+    run_class_gate(json.dumps({**CLASS, **change})).expect(verdict, message or "")
 
 
 def test_missing_class_fields_take_the_api_defaults():

@@ -17,6 +17,7 @@ from selftests.components.installed import (
     HUBBLE,
     KUBECTL,
     OPS,
+    SIZE_OF_HOSTS,
     STAT_HOSTS,
     SUM_HOSTS,
     build_cilium_world,
@@ -84,15 +85,18 @@ def test_helm_is_v3_whatever_is_pinned(version):
     [
         (Reply(rc=1, stderr="stat: cannot statx 'x': No such file or directory\n"), "FAIL",
          "hosts.json does not exist"),
-        (Reply("644 ubuntu 1788059400 regular file\n"), "PASS", ""),
-        (Reply("600 ubuntu 1788059400 regular empty file\n"), "FAIL", "regular empty file"),
-        (Reply("755 ubuntu 1788059400 directory\n"), "FAIL", "directory"),
-        (Reply("600 ubuntu regular file\n"), "UNKNOWN", "expected a mode, owner"),
+        (Reply("644 ubuntu ubuntu regular file\n"), "PASS", ""),
+        (Reply("755 ubuntu ubuntu directory\n"), "FAIL", "not a regular file"),
+        (Reply("600 ubuntu\n"), "UNKNOWN", "expected mode, user"),
         (Reply(rc=1, stderr="stat: cannot statx 'x': Permission denied\n"), "UNKNOWN", "denied"),
     ],
 )  # fmt: skip
 def test_rendered_inventory(reply, verdict, message):
     provisioned(STAT_HOSTS, reply).expect(verdict, message)
+
+
+def test_an_empty_rendered_inventory_fails():
+    provisioned(SIZE_OF_HOSTS, Reply("0\n")).expect("FAIL", "hosts.json is empty")
 
 
 @pytest.mark.parametrize(

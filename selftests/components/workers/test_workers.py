@@ -6,6 +6,7 @@ from selftests.components.gate_runner import run_gate
 from selftests.components.joined import (
     CP_TAINT,
     LIST_NODES,
+    SIZE_OF_KUBECONFIG,
     STAT_KUBECONFIG,
     WORKERS,
     build_joined_world,
@@ -174,9 +175,8 @@ def test_the_taint_is_exact_and_on_each_control_plane(taints, verdict):
     outcome = run_gate(world, "D.3")
     assert outcome.verdict == verdict, outcome.text
     if verdict == "FAIL":
-        assert "rke-cp03 lacks the taint node-role.kubernetes.io/control-plane=true" in (
-            outcome.text
-        )
+        assert outcome.text.startswith("rke-cp03: its taints are ")
+        assert "expected node-role.kubernetes.io/control-plane=true:NoSchedule" in outcome.text
 
 
 def test_a_control_plane_that_is_missing_has_no_taint():
@@ -215,6 +215,8 @@ def test_a_control_plane_that_is_missing_has_no_taint():
 def test_kubeconfig_must_be_private_to_root(reply, verdict):
     world = build_joined_world()
     world.say(WORKER, STAT_KUBECONFIG, reply)
+    world.say(WORKER, "sudo -n /bin/sh -c true", reply)
+    world.say(WORKER, SIZE_OF_KUBECONFIG, Reply("0\n" if "empty" in reply.stdout else "464\n"))
     outcome = run_gate(world, "D.4", WORKER)
     assert outcome.verdict == verdict, outcome.text
     assert WORKER in outcome.text or verdict == "PASS"

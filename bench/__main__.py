@@ -10,6 +10,7 @@ from bench.figures import (
     ACTION_LABELS,
     ROUND_TRIP_SECONDS,
     Measurements,
+    check_lead_over_testinfra,
     check_performance_goals,
     format_comparison,
     report_goals,
@@ -39,6 +40,7 @@ def main() -> int:
     other_tools = [] if options.only_suite else prepare_other_tools()
     smallest = min(options.nodes)
     sizes = {}
+    missed_goals = []
     for nodes in sorted(options.nodes):
         # `bench.cold_start` compares the tools on a large cluster, where connecting dominates.
         names = [SUITE_NAME, *other_tools] if nodes == smallest else [SUITE_NAME]
@@ -48,12 +50,15 @@ def main() -> int:
         _measure_times(nodes, rounds, options.rtt / 1000, tools)
         print(format_comparison(nodes, tools), flush=True)
         sizes[nodes] = tools[0]
-    return report_goals(check_performance_goals(sizes))
+        if nodes == smallest and not options.only_suite:
+            missed_goals += check_lead_over_testinfra(tools)
+    return report_goals(check_performance_goals(sizes) + missed_goals)
 
 
 def _count_round_trips(nodes: int, rounds: int, suite: Measurements) -> None:
     """Count the round trips of each of the suite's actions, without those of logging in."""
     with start_bench_lab(nodes, 0.0) as (testbed, relay):
+        testbed.record_gate_requests()
         contestant = CONTESTANTS[suite.name](testbed)
         try:
             contestant.connect()
@@ -67,6 +72,7 @@ def _count_round_trips(nodes: int, rounds: int, suite: Measurements) -> None:
 def _measure_times(nodes: int, rounds: int, round_trip: float, tools: list[Measurements]) -> None:
     """Time the tools in turns, so that load on the machine affects all of them alike."""
     with start_bench_lab(nodes, round_trip) as (testbed, relay):
+        testbed.record_gate_requests()
         for number in range(rounds):
             for tool in tools:
                 if number == 0 or tool.name not in _SLOW_TOOLS:

@@ -21,8 +21,11 @@ RIVAL_NAME: Final = "testinfra ssh, shared"
 _ACTION_LABELS: Final = {"state": "API queries", "every_node": "Logins to every node"}
 _MAX_TIME_RATIO: Final = 1.0
 """The longest that the suite may take for the API queries, relative to its rival."""
-_MAX_GROWTH: Final = {"state": 2.0, "every_node": 4.0}
-"""How many times as long the suite may take on the largest cluster as on the smallest."""
+_MAX_API_GROWTH: Final = 2.0
+"""How many times as long the API queries may take on the largest cluster as on the smallest."""
+_MIN_LOGIN_LEAD: Final = 4.0
+"""How many times faster than any other tool the suite must log in to a large cluster."""
+_LARGE_CLUSTER: Final = 100
 
 
 def main() -> int:
@@ -35,8 +38,10 @@ def main() -> int:
     tools = [SUITE_NAME, *prepare_other_tools()]
     if RIVAL_NAME not in tools:
         return report_goals([f"the cold start cannot be compared with {RIVAL_NAME}"])
-    other_tools = [] if options.only_goals else tools
-    sizes = {nodes: _measure(nodes, options.rounds, other_tools) for nodes in options.nodes}
+    sizes = {
+        nodes: _measure(nodes, options.rounds, tools, only_goals=options.only_goals)
+        for nodes in options.nodes
+    }
     print(format_cold_starts(sizes, tools))
     return report_goals(check_cold_start_goals(sizes))
 
@@ -70,22 +75,40 @@ def check_cold_start_goals(sizes: Mapping[int, Timings]) -> list[str]:
         for nodes, timings in sizes.items()
         if _compute_ratio(timings) > _MAX_TIME_RATIO
     ]
-    missed_goals += [
-        f"{_ACTION_LABELS[action]}: at most {limit:g} times as long on {max(sizes)} nodes as on "
-        f"{min(sizes)}"
-        for action, limit in _MAX_GROWTH.items()
-        if _compute_growth(sizes, SUITE_NAME, action) > limit
-    ]
+    largest = max(sizes)
+    if _compute_growth(sizes, SUITE_NAME, "state") > _MAX_API_GROWTH:
+        missed_goals.append(
+            f"API queries: at most {_MAX_API_GROWTH:g} times as long on {largest} nodes as on "
+            f"{min(sizes)}"
+        )
+    if largest >= _LARGE_CLUSTER and _compute_login_lead(sizes[largest]) < _MIN_LOGIN_LEAD:
+        missed_goals.append(
+            f"Logins to {largest} nodes: at least {_MIN_LOGIN_LEAD:g} times faster than the "
+            "fastest other tool"
+        )
     return missed_goals
 
 
-def _measure(nodes: int, rounds: int, other_tools: Sequence[str]) -> Timings:
-    """Time what the goals compare in every round, and the rest of the tools' actions once."""
+def _compute_login_lead(timings: Timings) -> float:
+    """Return how many times as long the fastest other tool takes to log in, or 0 without one."""
+    medians = {
+        tool: median(seconds)
+        for (tool, action), seconds in timings.items()
+        if action == "every_node"
+    }
+    suite = medians.pop(SUITE_NAME)
+    return min(medians.values(), default=0.0) / suite
+
+
+def _measure(nodes: int, rounds: int, tools: Sequence[str], *, only_goals: bool) -> Timings:
+    """Time the suite and its rival's API queries in every round, and the other actions once."""
     repeated = [(SUITE_NAME, "state"), (RIVAL_NAME, "state"), (SUITE_NAME, "every_node")]
-    everything = [(tool, action) for tool in other_tools for action in _ACTION_LABELS]
+    actions = ["every_node"] if only_goals else list(_ACTION_LABELS)
+    everything = [(tool, action) for tool in tools for action in actions]
     turns = repeated * rounds + [turn for turn in everything if turn not in repeated]
     timings: Timings = {}
     with start_bench_lab(nodes, ROUND_TRIP_SECONDS) as (testbed, _):
+        testbed.record_gate_requests()
         for turn in turns:
             timings.setdefault(turn, []).append(measure_cold_start(testbed, *turn))
     return timings

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from pathlib import Path
 
 _MAIN: Final = "import rke2_acceptance.cli as cli; exit(cli.main())"
 
@@ -28,10 +29,15 @@ def run_suite(arguments: Sequence[str], *, setup: str = "") -> Seconds:
         arguments: The arguments of `rke2-acceptance`.
         setup: Python code that the process runs first.
     """
-    command = [sys.executable, "-c", f"{setup}\n{_MAIN}", *arguments]
+    return run_python(["-c", f"{setup}\n{_MAIN}", *arguments])
+
+
+def run_python(arguments: Sequence[str], directory: Path | None = None) -> Seconds:
+    """Run Python in the directory and return its times, or exit with its output if it fails."""
+    command = [sys.executable, *arguments]
     cpu_before = _read_cpu_seconds_of_children()
     started = time.perf_counter()
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    result = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
     if result.returncode:
         summary = f"{' '.join(arguments)} exited with status {result.returncode}"
         raise SystemExit(f"{summary}:\n{result.stdout}{result.stderr}")

@@ -6,6 +6,7 @@ import contextlib
 import subprocess
 import sys
 import warnings
+from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
@@ -68,6 +69,9 @@ class SuiteContestant:
             for node in cluster.nodes
         ]
         self._send([*hosts, KubeGet("/version", cluster.limits.kubectl)])
+        # The first run of a gate imports modules, which `bench.whole_runs` measures.
+        self.quorum()
+        self.all_d2_queries()
 
     def command(self) -> None:
         """Run one command on the first control-plane node, bypassing the cache."""
@@ -77,11 +81,11 @@ class SuiteContestant:
         )
 
     def quorum(self) -> None:
-        """Send the queries that check the servers and etcd's quorum (phase C) in one batch.
+        """Run the gates that check the servers and etcd's quorum (phase C).
 
         They include a request for `/readyz` through the VIP.
         """
-        self._send(self._testbed.quorum_requests)
+        self._run_gates("phase_c")
 
     def state(self) -> None:
         """List the nodes, pods, node Leases and CiliumNodes through the API, concurrently.
@@ -108,12 +112,18 @@ class SuiteContestant:
         )
 
     def all_d2_queries(self) -> None:
-        """Send all API requests and SSH commands that validate the cluster (phase D2) at once."""
-        self._send(self._testbed.validation_requests)
+        """Run the gates that check the nodes and their components (phase D2)."""
+        self._run_gates("d2")
 
     def close(self) -> None:
         """Close the bastion connection."""
         self._client.close()
+
+    def _run_gates(self, phase: str) -> None:
+        """Run a phase's gates as a real run does, with its batch and then each test's requests."""
+        from bench.gate_runs import run_gates  # noqa: PLC0415
+
+        run_gates(self._client, phase)
 
     def _send(self, requests: Iterable[Request]) -> None:
         """Send the requests, bypassing the cache, and raise `BenchError` if one fails."""
@@ -210,7 +220,7 @@ class AnsibleContestant:
     def quorum(self) -> None:
         """Run the commands that check the servers and etcd's quorum (phase C) with Ansible.
 
-        Each command runs once, on all the hosts that need it.
+        Each command runs on all the hosts that need it at once.
         """
         self._run_grouped_by_command(self._testbed.quorum_requests)
 
@@ -227,12 +237,14 @@ class AnsibleContestant:
         self._run_grouped_by_command(self._testbed.validation_requests)
 
     def _run_grouped_by_command(self, requests: Iterable[Request]) -> None:
-        """Call Ansible once for each distinct command, on all the hosts that it is meant for."""
-        hosts: dict[str, list[str]] = {}
+        """Call Ansible for each command and each repetition of it, on all of its hosts at once."""
+        hosts: dict[tuple[str, int], list[str]] = {}
+        repetitions: Counter[Request] = Counter()
         for request in requests:
             if isinstance(request, HostCommand):
-                hosts.setdefault(request.command, []).append(request.host)
-        for command, names in hosts.items():
+                repetitions[request] += 1
+                hosts.setdefault((request.command, repetitions[request]), []).append(request.host)
+        for (command, _), names in hosts.items():
             self._run(",".join(names), command)
 
     def close(self) -> None:

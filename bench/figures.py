@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-MAX_ROUND_TRIPS = {"command": 2, "quorum": 12, "all_d2_queries": 12}
+MAX_ROUND_TRIPS = {"command": 2, "quorum": 20, "all_d2_queries": 12}
+MIN_LEAD_OVER_TESTINFRA = 2.0
 EXPECTED_CONNECTIONS = 1
 ROUND_TRIP_SECONDS = 0.010
 
@@ -84,6 +85,18 @@ def check_performance_goals(sizes: dict[int, Measurements]) -> list[str]:
     if any(set(suite.connections) != {EXPECTED_CONNECTIONS} for suite in sizes.values()):
         missed_goals.append(f"Connections to the bastion: exactly {EXPECTED_CONNECTIONS}")
     return missed_goals
+
+
+def check_lead_over_testinfra(tools: Sequence[Measurements]) -> list[str]:
+    """Return the goal for phase C unless the first tool, the suite, is shown to meet it."""
+    suite = median(tools[0].seconds["quorum"])
+    backends = [
+        median(tool.seconds["quorum"]) for tool in tools if tool.name.startswith("testinfra")
+    ]
+    if backends and min(backends) >= MIN_LEAD_OVER_TESTINFRA * suite:
+        return []
+    goal = f"at least {MIN_LEAD_OVER_TESTINFRA:g} times as fast as the fastest testinfra backend"
+    return [f"{ACTION_LABELS['quorum']}: {goal}"]
 
 
 def _format_time(seconds: Sequence[float] | None, baseline: Sequence[float]) -> str:

@@ -13,18 +13,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from rke2_acceptance.gates import Phase, list_phase_gates
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.commands import KUBECTL
-from rke2_acceptance.runbook.tables import phase_d2
-from rke2_acceptance.session.batch import list_gate_requests
-from rke2_acceptance.session.order.prerequisites import get_gate_nodes
+from rke2_acceptance.queries.requests import HostCommand, KubeGet
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterator
 
     from bench.relay import RelayProcess
-    from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.queries.requests import Request
 
@@ -113,31 +109,45 @@ class BenchLab:
     @cached_property
     def quorum_requests(self) -> tuple[Request, ...]:
         """Return the read-only requests that check the servers and etcd's quorum (phase C)."""
-        return self._collect_requests(
-            [gate for gate in list_phase_gates(Phase.C) if not gate.needs_authorization]
-        )
+        return self._load_requests("phase_c")
 
     @cached_property
     def validation_requests(self) -> tuple[Request, ...]:
         """Return the read-only requests that check the nodes and their components (phase D2)."""
-        return self._collect_requests(phase_d2.BUILT_IN_GATES)
+        return self._load_requests("d2")
 
     def build_list_command(self, resource: str) -> str:
         """Return the runbook's kubectl command that lists a resource on a control-plane node."""
         return f"{KUBECTL} get {resource} -o json"
 
-    def _collect_requests(self, gates: Iterable[Gate]) -> tuple[Request, ...]:
-        """Return the requests that the gates send for all their nodes, without duplicates."""
-        requests: dict[Request, None] = {}
-        for gate in gates:
-            for node in get_gate_nodes(gate, self.cluster) or (None,):
-                requests.update(dict.fromkeys(list_gate_requests(gate, node, self.cluster)))
-        return tuple(requests)
+    def record_gate_requests(self) -> None:
+        """Run the measured gates once, and store their requests for the contestants' processes."""
+        # The other tools' processes should not have to import the gates.
+        from bench.gate_runs import GATES, record_requests  # noqa: PLC0415
+
+        for phase in GATES:
+            sent = record_requests(self.cluster, phase)
+            stored = {
+                "commands": [
+                    (request.host, request.command)
+                    for request in sent
+                    if isinstance(request, HostCommand)
+                ],
+                "paths": [request.path for request in sent if isinstance(request, KubeGet)],
+            }
+            (self.folder / f"{phase}.json").write_text(json.dumps(stored), "utf-8")
+
+    def _load_requests(self, phase: str) -> tuple[Request, ...]:
+        """Return the requests that `record_gate_requests` has stored for a phase."""
+        stored = json.loads((self.folder / f"{phase}.json").read_text("utf-8"))
+        limits = self.cluster.limits
+        commands = [HostCommand(host, line, limits.command) for host, line in stored["commands"]]
+        return (*commands, *(KubeGet(path, limits.kubectl) for path in stored["paths"]))
 
 
 @contextmanager
 def start_bench_lab(
-    nodes: int, round_trip: float, phase: str = "d2"
+    nodes: int, round_trip: float, phase: str = "d2", source: Path | None = None
 ) -> Iterator[tuple[BenchLab, RelayProcess]]:
     """Start a lab and a relay in front of it, and stop both when the block exits.
 
@@ -145,6 +155,7 @@ def start_bench_lab(
         nodes: The number of nodes.
         round_trip: The round-trip time to add, in seconds.
         phase: The phase that the lab's cluster has reached.
+        source: The checkout whose lab is started, if it is not this one.
 
     Raises:
         BenchLabError: The lab did not start.
@@ -157,6 +168,7 @@ def start_bench_lab(
         options = [f"--reports={directory}", f"--rtt={round_trip * 1000:.0f}ms", f"--nodes={nodes}"]
         lab = subprocess.Popen(
             [sys.executable, "-m", "lab", "serve", "--control", *options],
+            cwd=source,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,

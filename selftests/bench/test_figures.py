@@ -1,14 +1,17 @@
 """The benchmark reports medians, ratios, round trips and missed goals."""
 
 from bench.cold_start import RIVAL_NAME, check_cold_start_goals, format_cold_starts
+from bench.command import Seconds
 from bench.contestants import SUITE_NAME
 from bench.figures import (
     ACTION_LABELS,
     Measurements,
+    check_lead_over_testinfra,
     check_performance_goals,
     format_comparison,
     format_markdown_table,
 )
+from bench.whole_runs import Comparison, check_whole_run_goals
 
 
 def build_measurements(name, seconds, *, connections=1, trips=(2, 40)):
@@ -27,6 +30,8 @@ def build_cold_starts(*, api=0.8, logins=1.0):
         (SUITE_NAME, "state"): [api, api, 9.0],
         (RIVAL_NAME, "state"): [2.0, 2.0, 2.0],
         (SUITE_NAME, "every_node"): [logins, logins, 9.0],
+        ("ansible", "every_node"): [16.0],
+        ("testinfra ssh", "every_node"): [50.0],
     }
 
 
@@ -46,12 +51,32 @@ def test_the_comparison_shows_the_spread_of_the_suite_and_the_ratios_of_the_othe
 
 
 def test_missed_goals_are_reported():
-    slow = build_measurements(SUITE_NAME, 0.001, connections=3, trips=(13, 14))
+    slow = build_measurements(SUITE_NAME, 0.001, connections=3, trips=(21, 22))
     assert check_performance_goals({6: slow}) == [
         "One command: at most 2 round trips",
-        "Read-only gates of C: at most 12 round trips",
+        "Read-only gates of C: at most 20 round trips",
         "Read-only gates of D2: at most 12 round trips",
         "Connections to the bastion: exactly 1",
+    ]
+
+
+def test_phase_c_must_be_twice_as_fast_as_the_fastest_testinfra_backend():
+    suite = build_measurements(SUITE_NAME, 1.0)
+    slow = build_measurements("testinfra ssh", 2.0)
+    fast = build_measurements("testinfra paramiko", 1.9)
+    assert check_lead_over_testinfra([suite, slow]) == []
+    assert check_lead_over_testinfra([suite, slow, fast])
+    assert check_lead_over_testinfra([suite])
+
+
+def test_a_whole_run_may_take_only_a_little_longer_than_with_the_baseline():
+    comparisons = [
+        Comparison("D", nodes, Seconds(10.0, 1.0), Seconds(seconds, 1.0))
+        for nodes, seconds in ((6, 12.0), (6, 12.1), (100, 25.0), (100, 25.1))
+    ]
+    assert check_whole_run_goals(comparisons) == [
+        "D on 6 nodes: at most 2 s longer than with 0.3.0",
+        "D on 100 nodes: at most 15 s longer than with 0.3.0",
     ]
 
 
@@ -66,12 +91,12 @@ def test_the_cold_start_may_be_as_slow_as_the_rival_but_no_slower():
     ]
 
 
-def test_growth_beyond_the_goals_is_reported():
+def test_missed_goals_on_a_large_cluster_are_reported():
     small = build_cold_starts()
     assert check_cold_start_goals({6: small, 100: build_cold_starts(api=1.6, logins=4.0)}) == []
     assert check_cold_start_goals({6: small, 100: build_cold_starts(api=1.7, logins=4.1)}) == [
         "API queries: at most 2 times as long on 100 nodes as on 6",
-        "Logins to every node: at most 4 times as long on 100 nodes as on 6",
+        "Logins to 100 nodes: at least 4 times faster than the fastest other tool",
     ]
 
 

@@ -16,27 +16,34 @@ from bench.browser import Browser, start_browser
 _IMAGES: Final = Path(__file__).with_name("images")
 _TUTORIAL_LAB: Final = ("--lab-inventory=load-balancer", "--scenario=health/old-certificates")
 _WIDTH: Final = 1240
+_MAX_HEIGHT: Final = 1100
+_MARGIN: Final = 6
 
 
 def main() -> None:
-    """Take the pictures of the tutorial's health report and of a drill."""
+    """Take the pictures of the tutorial's health report, a drill and the apply log."""
     with tempfile.TemporaryDirectory(prefix="rke2-pictures-") as work_dir, start_browser() as tab:
         reports = Path(work_dir) / "reports"
         health = _run_suite(reports, "-m", "health", *_TUTORIAL_LAB, status=1)
-        _save_screenshot(tab, health, "health", height=900)
+        _save_screenshot(tab, health, "health", last="#open-stops")
         _run_suite(
             reports, "-m", "gate_0 or gate_b", "--attest=0.3=seen in the repository's settings"
         )
         _run_suite(reports, "-m", "gate_c and not drill")
-        drill = _run_suite(reports, "--gate=C.5", "--authorize=rehearsal")
-        _save_screenshot(tab, drill, "drill", height=860)
+        drill = _run_suite(reports, "--gate=C.5", "--authorize=lead")
+        _save_screenshot(tab, drill, "drill", last=".after-table .card")
+        _run_suite(reports, "--gate=C.6", "--authorize=lead")
+        _run_suite(reports, "-m", "destructive", "--authorize=lead")
+        _run_suite(reports, "-m", "gate_e")
+        _run_suite(reports, "-m", "gate_d")
+        _save_screenshot(tab, drill.with_name("apply-log.html"), "apply-log", last=".phase.none")
 
 
 def _run_suite(reports: Path, *arguments: str, status: int = 0) -> Path:
     """Run the suite on the lab, require the exit status, and return the path of its report."""
     before = set(reports.glob("*/2*.html"))
     program = Path(sys.executable).with_name("rke2-acceptance")
-    command = [str(program), "--lab", "--operator=rehearsal", "-q", *arguments]
+    command = [str(program), "--lab", "--operator=on-call", "-q", *arguments]
     # With the default reports directory, no temporary path appears in the pictures.
     process = subprocess.run(command, cwd=reports.parent, check=False, timeout=300)
     if process.returncode != status:
@@ -45,11 +52,14 @@ def _run_suite(reports: Path, *arguments: str, status: int = 0) -> Path:
     return report
 
 
-def _save_screenshot(tab: Browser, page: Path, name: str, *, height: int) -> None:
-    tab.set_viewport(_WIDTH, height)
+def _save_screenshot(tab: Browser, page: Path, name: str, *, last: str) -> None:
+    """Save the top of the page, down to the first element that matches the selector `last`."""
+    tab.set_viewport(_WIDTH, _MAX_HEIGHT)
     tab.send("Emulation.setScrollbarsHidden", hidden=True)
     tab.open("about:blank")
     tab.open(page)
+    bottom = tab.evaluate(f"document.querySelector({last!r}).getBoundingClientRect().bottom")
+    tab.set_viewport(_WIDTH, min(round(bottom) + _MARGIN, _MAX_HEIGHT))
     (_IMAGES / f"{name}.png").write_bytes(tab.take_screenshot())
 
 

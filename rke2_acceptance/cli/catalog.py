@@ -18,7 +18,15 @@ from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.cli.selectors import find_gate, find_phase
 from rke2_acceptance.cli.usage import UsageError, wants_help
-from rke2_acceptance.gates import GATES, STEPS, Gate, GateScope, build_graph
+from rke2_acceptance.gates import (
+    FREEZE_ADVICE,
+    GATES,
+    STEPS,
+    Gate,
+    GateScope,
+    build_graph,
+    group_by_rollback,
+)
 from rke2_acceptance.inventory.health_checks import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.limits import Limits
@@ -72,7 +80,8 @@ usage: {COMMAND_NAME} explain ID… [--inventory=FILE]
 
 For a finding's code (H6.no-copy), print its meaning, its limit, its repair and a waiver to paste.
 For a check (H7 or etcd-quota), a gate (node.etcd or C.1) or a phase (c), describe what it verifies,
-what it needs, and how to run it.
+what it needs, and how to run it. For the runbook, this includes its escalation and rollback.
+For FREEZE, print what is forbidden after a failed restore, and the options for recovery.
 With --inventory or $RKE2_INVENTORY, describe it as it applies to that cluster."""
 
 
@@ -216,6 +225,8 @@ def explain(arguments: list[str]) -> int:
 def _describe(word: str, cluster: Cluster | None) -> str:
     """Return the description of what the word names, which may carry a node, as in `C.3[cp1]`."""
     graph = build_graph(cluster)
+    if word.upper() in {"FREEZE", "FROZEN"}:
+        return _format_rows("FREEZE: an etcd restore stopped halfway", _describe_freeze())
     if gate := find_gate(word.partition("[")[0]):
         gate = graph.get_gate(gate.id)
         return _format_rows(f"{gate.id}: {gate.title}", _describe_gate(gate, graph))
@@ -224,13 +235,19 @@ def _describe(word: str, cluster: Cluster | None) -> str:
     if check or prefix == NETWORK_CHECK:
         return _format_finding(check, kind, cluster) if kind else _format_check(check, cluster)
     if phase := find_phase(word):
-        return "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
+        listing = "\n".join([_format_phase(phase, graph), *_format_left_out(graph, [phase])])
+        return "\n\n".join([listing, *_format_rollbacks(phase, graph)])
     if description := describe_gate(word.partition("[")[0], cluster):
         return _format_rows(*description)
     if _select_kinds(word):
         return _format_roll(word, cluster)
     names = [*(gate.id for gate in GATES), *(name for c in CHECKS for name in (c.id, c.name))]
-    names += [*_list_gate_ids(), NETWORK_CHECK, *(code for c in CHECKS for code in c.codes)]
+    names += [
+        "FREEZE",
+        *_list_gate_ids(),
+        NETWORK_CHECK,
+        *(code for c in CHECKS for code in c.codes),
+    ]
     raise UsageError(
         f"{quote_argument(word)} is not a gate or a health check. "
         + suggest_names(word, names)
@@ -306,6 +323,55 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     authorization = " --authorize=NAME" if gate.needs_authorization else ""
     attestation = f" --operator=NAME --attest='{gate.id}=TEXT'" if gate.attested else ""
     yield "run", f"{COMMAND_NAME} run {gate.id}{authorization}{attestation}"
+    for rollback in group_by_rollback([gate.id], graph):
+        yield from _label_first_lines(rollback.rows)
+
+
+def _format_rollbacks(phase: Step, graph: TaskGraph) -> Iterator[str]:
+    """Yield the description of each rollback that the phase's gates may need."""
+    ids = (gate.id for gate in graph.list_step_gates(phase))
+    for rollback, gate_ids in group_by_rollback(ids, graph).items():
+        heading = f"If one of these gates keeps failing: {', '.join(gate_ids)}"
+        yield _format_rows(heading, _label_first_lines(rollback.rows))
+
+
+def _describe_freeze() -> Iterator[tuple[str, str]]:
+    """Yield the labelled rows that describe a FREEZE and the ways out of it."""
+    from rke2_acceptance.components.restore.seal import SEAL_DIR
+
+    yield (
+        "meaning",
+        (
+            "The restore failed or was interrupted after its reset had begun. The suite undoes "
+            "nothing and locks every drill. Touch nothing, and install no add-ons or workloads."
+        ),
+    )
+    yield (
+        "state",
+        (
+            f"`{COMMAND_NAME} status` and the report show what was observed. RKE2 moves the old "
+            "database to db/etcd-old-*, writes db/reset-flag once the snapshot is restored, and "
+            "removes the flag at the next normal start. If the reset failed before it wrote the "
+            "flag, the database may be missing or incomplete."
+        ),
+    )
+    yield from _label_first_lines(FREEZE_ADVICE.rows)
+    yield (
+        "starting",
+        (
+            f"A server refuses to start while {SEAL_DIR} contains a file named sealed-* or "
+            "reset-*. The lead removes that file when the server should start."
+        ),
+    )
+    yield "afterwards", f"{COMMAND_NAME} --clear-latch='NAME: which option recovered the cluster'"
+    yield "", f"Then run the gates that `{COMMAND_NAME} status` lists."
+
+
+def _label_first_lines(rows: dict[str, list[str]]) -> Iterator[tuple[str, str]]:
+    """Yield each line as a row. Only the first line under a label carries that label."""
+    for label, lines in rows.items():
+        for index, line in enumerate(lines):
+            yield "" if index else label, line
 
 
 def _describe_effect(gate: Gate) -> str:

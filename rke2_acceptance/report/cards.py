@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.state import history
-from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
+from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX, build_drill_history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
+from rke2_acceptance.inventory.installation import COMMAND_NAME
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
-from rke2_acceptance.inventory.text import join_abbreviated
+from rke2_acceptance.inventory.text import join_abbreviated, shorten
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
 from rke2_acceptance.queries.findings import get_hint_label
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from rke2_acceptance.procedure.procedure import TaskGraph
 
 FAILING_VERDICTS: Final = frozenset({Verdict.FAIL, Verdict.UNKNOWN})
+_MAX_STATE_LENGTH: Final = 90
 
 
 class CardStatus(StrEnum):
@@ -107,12 +109,12 @@ class Card:
 
     @property
     def is_urgent(self) -> bool:
-        """Return whether it is about an undo or an exposed credential, so every line matters."""
+        """Return whether every line matters, as for a FREEZE, an undo or an exposed credential."""
         is_about_credential = bool(self.records) and all(
             getattr(gates.find_gate(record.gate), "has_cleanup_stop", False)
             for record in self.records
         )
-        return is_about_credential or self.status.is_about_undo
+        return is_about_credential or self.status.is_about_undo or self.status is CardStatus.FROZEN
 
 
 def format_gate_names(records: Iterable[GateRecord], *, include_nodes: bool = True) -> str:
@@ -333,13 +335,26 @@ def _build_frozen_card(undo: GateRecord, log: LogState) -> Card:
     servers = history.get_nodes_by_role(log.lines, log.latest_records).get("control-plane")
     rows = {
         "why": [format_finding_headline(get_record_findings(record)[0])],
-        "danger": ["a normal start can bring up an empty cluster that looks healthy; do NOT retry"],
-        "now": [f"call the lead; give them the report. Runbook {drill}, recovery options 1 to 4"],
-        "locked": ["every drill, until the lead has recovered the cluster (guide, FREEZE)"],
+        "state": _describe_frozen_state(replace(undo, gate=drill), log),
+        **gates.FREEZE_ADVICE.rows,
+        "locked": [
+            f"every drill, until the cluster has recovered; see `{COMMAND_NAME} explain FREEZE`"
+        ],
     }
     names = to_single_line(", ".join(servers or ["the control-plane nodes"]))
     headline = f"Touch nothing on {names}. The restore stopped half way."
     return Card(CardStatus.FROZEN, drill, headline, rows, records=[record])
+
+
+def _describe_frozen_state(drill: GateRecord, log: LogState) -> list[str]:
+    """Return the state of the reset flag, the database and the API when the restore stopped."""
+    step = build_drill_history(drill, log.lines).find_step("the observed state")
+    if step is None or not step.output:
+        return ["not recorded: look for db/reset-flag and db/etcd-old-* on the first server"]
+    first, *others = step.output
+    lines = [f"on {step.host} at {step.at:%H:%M:%S}Z, {first}", *others]
+    # Why a query failed is in parentheses, and is left to the gate's details.
+    return [shorten(to_single_line(line).partition(" (")[0], _MAX_STATE_LENGTH) for line in lines]
 
 
 def _build_undo_card(undo: GateRecord, log: LogState) -> Card:

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction import environment_secrets
+from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.session.arguments import invocation, validation
 from rke2_acceptance.session.health.selection import is_health_only
 from rke2_acceptance.session.order import adopting
@@ -28,6 +29,9 @@ if TYPE_CHECKING:
 
 
 DEFAULT_REPORT: pytest.StashKey[Path] = pytest.StashKey()
+_STYLE_SHEETS: Final = tuple(
+    PACKAGE_DIR / "report/pages/templates" / name for name in ("style.css", "pytest_html.css")
+)
 _LEDGER: pytest.StashKey[Ledger] = pytest.StashKey()
 
 
@@ -101,16 +105,22 @@ def activate_suite(config: pytest.Config) -> None:
         or invocation.list_command_options(config)
     ):
         os.umask(0o077)
-        _configure_report_path(config, cluster.name)
+        _configure_report(config, cluster.name)
 
 
-def _configure_report_path(config: pytest.Config, cluster_name: str) -> None:
-    """Set the path of pytest-html's report, unless the operator has given one."""
+def _configure_report(config: pytest.Config, cluster_name: str) -> None:
+    """Set the look of pytest-html's report, and its path unless the operator has given one."""
     for name, option_name in (("htmlpath", "--html"), ("xmlpath", "--junitxml")):
         if filename := getattr(config.option, name, None):
             _require_writable(option_name, filename)
     config.option.self_contained_html = True
+    for filename in config.option.css:
+        _require_readable_css(filename)
+    config.option.css = [*map(str, _STYLE_SHEETS), *config.option.css]
     if config.option.htmlpath:
+        # The umask makes a new file private, but not one that is overwritten.
+        with suppress(OSError):
+            expand_path(config.option.htmlpath).chmod(0o600)
         return
     folder = Path(config.option.reports) / cluster_name
     try:
@@ -129,12 +139,27 @@ def _configure_report_path(config: pytest.Config, cluster_name: str) -> None:
     option.htmlpath = str(path)
 
 
+def expand_path(filename: str) -> Path:
+    """Return the path in a report's option, expanded as pytest and pytest-html expand it."""
+    return Path(os.path.expandvars(filename)).expanduser()
+
+
+def _require_readable_css(filename: str) -> None:
+    """Raise `UsageError` for a style sheet on which pytest-html would end with a traceback."""
+    try:
+        expand_path(filename).read_text("utf-8")
+    except OSError as error:
+        raise pytest.UsageError(f"--css={filename}: cannot be read: {error.strerror}") from None
+    except UnicodeDecodeError:
+        raise pytest.UsageError(f"--css={filename}: is not UTF-8; save it as UTF-8") from None
+
+
 def _require_writable(option_name: str, filename: str) -> None:
     """Raise `UsageError` unless the report file can be written.
 
     This is checked before the first gate, because one report failing at the end loses the others.
     """
-    path = Path(os.path.expandvars(filename)).expanduser()
+    path = expand_path(filename)
     try:
         if path.exists() and not path.is_file():
             raise pytest.UsageError(f"{option_name}={filename}: is not a regular file")

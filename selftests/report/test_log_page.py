@@ -1,6 +1,7 @@
 """The page of the whole log: what comes first, the history of gates, and the page's size."""
 
 import re
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -9,7 +10,7 @@ from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import EMPTY_HEAD, LineKind, LogLine
 from rke2_acceptance.applylog.state.history import group_by_run
 from rke2_acceptance.applylog.state.log_state import LogReader, LogState
-from rke2_acceptance.gates import GATES
+from rke2_acceptance.gates import GATES, Phase, list_phase_gates
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.report.pages import render
 from rke2_acceptance.report.pages.sections import RunHistory
@@ -155,6 +156,30 @@ def test_attestation_and_deviation_are_listed_once(written, ledger, make_record)
     assert attestations.count("I saw &lt;it&gt;") == 1
     assert "Ada, 2026-11-30T01:00:00Z" in attestations
     assert written.part("Deviations").count("stopped otherwise") == 1
+
+
+def test_a_phase_keeps_the_date_of_its_completion_until_it_fails(written, ledger, make_record):
+    def check_phase_b(day, verdict):
+        for gate in list_phase_gates(Phase.B):
+            record = replace(make_record(gate.id, verdict), started=AT.replace(day=day))
+            ledger.append(LineKind.GATE, identity=IDENTITY, **record.to_fields())
+        return written.part("Gates")
+
+    written.run("monday", C_1=Verdict.PASS)
+    check_phase_b(1, Verdict.PASS)
+    phases = check_phase_b(2, Verdict.PASS)
+
+    assert "2026-11-01 03:04:05ZDONE Phase B: the first server" in phases
+    assert "Last checked 2026-11-02" in phases
+    assert "INCOMPLETE Phase C: three servers" in phases
+    assert "not run Phase E: Cilium" in phases
+    assert "2026-11-03 03:04:05ZFAIL Phase B" in check_phase_b(3, Verdict.FAIL)
+
+
+def test_a_drills_row_links_to_its_run(written):
+    written.run("monday", C_6=Verdict.PASS)
+
+    assert "anna, run monday" in written.part("Drills")
 
 
 def test_unknown_gate_is_still_listed(written):

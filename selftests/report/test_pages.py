@@ -166,6 +166,7 @@ def test_pages_are_self_contained_and_allow_only_our_script(ledger, make_record,
     assert allowed.pop("style-src") == compute_csp_hash(read_asset("style.css"))
     assert allowed.pop("script-src", None) == compute_csp_hash(read_asset("page.js"))
     assert allowed.pop("img-src") == "data:"
+    assert allowed.pop("media-src") == "data:"
     assert set(allowed.values()) == {"'none'"}
     assert not re.search(r"url\(|@import|src=", page)
 

@@ -139,7 +139,7 @@ def test_hostile_output_is_text_in_every_part_of_the_page(report):
         assert "<img" not in part
         assert "<svg" not in part
     assert not set("\x1b\u202e") & set(report.page)
-    assert report.page.count("<script>") == 1
+    assert report.page.count("<script>") == 2, "the suite's script and pytest-html's"
 
 
 def test_no_secret_reaches_the_report(report):

@@ -39,6 +39,7 @@ def render_health_page(
     return template.render(
         run=next((logged for logged in history.group_by_run(log.lines) if logged.id == run), None),
         records=records,
+        row_keys={record.key for record in records},
         cards=[*cards, *(card for card in warnings if card not in cards)],
         trends=list(charts.build_charts(records, log.health)),
         stream_limit=evidence.compute_stream_limit(records, templating.MAX_EVIDENCE_LENGTH),

@@ -30,6 +30,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord, LogLine
     from rke2_acceptance.applylog.state.drills import DrillHistory, LoggedStep
     from rke2_acceptance.applylog.state.history import LoggedRun
+    from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.procedure.recovery import Rollback
     from rke2_acceptance.report.cards import Card
 
 _MAX_NODE_BOXES: Final = 18
@@ -94,6 +97,22 @@ def build_node_boxes(
                 (f"{count} more", *state, False) for state, count in omitted.items()
             ]
         yield role, boxes
+
+
+def select_rollbacks(
+    cards: Sequence[Card], log: LogState, graph: TaskGraph
+) -> dict[Rollback, list[str]]:
+    """Return the rollbacks that the failed gates may need, each with the ids of those gates.
+
+    A FREEZE, an open undo and an exposed credential have their own instructions, which a rollback
+    would contradict.
+    """
+    if log.open_undos:
+        return {}
+    stops = (card for card in cards if card.status is CardStatus.STOP and not card.is_urgent)
+    return gates.group_by_rollback(
+        (record.gate for card in stops for record in card.records), graph
+    )
 
 
 def format_drill_outcome(history: DrillHistory, facts: Mapping[str, JSON]) -> str:
@@ -281,6 +300,14 @@ class RunHistory:
             if run and gate and (gate.needs_authorization or gate.creates or gate.has_cleanup_stop)
             else ()
         )
+
+    def find_authorizer(self, record: GateRecord) -> str:
+        """Return who authorized the gate in the record's run, or an empty string."""
+        for line in self.get_run_lines(record):
+            scope = as_list(line.fields.get("scope"))
+            if line.kind is LineKind.AUTHORIZATION and record.gate in scope:
+                return str(line.fields.get("name"))
+        return ""
 
     def list_recent_records(self, key: str) -> list[GateRecord]:
         """Return the gate's last ten records, oldest first, without those where it did not run."""

@@ -20,8 +20,9 @@ from rke2_acceptance.applylog.record import parse_name_set
 from rke2_acceptance.applylog.state import drills, gate_status, history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import MAX_RECENT_LINES
+from rke2_acceptance.gates import find_gate
 from rke2_acceptance.inventory.installation import COMMAND
-from rke2_acceptance.inventory.text import format_count, format_duration
+from rke2_acceptance.inventory.text import format_count, format_duration, shorten
 from rke2_acceptance.report import advice, network, run_summary
 from rke2_acceptance.report.advice import is_suite_command
 from rke2_acceptance.report.cards import FAILING_VERDICTS, CardStatus
@@ -30,7 +31,8 @@ from rke2_acceptance.report.left_out import (
     describe_left_out,
     list_left_out_warnings,
 )
-from rke2_acceptance.report.pages import evidence, sections
+from rke2_acceptance.report.pages import evidence, observations, sections
+from rke2_acceptance.report.pages.phases import format_phase_names, list_phase_entries
 from rke2_acceptance.report.pages.sections import RunHistory
 from rke2_acceptance.report.rolls import (
     RollTimeline,
@@ -42,15 +44,17 @@ from rke2_acceptance.report.run_summary import split_checks_by_cluster
 from rke2_acceptance.rolls.events import EventType
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
     from datetime import datetime
 
     from rke2_acceptance.applylog.record import GateRecord, LogHead
     from rke2_acceptance.applylog.state.log_state import LogState
+    from rke2_acceptance.procedure.procedure import TaskGraph
     from rke2_acceptance.report.cards import Card
 
 MAX_EVIDENCE_LENGTH: Final = 1_100_000
 """The characters of escaped evidence on a page, which stay below 5 MB at four bytes each."""
+_MAX_PARAGRAPH_LENGTH: Final = 300
 _TEMPLATES: Final = Path(__file__).with_name("templates")
 
 
@@ -64,6 +68,34 @@ def compute_csp_hash(text: str) -> str:
     return f"'sha256-{base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()}'"
 
 
+def format_head_tags(head: LogHead, style_source: str, *other_scripts: str) -> str:
+    """Return the log's anchor, the Content-Security-Policy and the viewport as HTML.
+
+    The policy forbids all requests, and every script except `page.js` and `other_scripts`.
+    """
+    hashes = " ".join(map(compute_csp_hash, (read_asset("page.js"), *other_scripts)))
+    policy = (
+        "default-src 'none'; img-src data:; media-src data:; base-uri 'none'; form-action 'none'; "
+        f"style-src {style_source}; script-src {hashes}"
+    )
+    return (
+        f"{anchors.format_anchor_meta_tag(head)}\n"
+        f'<meta http-equiv="Content-Security-Policy" content="{policy}">\n'
+        '<meta name="viewport" content="width=device-width, initial-scale=1">'
+    )
+
+
+def insert_head_tags(page: str, head: LogHead) -> str:
+    """Return pytest-html's page with the suite's tags first in `<head>`, which no hook reaches."""
+    # pytest-html's own script comes after everything that a hook can add.
+    script = page.rpartition("<script>")[2].partition("</script>")[0]
+    # A user's extras may have inline styles, which cannot load anything under this policy.
+    tags = format_head_tags(head, "'unsafe-inline'", script)
+    # The policy would report this handler, whose button is hidden once the run has ended.
+    page = page.replace(' onclick="location.reload()"', "")
+    return page.replace("<head>", f"<head>\n{tags}", 1)
+
+
 def split_text_and_commands(text: str) -> list[str]:
     """Split a line of advice into alternating pieces of prose and commands, starting with prose."""
     if is_suite_command(text) or re.fullmatch(r"kubectl [^`;,]+", text):
@@ -73,9 +105,22 @@ def split_text_and_commands(text: str) -> list[str]:
 
 
 def format_inline_code(text: object) -> str:
-    """Return the text as escaped HTML, in which each pair of backticks is a `code` element."""
+    """Return the text as escaped HTML, in which each pair of backticks is a `code` element.
+
+    What a template has already rendered is returned as it is.
+    """
+    if hasattr(text, "__html__"):
+        return do_mark_safe(str(text))
     escaped = do_forceescape(escape_invisible(str(text)))
-    return do_mark_safe(re.sub(r"`([^`]+)`", r"<code>\1</code>", str(escaped)))
+    # Shortening a text may have cut off its last backtick.
+    code = r"`([^`]+)(?:`|(?:(?<=…)|(?<=\.\.\.))$)"
+    return do_mark_safe(re.sub(code, r"<code>\1</code>", str(escaped)))
+
+
+def format_paragraphs(lines: Iterable[str]) -> str:
+    """Return each line as a short, escaped paragraph."""
+    texts = (format_inline_code(shorten(line, _MAX_PARAGRAPH_LENGTH)) for line in lines)
+    return do_mark_safe("".join(f"<p>{text}</p>" for text in texts))
 
 
 @cache
@@ -103,6 +148,11 @@ def get_jinja_environment() -> jinja2.Environment:
         drills,
         sections,
         evidence,
+        observations,
+        find_gate,
+        format_head_tags,
+        format_paragraphs,
+        format_phase_names,
         read_asset,
         compute_csp_hash,
         split_text_and_commands,
@@ -133,23 +183,45 @@ def render_run_page(
 
     `context` holds `at`, `head` and whatever pytest adds.
     """
+    variables = _build_run_variables(run, log, records, cards)
+    return get_jinja_environment().get_template("run.html").render(variables | context)
+
+
+def load_run_parts(
+    run: str, log: LogState, records: Sequence[GateRecord], cards: Sequence[Card], **context: Any
+) -> Any:
+    """Return the macros of `run_parts.html`, which render the additions to pytest-html's page.
+
+    The arguments are those of `render_run_page`.
+    """
+    # The page has the evidence twice: in pytest-html's rows, and in their static copy.
+    variables = _build_run_variables(run, log, records, cards, MAX_EVIDENCE_LENGTH // 2)
+    return get_jinja_environment().get_template("run_parts.html").make_module(variables | context)
+
+
+def _build_run_variables(
+    run: str,
+    log: LogState,
+    records: Sequence[GateRecord],
+    cards: Sequence[Card],
+    evidence_budget: int = MAX_EVIDENCE_LENGTH,
+) -> dict[str, Any]:
+    """Return the templates' variables for the report of one run."""
+    graph = log.build_graph()
     logged_roll = log.rolls.get_roll_of_run(run)
     past = RunHistory(history.group_by_run(log.lines), {}, logged_roll.id if logged_roll else None)
     start = past.runs[run].start if run in past.runs else None
     left_out = parse_name_set(start.fields.get("left_out") if start else None)
-    return _render_page(
-        "run.html",
-        log,
-        records,
-        cards,
-        past=past,
-        run=past.runs.get(run),
-        left_out=describe_left_out(log.build_graph(), left_out),
-        is_roll_run=run in log.rolls.runs,
-        logged_roll=logged_roll,
-        done=gate_status.compute_done_progress(log),
-        **context,
-    )
+    return _build_common_variables(log, graph, records, cards, evidence_budget) | {
+        "past": past,
+        "run": past.runs.get(run),
+        "row_keys": {record.key for record in records},
+        "phase_names": format_phase_names(graph, records),
+        "left_out": describe_left_out(graph, left_out),
+        "is_roll_run": run in log.rolls.runs,
+        "logged_roll": logged_roll,
+        "done": gate_status.compute_done_progress(log),
+    }
 
 
 def render_log_page(
@@ -167,17 +239,19 @@ def render_log_page(
         roll_advice = get_roll_advice(open_roll, advice.get_last_target_options(log))
         assert roll_advice is not None
         step = ", then ".join([*roll_advice.preparation, f"`{roll_advice.step}`"])
-    return _render_page(
-        "log.html",
-        log,
-        records,
-        run_summary.build_status_cards(log, statuses),
+    cards = run_summary.build_status_cards(log, statuses)
+    row_keys = {*log.latest_records, *log.checks, *(() if log.has_only_rolls else listed_keys)}
+    for logged_roll in list(log.rolls.by_id.values())[-1:]:
+        row_keys.update(record.key for record in logged_roll.records.values())
+    template = get_jinja_environment().get_template("log.html")
+    return template.render(
+        _build_common_variables(log, graph, records, cards, MAX_EVIDENCE_LENGTH),
+        row_keys=row_keys,
         name=cluster_name,
         past=past,
         at=at,
         head=head,
-        statuses=statuses,
-        phases=graph.steps,
+        phases=[] if log.has_only_rolls else list_phase_entries(graph, statuses, past),
         left_out=describe_left_out(graph),
         left_out_failures=list_left_out_warnings(log, graph),
         checks=checks,
@@ -195,26 +269,21 @@ def render_log_page(
     )
 
 
-def _render_page(
-    template: str,
+def _build_common_variables(
     log: LogState,
+    graph: TaskGraph,
     records: Sequence[GateRecord],
     cards: Sequence[Card],
-    **context: Any,
-) -> str:
-    """Render an HTML report template with the gate results and the cluster diagram."""
-    boxes = list(
-        sections.build_node_boxes(
-            history.get_nodes_by_role(log.lines, log.latest_records), records, cards
-        )
-    )
-    variables = {"log": log, "records": records, "cards": cards, "boxes": boxes}
-    return (
-        get_jinja_environment()
-        .get_template(template)
-        .render(
-            variables,
-            stream_limit=evidence.compute_stream_limit(records, MAX_EVIDENCE_LENGTH),
-            **context,
-        )
-    )
+    evidence_budget: int,
+) -> dict[str, Any]:
+    """Return the variables that a run's report and the log's page both need."""
+    nodes = history.get_nodes_by_role(log.lines, log.latest_records)
+    return {
+        "log": log,
+        "graph": graph,
+        "records": records,
+        "cards": cards,
+        "boxes": list(sections.build_node_boxes(nodes, records, cards)),
+        "rollbacks": sections.select_rollbacks(cards, log, graph),
+        "stream_limit": evidence.compute_stream_limit(records, evidence_budget),
+    }

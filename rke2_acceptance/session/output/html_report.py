@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import os
 from datetime import UTC, datetime
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -20,14 +18,16 @@ if TYPE_CHECKING:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """Register the report plugin if there is a cluster and pytest-html writes a report."""
+    """Register the report plugins if there is a cluster and pytest-html writes a report."""
     config = session.config
     config.stash[REPORT_ERRORS] = []
     if CLUSTER in config.stash and getattr(config.option, "htmlpath", None):
-        from rke2_acceptance.session.output.html_rows import HtmlReportPlugin
+        from rke2_acceptance.session.output.html_page import ReportPagePlugin
+        from rke2_acceptance.session.output.html_rows import ResultRowsPlugin
 
-        _sanitize_metadata(config)
-        config.pluginmanager.register(HtmlReportPlugin(config), "rke2-gate-report")
+        rows = ResultRowsPlugin()
+        config.pluginmanager.register(rows)
+        config.pluginmanager.register(ReportPagePlugin(config, rows), "rke2-gate-report")
 
 
 def start_report_after_collection(session: pytest.Session) -> None:
@@ -106,30 +106,10 @@ def _write_reports(config: pytest.Config, run: Run, errors: list[str]) -> None:
     path = getattr(config.option, "htmlpath", None)
     try:
         if path and (report := config.pluginmanager.getplugin("rke2-gate-report")):
-            report.replace_page(Path(os.path.expandvars(path)).expanduser(), run)
+            report.finish_page(run)
         if not run.recorder.is_unchanged:
             render.write_log_page(run.ledger.folder, run.ledger.read(), datetime.now(UTC))
     except LedgerError as error:
         errors.append(str(error))
     except OSError as error:
         errors.append(f"{error.filename or path} cannot be written: {error.strerror}")
-
-
-def _sanitize_metadata(config: pytest.Config) -> None:
-    """Redact and escape pytest-metadata's table, which pytest-html does not."""
-    try:
-        from pytest_metadata.plugin import (  # type: ignore[import-untyped]
-            metadata_key,
-        )
-    except ImportError:
-        return
-    from rke2_acceptance.applylog.redaction.redact import REDACTOR
-    from rke2_acceptance.report.pages.evidence import escape_html
-
-    table: dict[str, Any] = config.stash.get(metadata_key, {})
-    for name, value in REDACTOR.redact_fields(table).items():
-        table[name] = (
-            {escape_html(key): escape_html(str(item)) for key, item in value.items()}
-            if isinstance(value, dict)
-            else escape_html(str(value))
-        )

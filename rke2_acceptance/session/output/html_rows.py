@@ -1,4 +1,4 @@
-"""Replaces pytest-html's page with the suite's, keeping its data for programs that read it.
+"""Gives each gate one row in pytest-html's table, with what it expected and observed.
 
 After a test's teardown, pytest-html builds a row for each stage that it finds interesting. A gate
 gets exactly one row, which belongs to the first stage that went wrong.
@@ -6,45 +6,75 @@ gets exactly one row, which belongs to the first stage that went wrong.
 
 from __future__ import annotations
 
-import re
-from datetime import UTC, datetime
-from functools import partial
-from pathlib import Path
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
+from pytest_html import extras
 
+from rke2_acceptance import gates
 from rke2_acceptance.applylog.describe import format_utc
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.redaction.redact import redact
-from rke2_acceptance.inventory.health_checks import are_all_health_checks
 from rke2_acceptance.inventory.text import format_duration
-from rke2_acceptance.report.health.page import render_health_page
-from rke2_acceptance.report.pages import render, templating
 from rke2_acceptance.report.pages.evidence import escape_html
-from rke2_acceptance.session.health.settings import LEFT_OUT_CHECKS
+from rke2_acceptance.report.pages.observations import list_expected, list_observed
+from rke2_acceptance.report.pages.templating import format_paragraphs
 from rke2_acceptance.session.output import run_summary
-from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
 
 if TYPE_CHECKING:
-    from rke2_acceptance.applylog.record import GateRecord
-    from rke2_acceptance.session.run import Run
+    from collections.abc import Generator, Sequence
 
-_ROW_ATTRIBUTE: Final = "rke2_row"
+    from rke2_acceptance.applylog.record import GateRecord
+
 _NO_LOG_OUTPUT: Final = ["No log output captured."]
-_PYTEST_HTML_DATA = re.compile(
-    r'<p class="run-count">[^<]*</p>|<div id="data-container" [^>]*></div>'
+# Programs read these cells, hidden ones too. The sortable ones become keys of the row's data.
+_HEADER: Final = (
+    '<th class="sortable" data-column-type="testId">Gate</th>',
+    '<th class="sortable" data-column-type="verdict">Verdict</th>',
+    '<th class="sortable" data-column-type="node">Node</th>',
+    '<th class="col-summary">Summary</th>',
+    '<th class="col-seconds">Duration</th>',
+    "<th>Started</th>",
+    '<th class="sortable col-result" data-column-type="result">Result</th>',
+    "<th>Expected</th>",
+    "<th>Observed</th>",
+    '<th class="col-links">Links</th>',
 )
 
 
-class HtmlReportPlugin:
-    """Implements pytest-html's hooks for a run of gates or checks."""
+@dataclass(frozen=True, slots=True)
+class _Row:
+    """The text of a row, before it is escaped."""
 
-    def __init__(self, config: pytest.Config) -> None:
-        self._config = config
+    key: str
+    gate: str
+    verdict: str
+    node: str = ""
+    summary: str = ""
+    seconds: str = ""
+    started: str = ""
+    expected: Sequence[str] = ()
+    observed: Sequence[str] = ()
+
+
+class ResultRowsPlugin:
+    """Implements pytest-html's hooks for its table of results.
+
+    The hooks are wrappers, so that other plugins extend the suite's columns, and so that whatever
+    they add is redacted.
+
+    Attributes:
+        keys: The keys of the gates that have a row. An interrupted gate may have none.
+        captured_output: The sections of output that pytest captured, by gate key.
+    """
+
+    def __init__(self) -> None:
+        self.keys: set[str] = set()
+        self.captured_output: dict[str, list[tuple[str, str]]] = {}
         self._reports_by_test: dict[str, list[pytest.TestReport]] = {}
-        self._row_report_ids: set[int] = set()
-        self._captured_output: dict[str, list[tuple[str, str]]] = {}
+        self._rows_by_report_id: dict[int, _Row] = {}
+        self._evidence_extras: dict[str, dict[str, str | None]] = {}
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -54,64 +84,64 @@ class HtmlReportPlugin:
         if report.when != "teardown":
             return
         row_report = _choose_row_report(reports)
-        self._row_report_ids.add(id(row_report))
         record: GateRecord | None = getattr(report, "rke2", None)
-        if record is not None:
-            vars(row_report)[_ROW_ATTRIBUTE] = run_summary.redact_record(record)
-            self._captured_output[record.key] = report.sections
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_report_title(self, report: Any) -> None:
-        """Set the title to the names of the cluster and of the selection."""
-        name = Path(self._config.option.htmlpath).stem
-        report.title = f"{self._config.stash[CLUSTER].name}: {name}"
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_results_table_header(self, cells: list[str]) -> None:
-        """Define the sortable columns, which become the keys of each row's data."""
-        keys = ("testId", "verdict", "node", "", "", "result")
-        cells[:] = [key and f'<th class="sortable" data-column-type="{key}"></th>' for key in keys]
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_results_table_row(self, report: Any, cells: list[str]) -> None:
-        """Keep one row for each gate, and drop the rows of its other test stages."""
-        if report.when != "collect" and id(report) not in self._row_report_ids:
-            cells.clear()
-            return
-        outcome = next((cell for cell in cells if "col-result" in cell), "")
-        *leading, last = _format_cells(report)
-        cells[:] = [*leading, outcome.replace("col-result", "col-result hidden") + last]
-
-    @pytest.hookimpl(optionalhook=True)
-    def pytest_html_results_table_html(self, report: Any, data: list[str]) -> None:
-        """Drop the row's details if there is no output, or the row already explains a skip."""
-        if hasattr(report, _ROW_ATTRIBUTE) and (report.skipped or data == _NO_LOG_OUTPUT):
-            data.clear()
-
-    def replace_page(self, path: Path, run: Run) -> None:
-        """Overwrite the page that pytest-html has just written with the suite's page."""
-        summary = run_summary.get_run_summary(self._config)
-        only_health = ROLL_REQUEST not in self._config.stash and are_all_health_checks(
-            key for _, _, key in run.selected
-        )
-        left_out = self._config.stash.get(LEFT_OUT_CHECKS, None)
-        render_health = partial(render_health_page, left_out_checks=left_out)
-        page = (render_health if only_health else templating.render_run_page)(
-            run.ledger.run,
-            summary.log,
-            summary.records,
-            summary.cards,
-            at=datetime.now(UTC),
-            head=run.ledger.head,
-            notes=list(map(redact, run.notes)),
-            printed=self._captured_output,
-            data=_PYTEST_HTML_DATA.findall(path.read_text("utf-8")),
-        )
-        if path.parent.resolve() == run.ledger.folder.resolve():
-            render.write_page(run.ledger.folder, path.name, page)
+        if record is None:
+            row = _build_row_without_record(row_report)
         else:
-            path.write_text(page, encoding="utf-8")
-            path.chmod(0o600)
+            row = _build_row(run_summary.redact_record(record))
+            self.captured_output[row.key] = report.sections
+            extra = self._evidence_extras.setdefault(row.key, extras.html(""))
+            vars(report)["extras"] = [*getattr(report, "extras", ()), extra]
+        self._rows_by_report_id[id(row_report)] = row
+        self.keys.add(row.key)
+
+    def set_evidence(self, key: str, markup: str) -> None:
+        """Fill the extra that was reserved in a gate's row, if the gate has a row.
+
+        This waits for the end of the run, because all gates share one limit on the page's size.
+        """
+        if key in self._evidence_extras:
+            self._evidence_extras[key]["content"] = markup
+
+    @pytest.hookimpl(optionalhook=True, wrapper=True)
+    def pytest_html_results_table_header(self, cells: list[str]) -> Generator[None, object, object]:
+        """Define the columns."""
+        cells[:] = _HEADER
+        return (yield from _redact_additions(cells))
+
+    @pytest.hookimpl(optionalhook=True, wrapper=True)
+    def pytest_html_results_table_row(
+        self, report: Any, cells: list[str]
+    ) -> Generator[None, object, object]:
+        """Keep one row for each gate, and drop the rows of its other test stages."""
+        row = self._rows_by_report_id.get(id(report))
+        result_cell, *_, links_cell = cells
+        cells[:] = _format_cells(row or _build_row_without_record(report), result_cell, links_cell)
+        result = yield from _redact_additions(cells)
+        if row is None and report.when != "collect":
+            cells.clear()
+        return result
+
+    @pytest.hookimpl(optionalhook=True, wrapper=True)
+    def pytest_html_results_table_html(
+        self, report: Any, data: list[str]
+    ) -> Generator[None, object, object]:
+        """Drop the row's log if there is no output, or the row already explains a skip."""
+        row = self._rows_by_report_id.get(id(report))
+        if row and row.observed and (report.skipped or data == _NO_LOG_OUTPUT):
+            data.clear()
+        return (yield from _redact_additions(data))
+
+
+def _redact_additions(fragments: list[str]) -> Generator[None, object, object]:
+    """Let the other plugins run a hook, and redact the HTML that they add to the list."""
+    already_redacted = set(fragments)
+    result = yield
+    fragments[:] = [
+        fragment if fragment in already_redacted else redact(fragment)
+        for fragment in map(str, fragments)
+    ]
+    return result
 
 
 def _choose_row_report(reports: list[pytest.TestReport]) -> pytest.TestReport:
@@ -123,23 +153,56 @@ def _choose_row_report(reports: list[pytest.TestReport]) -> pytest.TestReport:
     return next((stage for stage in reports if stage.when == "call"), reports[-1])
 
 
-def _format_cells(report: Any) -> list[str]:
-    """Return the HTML table cells for one test's row in the pytest-html report."""
-    record: GateRecord | None = getattr(report, _ROW_ATTRIBUTE, None)
-    if record is None:
-        texts = (report.nodeid, str(report.outcome), "", "", "", "")
-        values = [to_single_line(text) for text in texts]
-    else:
-        values = [
-            record.gate,
-            record.verdict,
-            record.node or "",
-            to_single_line(record.summary),
-            format_duration(record.seconds),
-            format_utc(record.started),
-        ]
-    columns = ("testId", "verdict", "node", "summary", "seconds", "started")
+def _build_row(record: GateRecord) -> _Row:
+    """Return the row of a gate or a check that has a verdict."""
+    return _Row(
+        key=record.key,
+        gate=record.gate,
+        verdict=record.verdict,
+        node=record.node or "",
+        summary=record.summary,
+        seconds=format_duration(record.seconds),
+        started=format_utc(record.started),
+        expected=list_expected(record),
+        observed=list_observed(record),
+    )
+
+
+def _build_row_without_record(report: pytest.TestReport | pytest.CollectReport) -> _Row:
+    """Return the row of a drill that is not due, or of a test that is neither gate nor check."""
+    properties = {name: str(value) for name, value in getattr(report, "user_properties", ())}
+    gate = gates.find_gate(properties.get("gate", ""))
+    if gate is None or not report.skipped:
+        return _Row(key=report.nodeid, gate=report.nodeid, verdict=report.outcome)
+    summary = properties.get("summary", "")
+    return _Row(
+        key=gate.id,
+        gate=gate.id,
+        verdict=properties.get("verdict", report.outcome),
+        summary=summary,
+        expected=[gate.title],
+        observed=[summary],
+    )
+
+
+def _format_cells(row: _Row, result_cell: str, links_cell: str) -> list[str]:
+    """Return a row's HTML cells, including the two of pytest-html's own that are kept."""
+    verdict = escape_html(row.verdict)
     return [
-        f'<td class="col-{name}">{escape_html(text)}</td>'
-        for name, text in zip(columns, values, strict=True)
+        _format_cell("testId", row.gate),
+        f'<td class="col-verdict badge {verdict}" id="gate-{escape_html(row.key)}">{verdict}</td>',
+        _format_cell("node", row.node),
+        _format_cell("summary", row.summary),
+        _format_cell("seconds", row.seconds),
+        _format_cell("started", row.started),
+        result_cell,
+        f'<td class="col-expected">{format_paragraphs(row.expected)}</td>',
+        f'<td class="col-observed">{format_paragraphs(row.observed)}</td>',
+        # Browsers refuse to navigate to a data URL, but they do download one.
+        links_cell.replace(' href="data:', ' download href="data:'),
     ]
+
+
+def _format_cell(column: str, text: str) -> str:
+    """Return a cell with one line of escaped text."""
+    return f'<td class="col-{column}">{escape_html(to_single_line(text))}</td>'

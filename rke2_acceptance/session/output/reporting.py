@@ -9,6 +9,7 @@ import pytest
 from rke2_acceptance.applylog import evidence
 from rke2_acceptance.applylog.describe import Attestation, format_evidence_lines
 from rke2_acceptance.drills.recovery import UndoFailedError
+from rke2_acceptance.inventory.text import shorten
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session.marks import IS_NESTED
 from rke2_acceptance.session.outcomes import GateAttempt, decide_verdict, format_error
@@ -93,8 +94,9 @@ def truncate_explanation(text: str) -> str:
     """
     if len(text) <= _MAX_EXPLANATION_LENGTH:
         return text
-    last = text[-_MAX_EVIDENCE_LENGTH:].rpartition("\n")[2]
-    return f"{text[:_MAX_EXPLANATION_LENGTH]}\n… the rest is left out: see the apply log\n{last}"
+    start = shorten(text, _MAX_EXPLANATION_LENGTH)
+    last = shorten(text.rpartition("\n")[2], _MAX_EVIDENCE_LENGTH)
+    return f"{start}\nthe rest is left out: see the apply log\n{last}"
 
 
 def report_failed_undo(item: pytest.Item, run: Run) -> None:

@@ -27,6 +27,7 @@ from rke2_acceptance.gates import (
     build_graph,
     group_by_rollback,
 )
+from rke2_acceptance.inventory.finding_catalog import find_entry, list_codes
 from rke2_acceptance.inventory.health_checks import CHECKS, Check, explain_left_out, find_check
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR
 from rke2_acceptance.inventory.limits import Limits
@@ -34,7 +35,6 @@ from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.inventory.text import quote_argument, suggest_names
 from rke2_acceptance.procedure.procedure import explain_missing_parts
-from rke2_acceptance.queries.finding_catalog import find_entry, list_codes
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.session.rolls.procedure import RECORD_TITLE, ROLL, STATE_TITLE, load_procedure
 

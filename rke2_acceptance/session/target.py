@@ -90,6 +90,8 @@ def activate_suite(config: pytest.Config) -> None:
     """Activate the suite: validate the options, read the inventory, and set the report's path."""
     config.stash[SUITE_ACTIVE] = True
     environment_secrets.register_environment_secrets(os.environ)
+    # The command line is logged, and there a name and its value are separate words.
+    environment_secrets.register_environment_secrets(dict(config.getoption("metadata", ())))
     if config.option.adopt or config.option.adopt_details:
         adopting.select_adopted_gates(config)
     validation.require_valid_options(config)

@@ -5,10 +5,11 @@ from pathlib import Path
 from urllib.parse import unquote
 
 _MARKUP = re.compile(r"</?(?:a|b|p|code|span|div|details|td)\b[^>]*>|&(?:\w+|#\d+);|`|\{[{%]")
-# Commands and their output are quoted literally, so they may contain anything.
+# Commands and their output are quoted literally, so they may contain anything. The summary
+# column is never displayed.
 _PROSE = """(() => {
     const body = document.body.cloneNode(true);
-    body.querySelectorAll('script, pre, code, .log').forEach(element => element.remove());
+    body.querySelectorAll('script, pre, code, .log, .col-summary').forEach(element => element.remove());
     return body.textContent;
 })()"""
 

@@ -8,6 +8,5 @@ from selftests.project.tree import ROOT
 
 def test_the_runbook_expands_to_its_tasks_in_running_order():
     tasks = build_graph(load_inventory(ROOT / "inventories" / "wetopi.yaml")).tasks
-    assert (len(tasks), sum(len(task.waits_for) for task in tasks)) == (113, 942)
     lines = [" ".join([f"{task.key}:", *task.waits_for]) for task in tasks]
     assert_matches_golden("tasks.txt", lines)

@@ -4,10 +4,12 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from rke2_acceptance.health.boots import Boots
+from rke2_acceptance.applylog.state.rolls import LoggedRoll, RollHistory
+from rke2_acceptance.health.boots import Boots, list_planned_reboots
 from rke2_acceptance.queries.kube.pod_model import ContainerStatus
 from selftests.health.cluster_changes import WORKER, container, pod
 from selftests.health.harness import merge
+from selftests.rolls.report.builders import build_roll
 
 LOST = {"exitCode": 255, "reason": "Unknown"}
 STOPPED = {"exitCode": 0, "reason": "Completed"}
@@ -64,3 +66,12 @@ def test_every_reboot_by_a_roll_since_the_last_run_explains_a_restart():
     boots = Boots(planned=[now - timedelta(hours=hours) for hours in (9, 3, 2, 1)])
     last_run = now - timedelta(hours=4)
     assert boots.count_restarts(ContainerStatus(name="app"), last_run, is_new=False) == 3
+
+
+@pytest.mark.parametrize(("kind", "expected"), [("reboot", ["rke-cp01"]), ("restart", [])])
+def test_only_the_nodes_that_passed_a_reboot_roll_count_as_rebooted(kind, expected):
+    roll = build_roll(("node-passed", "rke-cp01"), ("reserved", "rke-cp02"), kind=kind)
+    logged = LoggedRoll(roll.id)
+    for event in roll.events:
+        logged.add_event(event)
+    assert list(list_planned_reboots(RollHistory({roll.id: logged}))) == expected

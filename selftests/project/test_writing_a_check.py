@@ -13,8 +13,9 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import environment, suite
 
 GUIDE = (ROOT / "docs" / "development" / "writing-a-check.md").read_text("utf-8")
-CHECK, HEALTH_TEST, GATE_ENTRY, GATE_TEST, ROLL_TEST = re.findall(r"(?s)```python\n(.+?)```", GUIDE)
-(SCENARIO,) = re.findall(r"(?s)```yaml\n(.+?)```", GUIDE)
+EXAMPLES = re.findall(r"(?s)```python\n(.+?)```", GUIDE)
+CHECK, HEALTH_TEST, IMPORTS, BUILT_IN_TEST, GATE_ENTRY, GATE_TEST, ROLL_TEST = EXAMPLES
+CATALOG_ENTRY, SCENARIO = re.findall(r"(?s)```yaml\n(.+?)```", GUIDE)
 CLOCK_IS_BEHIND = {"faults": [{"clock-skew": {"host": "rke-cp02", "seconds": -90}}]}
 CLOCK_IS_UNREADABLE = {"replies": [{"host": "rke-cp02", "command": "timedatectl", "stdout": ""}]}
 FAILURE = "rke-cp02: the clock is not in sync"
@@ -51,7 +52,15 @@ def test_the_health_check(tmp_path, scenario, status, findings):
 @pytest.fixture
 def checkout(tmp_path):
     """Provide a function that runs the command in a copy of the checkout that has the examples."""
-    for name in ("rke2_acceptance", "tests", "fixtures", "inventories"):
+    for name in (
+        "rke2_acceptance",
+        "tests",
+        "fixtures",
+        "inventories",
+        "selftests",
+        "lab",
+        "machines",
+    ):
         shutil.copytree(ROOT / name, tmp_path / name)
     for name in ("conftest.py", "pyproject.toml"):
         shutil.copy(ROOT / name, tmp_path)
@@ -60,7 +69,8 @@ def checkout(tmp_path):
         return tmp_path / re.search(rf"{phrase} `(\S+\.py)`", GUIDE)[1]
 
     name, directory = re.search(r"the check as `(\S+)` in `(\S+)`", GUIDE).groups()
-    (tmp_path / directory / name).write_text(CHECK)
+    module = re.sub(r"from rke2_acceptance.api import \([^)]+\)\n", IMPORTS, CHECK)
+    (tmp_path / directory / name).write_text(module)
     table = find_path("the phase's table,")
     entry = indent(f"{GATE_ENTRY.rstrip()},\n", "    ")
     table.write_text(table.read_text().removesuffix(")\n") + entry + ")\n")
@@ -103,3 +113,41 @@ def test_the_gate_of_a_roll(checkout, tmp_path):
     passed = checkout("upgrade", "next", "rke-cp01")
     assert re.search(r"PASS +next\.clocks", passed.stdout), passed.stdout
     assert passed.returncode == 0
+
+
+def add_built_in_check(root):
+    """Declare and register the built-in health check in a checkout, as the guide says."""
+    for phrase, text in (("for each code to", CATALOG_ENTRY), ("the test to", BUILT_IN_TEST)):
+        path = root / re.search(rf"{phrase} `(\S+)`", GUIDE)[1]
+        path.write_text(f"{path.read_text()}\n{text}")
+    for name, table, line in re.findall(r"(?m)^\| `(\S+\.py)` \| `(\w+)` \| `(.+)` \|$", GUIDE):
+        source = (root / name).read_text()
+        end = re.search(rf"(?ms)^{table}\b.*?^(?=[)}}])", source).end()
+        (root / name).write_text(f"{source[:end]}    {line}\n{source[end:]}")
+    registry = root / "rke2_acceptance/health/registry.py"
+    statement = re.search(r"The registry also needs `(.+?)`", GUIDE)[1]
+    registry.write_text(registry.read_text().replace("from rke2", f"{statement}\nfrom rke2", 1))
+
+
+@pytest.mark.thorough
+@pytest.mark.usefixtures("checkout")
+def test_the_built_in_check_passes_the_selftests_that_list_checks_codes_and_imports(tmp_path):
+    add_built_in_check(tmp_path)
+    files = [
+        "selftests/cli/test_finding_catalog.py",
+        "selftests/health/test_unreadable_answers.py",
+        "selftests/project/test_imports.py",
+        "selftests/rolls/node/test_health_between_nodes.py",
+    ]
+    selection = "H99 or every_health_check or test_finding_catalog or test_imports"
+    result = subprocess.run(
+        [sys.executable, "-m", "pytest", "-v", *files, "-k", selection],
+        cwd=tmp_path,
+        env=environment(PYTHONPATH=str(tmp_path)),
+        capture_output=True,
+        text=True,
+        timeout=600,
+        check=False,
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "test_a_new_failure_stops_the_next_node[H99] PASSED" in result.stdout

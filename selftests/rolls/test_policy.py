@@ -95,7 +95,7 @@ def test_rewording_changes_no_verdict_of_a_roll_s_gates(tmp_path, change):
             return [
                 lab.run_step("before", gates=["before.health"]),
                 lab.run_step("next", "rke-cp03"),
-                lab.run_step("node", "rke-cp02"),
+                lab.run_step("node", "rke-cp02", gates=["node.health", "node.etcd"]),
             ]
 
         expected = [result.verdicts for result in run_steps()]

@@ -2,8 +2,11 @@
 
 from dataclasses import replace
 
+import pytest
+
 from rke2_acceptance.rolls.checks import preflight
 from rke2_acceptance.rolls.events import EventType, RollKind
+from selftests.health.cluster_changes import owned_by, pod
 from selftests.health.harness import fault, merge, reply
 
 WEB = fault("emptydir-pod", node="rke-platform01", name="web")
@@ -56,6 +59,19 @@ def test_pods_must_fit_on_a_node_that_can_run_them(lab):
     assert find_problem(change_web({"tolerations": [{"operator": "Exists"}]})) == ""
     pinned = {"nodeSelector": {"kubernetes.io/hostname": "rke-platform01"}}
     assert "no other available node matches" in find_problem(change_web(pinned))
+
+
+@pytest.mark.parametrize(("namespace", "verdict"), [("shop", "FAIL"), ("kube-system", "PASS")])
+def test_only_an_add_on_may_have_a_replica_that_waits_for_its_node(lab, namespace, verdict):
+    labels = {"app": "spread"}
+    term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}
+    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    metadata = {"labels": labels, **owned_by("StatefulSet", "spread")}
+    for node in lab.cluster.nodes:
+        spec = {"nodeName": node.name, "affinity": affinity}
+        lab.apply(pod(f"{namespace}/spread-{node.name}", metadata=metadata, spec=spec))
+    lab.create_roll(drains=True)
+    assert lab.run_step("before", gates=["before.room"]).verdicts == {"before.room": verdict}
 
 
 def test_a_node_needs_space_for_the_new_images(lab):

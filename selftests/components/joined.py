@@ -43,7 +43,7 @@ LONG_AGO = "2026-11-30T11:00:00Z"
 
 def select(selector):
     """Return the API path that lists the kube-system pods with the label."""
-    return SELECT_PODS + quote(selector, safe="")
+    return SELECT_PODS + quote(selector)
 
 
 def show(node):

@@ -13,6 +13,7 @@ from typing import Final
 
 from bench.browser import Browser, start_browser
 
+_ROOT: Final = Path(__file__).parents[1]
 _IMAGES: Final = Path(__file__).with_name("images")
 _TUTORIAL_LAB: Final = ("--lab-inventory=load-balancer", "--scenario=health/old-certificates")
 _WIDTH: Final = 1240
@@ -32,11 +33,15 @@ def main() -> None:
         _run_suite(reports, "-m", "gate_c and not drill")
         drill = _run_suite(reports, "--gate=C.5", "--authorize=lead")
         _save_screenshot(tab, drill, "drill", last=".after-table .card")
-        _run_suite(reports, "--gate=C.6", "--authorize=lead")
-        _run_suite(reports, "-m", "destructive", "--authorize=lead")
-        _run_suite(reports, "-m", "gate_e")
-        _run_suite(reports, "-m", "gate_d")
-        _save_screenshot(tab, drill.with_name("apply-log.html"), "apply-log", last=".phase.none")
+        log_page = _rehearse(Path(work_dir) / "rehearsal")
+        _save_screenshot(tab, log_page, "apply-log", last="#gates + .gates")
+
+
+def _rehearse(reports: Path) -> Path:
+    """Rehearse the whole runbook, and return the path of its cumulative log's page."""
+    command = [str(_ROOT / ".ci/rehearse"), str(reports), "--operator=on-call", "--authorize=lead"]
+    subprocess.run(command, cwd=_ROOT, check=True, timeout=900)
+    return reports / "lab/apply-log.html"
 
 
 def _run_suite(reports: Path, *arguments: str, status: int = 0) -> Path:

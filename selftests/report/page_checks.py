@@ -9,7 +9,7 @@ _MARKUP = re.compile(r"</?(?:a|b|p|code|span|div|details|td)\b[^>]*>|&(?:\w+|#\d
 # column is never displayed.
 _PROSE = """(() => {
     const body = document.body.cloneNode(true);
-    body.querySelectorAll('script, pre, code, .log, .col-summary').forEach(element => element.remove());
+    body.querySelectorAll('script, pre, code, .log, .col-summary').forEach(e => e.remove());
     return body.textContent;
 })()"""
 

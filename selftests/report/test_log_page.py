@@ -46,7 +46,7 @@ class LogWithPage:
         ).read_text()
         page = " ".join(page.split())
         if title == "Open STOPs":
-            return re.sub("<.*?>", "", page[page.index("<header") : page.index('"cluster"')])
+            return re.sub("<.*?>", "", page[page.index("<header") : page.index("<nav")])
         sections = page.split("<section>")
         (section,) = (
             candidate

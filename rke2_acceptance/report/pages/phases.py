@@ -61,7 +61,7 @@ class PhaseEntry:
 
         Checking a phase again does not change the date on which it was completed.
         """
-        records = map(self._find_first_equal, self.records) if self.is_done else self.records
+        records = map(self._find_first_satisfied, self.records) if self.is_done else self.records
         return max(records, key=lambda record: record.started, default=None)
 
     @property
@@ -69,10 +69,14 @@ class PhaseEntry:
         """Return the names of those who authorized its drills."""
         return unique_nonempty(map(self.history.find_authorizer, self.records))
 
-    def _find_first_equal(self, record: GateRecord) -> GateRecord:
-        """Return the gate's first record with the same verdict on the same cluster."""
+    def _find_first_satisfied(self, record: GateRecord) -> GateRecord:
+        """Return the gate's first record that let the runbook go on with this cluster."""
         for earlier in self.history.records_by_key.get(record.key, ()):
-            if earlier.verdict is record.verdict and earlier.identity == record.identity:
+            # A precondition is deferred before there is a cluster to identify.
+            is_same_cluster = earlier.identity == record.identity or (
+                earlier.identity is None and earlier.verdict is Verdict.DEFERRED
+            )
+            if earlier.verdict.satisfies_dependents and is_same_cluster:
                 return earlier
         return record
 

@@ -5,4 +5,4 @@ faults:
   - command-hangs: {host: rke-cp01, command: 'systemctl show .* keepalived'}
   - command-hangs: {host: rke-cp01, command: 'get nodes'}
   - command-hangs: {host: rke-cp02, command: 'cat /etc/keepalived/keepalived.conf'}
-  - command-hangs: {host: rke-cp03, command: 'sed .*config.yaml'}
+  - command-hangs: {host: rke-cp03, command: 'config.yaml.d'}

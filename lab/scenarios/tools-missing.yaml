@@ -4,4 +4,4 @@ phase: c
 faults:
   - tool-missing: {host: wetopi-ops01, tool: ping}
   - tool-missing: {host: rke-cp02, tool: ip}
-  - tool-missing: {host: rke-cp03, tool: sed}
+  - tool-missing: {host: rke-cp03, tool: head}

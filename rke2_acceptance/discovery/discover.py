@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.identity import build_identity_requests
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.discovery.hosts import (
     HostFacts,
     LoginServer,
@@ -37,7 +38,7 @@ from rke2_acceptance.queries.requests import (
     HostCommand,
     NoResponse,
 )
-from rke2_acceptance.transport.adaptation import DATA_DIR, PathLookupClient
+from rke2_acceptance.transport.adaptation import DATA_DIR
 from rke2_acceptance.transport.errors import AuthenticationError, TransportError
 
 if TYPE_CHECKING:
@@ -125,7 +126,7 @@ def discover_cluster(seed: Cluster, client: RemoteClient) -> Discovery:
 def describe_login_server(seed: Cluster, client: RemoteClient) -> Cluster:
     """Return a partial cluster that has only the server whose API is down.
 
-    Without a Node object its paths are not known, so every command looks them up on the server.
+    Without a Node object its paths are not known, so they are read from its settings.
     """
     server = seed.first_control_plane
     # The name becomes part of commands and advice, so it must not have a user or a port.

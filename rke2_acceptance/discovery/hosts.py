@@ -11,7 +11,8 @@ from rke2_acceptance.components.nodes.identity import (
     build_kube_system_command,
     parse_kube_system_uid,
 )
-from rke2_acceptance.components.nodes.rke2_config import KeySelection, merge_rke2_configs
+from rke2_acceptance.components.nodes.setting_values import describe_value
+from rke2_acceptance.components.nodes.startup import Startup, build_startup_request
 from rke2_acceptance.health.detection import parse_host, parse_path, read_paths
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -31,7 +32,7 @@ from rke2_acceptance.queries.results import (
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Cluster
-    from rke2_acceptance.queries.requests import Request, Result
+    from rke2_acceptance.queries.requests import Client, Request, Result
     from rke2_acceptance.transport.remote_client import RemoteClient
 
 _SEPARATOR: Final = "---"
@@ -44,10 +45,6 @@ _COMMAND: Final = f"; echo {_SEPARATOR}; ".join(
             " rke2-server rke2-agent keepalived; true"
         ),
     )
-)
-
-_WANTED_KEYS: Final = KeySelection.from_keys(
-    "data-dir", "write-kubeconfig", "server", "disable-apiserver"
 )
 
 
@@ -153,8 +150,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
     """
     server = seed.first_control_plane
     facts_request = build_facts_request(seed, server.name)
-    settings_command = _WANTED_KEYS.build_all_files_command()
-    settings_request = HostCommand(server.name, settings_command, seed.limits.command)
+    settings_request = build_startup_request(seed, server)
     results = client.send([facts_request, settings_request, *_list_kubectl_requests(seed)])
     facts = read_host_facts(results[facts_request])
     if not (facts.has_installed("rke2-server") or facts.has_installed("rke2-agent")):
@@ -162,7 +158,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
         raise InconclusiveError(Finding(observed, hint=Fix("name one of the cluster's servers")))
     is_agent = facts.uses("rke2-agent") and not facts.uses("rke2-server")
     try:
-        settings = _read_settings(require_executed(results[settings_request]))
+        require_executed(results[settings_request])
     except InconclusiveError as error:
         if is_agent:
             raise _build_wrong_role_error(server.name, "an agent", {}) from None
@@ -171,6 +167,7 @@ def query_login_server(seed: Cluster, client: RemoteClient) -> LoginServer:
             raise
         hint = Fix("log in as root, or as a user who may use sudo")
         raise InconclusiveError(Finding(str(error), hint=hint)) from None
+    settings = _read_settings(seed, client)
     if is_agent:
         raise _build_wrong_role_error(server.name, "an agent", settings)
     try:
@@ -206,7 +203,7 @@ def _list_kubectl_requests(seed: Cluster) -> list[Request]:
 def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[RegisteredNode], str]:
     """Return the Node objects and the cluster's UID, from kubectl or else from the API itself.
 
-    kubectl fails if its directory was set outside the configuration files, or if a large cluster's
+    kubectl fails if the settings that move its directory cannot be read, or if a large cluster's
     list exceeds the read cap.
     """
     nodes, namespace = client.send(_list_kubectl_requests(seed)).values()
@@ -225,16 +222,16 @@ def _list_nodes(seed: Cluster, client: RemoteClient) -> tuple[list[RegisteredNod
         )
 
 
-def _read_settings(output: CommandResult) -> dict[str, list[str]]:
+def _read_settings(seed: Cluster, client: Client) -> dict[str, list[str]]:
     """Return the server's settings, or none if its files cannot be read.
 
     The settings only help to find kubectl. The Node objects then report each node's real paths.
     """
     try:
-        values = merge_rke2_configs(_WANTED_KEYS.read(output))
+        values = Startup(seed, client).settings(seed.first_control_plane).values
     except InconclusiveError:
         return {}
-    return {key: list(value) for key, value in values.items() if any(value)}
+    return {key: list(map(describe_value, value)) for key, value in values.items() if any(value)}
 
 
 def _build_wrong_role_error(

@@ -7,12 +7,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.identity import build_identity_requests
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.health.checks import (
     argocd,
     capacity,
     certificates,
     cilium,
     components,
+    configuration,
     control_plane,
     encryption,
     etcd,
@@ -33,7 +35,6 @@ from rke2_acceptance.health.context import HealthContext
 from rke2_acceptance.health.rolls import OpenRoll
 from rke2_acceptance.inventory.health_checks import explain_left_out
 from rke2_acceptance.queries.context import node_cause
-from rke2_acceptance.transport.adaptation import PathLookupClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
@@ -70,7 +71,7 @@ _PARTS: Final[dict[str, list[Check]]] = {
     "H10": [etcd.check_members],
     "H11": [_PerNode(resources.check_disks), _PerNode(resources.check_memory)],
     "H12": [_PerNode(system.check_clock)],
-    "H13": [_PerNode(system.check_services)],
+    "H13": [_PerNode(system.check_services), _PerNode(configuration.check_configuration)],
     "H14": [pods.check_container_oom_kills, pods.check_kernel_oom_kills],
     "H15": [versions.check_versions],
     "H16": [nodes.check_nodes, nodes.check_heartbeats],

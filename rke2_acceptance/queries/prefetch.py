@@ -11,7 +11,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final, NoReturn, Protocol, TypeAlias, TypeVar, cast
 
-from rke2_acceptance.queries.requests import Client, KubeChange, NoResponse, is_secret
+from rke2_acceptance.queries.requests import Client, KubeChange, NoResponse, is_short_lived
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -91,7 +91,7 @@ def prefetch(
             unsent = [
                 request
                 for request in requests
-                if request not in sent and (include_secrets or not is_secret(request))
+                if request not in sent and (include_secrets or not is_short_lived(request))
             ]
             if unsent:
                 pending.append(check)

@@ -35,6 +35,8 @@ class HostCommand:
             default paths and `sudo -n` to the host.
         is_unprivileged: Whether the command runs as the login user and gets no sudo password, even
             if its text mentions sudo.
+        is_batched: Whether a command with secret output is nevertheless sent and cached like any
+            other of its batch, because many checks read it.
     """
 
     host: str
@@ -44,6 +46,7 @@ class HostCommand:
     stdin: bytes | None = field(default=None, repr=False)
     is_literal: bool = field(default=False, repr=False, compare=False)
     is_unprivileged: bool = field(default=False, repr=False, compare=False)
+    is_batched: bool = field(default=False, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,9 +293,11 @@ class NoResponse:
     seconds: float
 
 
-def is_secret(request: Request) -> bool:
+def is_short_lived(request: Request) -> bool:
     """Return whether the request's result is secret and must be discarded after its check."""
-    return isinstance(request, HostCommand | KubeGet) and request.secret
+    if isinstance(request, HostCommand):
+        return request.secret and not request.is_batched
+    return isinstance(request, KubeGet) and request.secret
 
 
 Result: TypeAlias = (

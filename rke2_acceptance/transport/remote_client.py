@@ -26,8 +26,9 @@ from rke2_acceptance.queries.requests import (
     Result,
     TcpConnected,
     TcpProbe,
-    is_secret,
+    is_short_lived,
 )
+from rke2_acceptance.queries.secrets import without_traceback
 from rke2_acceptance.transport import workstation
 from rke2_acceptance.transport.adaptation import adapt_request
 from rke2_acceptance.transport.deadline import Deadline, Stopwatch
@@ -59,21 +60,22 @@ _MAX_THREADS = 48
 def _can_bundle(request: HostCommand) -> bool:
     """Return whether the command may be sent together with others.
 
-    A command that waits for the API could make the whole bundle time out. Commands with secret
-    output or with input are also sent separately.
+    A command that waits for the API could make the whole bundle time out. Commands with a
+    short-lived secret or with input are also sent separately.
     """
     waits_for_api = re.search("kubeconfig|secrets-encrypt|cilium", request.command, re.IGNORECASE)
-    return not (waits_for_api or request.secret or request.stdin)
+    return not (waits_for_api or is_short_lived(request) or request.stdin)
 
 
 def _bundle_commands(requests: Sequence[HostCommand]) -> HostCommand:
     """Return one command that runs adapted requests in order, with twice their longest timeout."""
     command = "".join(request.command + BUNDLED_COMMAND_SUFFIX for request in requests)
-    return HostCommand(
-        requests[0].host, command, 2 * max(request.limit for request in requests), is_literal=True
-    )
+    limit = 2 * max(request.limit for request in requests)
+    has_secret = any(request.secret for request in requests)
+    return HostCommand(requests[0].host, command, limit, secret=has_secret, is_literal=True)
 
 
+@without_traceback
 def _split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dict[Request, Result]:
     """Return the result of each request in a bundle.
 
@@ -100,8 +102,8 @@ def _split_bundle_result(result: Result, requests: Sequence[HostCommand]) -> dic
 class RemoteClient:
     """The `Client` for real hosts.
 
-    Results, including failures, are cached until `clear_cache`. Secret results are cached only
-    until the gate that used them ends, and `pop_evidence` returns them with their content replaced.
+    Results, including failures, are cached until `clear_cache`. Most secret results are cached only
+    until the gate that used them ends, and `pop_evidence` returns all with their content replaced.
 
     `progress` is called from several threads with short status messages; drills set `quiet` to
     suppress those about requests. `register_secret` is called with key material that must be
@@ -304,7 +306,7 @@ class RemoteClient:
         used, self._evidence = self._evidence, {}
         self.inconclusive_requests.clear()
         for request, _ in used:
-            if is_secret(request):
+            if is_short_lived(request):
                 self._cache.pop(request, None)
         return list(used.values())
 

@@ -4,21 +4,63 @@ import os
 import subprocess
 from datetime import UTC, datetime
 
-from rke2_acceptance.queries.requests import CommandResult, HostCommand
+from rke2_acceptance.queries.requests import CommandResult
+
+UNIT = """\
+[Service]
+EnvironmentFile=-{root}/%N.env
+ExecStartPre=/bin/sh -xc '! /usr/bin/systemctl is-enabled --quiet nm-cloud-setup.service'
+ExecStart=/usr/bin/rke2 server
+"""
+SYSTEMCTL = """\
+#!/bin/sh
+if [ "$1" = cat ]; then cat {root}/unit; else echo '{root}/rke2-server.env (ignore_errors=yes)'; fi
+"""
 
 
-def run_in_shell(command):
-    """Run a command without its sudo, in the locale that the transport sets."""
-    process = subprocess.run(
-        ["/bin/sh", "-c", command.replace("sudo -n ", "")],
-        capture_output=True,
-        check=False,
-        env={"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"},
-    )
-    return build_result(command, process.returncode, process.stdout, process.stderr)
+class ShellClient:
+    """Runs commands in bash, with a directory in place of RKE2's and with a fake systemctl."""
 
+    def __init__(self, root):
+        self.root = root
+        self.requests = []
+        self.write("bin/sudo", '#!/bin/sh\nshift\nexec "$@"\n').chmod(0o755)
+        self.write("bin/systemctl", SYSTEMCTL.format(root=root)).chmod(0o755)
+        self.write_unit("")
 
-def build_result(command, status, stdout, stderr):
-    """Return the result that the transport would deliver for a command."""
-    request = HostCommand("rke-cp02", command, 10)
-    return CommandResult(request, status, stdout, stderr, datetime.now(UTC), 0)
+    def write(self, name, text):
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(text.encode())
+        return path
+
+    def write_unit(self, drop_in):
+        self.write("unit", f"{UNIT.format(root=self.root)}\n# local.conf\n{drop_in}")
+
+    def send(self, requests):
+        return {request: self._run(request) for request in requests}
+
+    refresh = send
+
+    def _run(self, request):
+        directories = {
+            "/etc/rancher/rke2": f"{self.root}/etc",
+            "/etc/systemd/system": f"{self.root}/systemd",
+            "/var/lib/rancher/rke2": f"{self.root}/data",
+        }
+        command = request.command
+        for default, local in directories.items():
+            command = command.replace(default, local)
+        environment = {"PATH": f"{self.root}/bin:{os.environ['PATH']}", "LC_ALL": "C.UTF-8"}
+        ended = subprocess.run(
+            ["bash", "-c", command], capture_output=True, env=environment, check=False
+        )
+        self.requests.append(request)
+        recorded = command.encode() + ended.stderr + (b"" if request.secret else ended.stdout)
+        assert b"CANARY" not in recorded
+        stdout = ended.stdout
+        for default, local in directories.items():
+            stdout = stdout.replace(local.encode(), default.encode())
+        return CommandResult(
+            request, ended.returncode, stdout, ended.stderr, datetime.now(UTC), 0.0
+        )

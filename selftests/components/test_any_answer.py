@@ -18,7 +18,6 @@ from rke2_acceptance.components.nodes.readiness import (
     parse_lease_renew_time,
     parse_lease_renew_times,
 )
-from rke2_acceptance.components.nodes.rke2_config import merge_rke2_configs, parse_rke2_config
 from rke2_acceptance.components.pods.dns import parse_nslookup
 from rke2_acceptance.components.vip.keepalived_config import (
     list_include_patterns,
@@ -36,6 +35,7 @@ from rke2_acceptance.queries.kube.pods import parse_pod, parse_pods
 from selftests.components.fuzzing import VALUES, ParserFuzzTests
 from selftests.components.gate_runner import run_gate
 from selftests.components.joined import LIST_CILIUMNODES, LIST_LEASES, LIST_PODS, build_joined_world
+from selftests.components.nodes.config_text import parse_config
 from selftests.components.texts import (
     CPS,
     PING_OK,
@@ -99,7 +99,7 @@ SAMPLES: dict[str, tuple[Callable[[str], object], str]] = {
     ),
     "keepalived.conf": (conf_parser, conf("rke-cp01")),
     "config.yaml": (
-        lambda text: merge_rke2_configs([parse_rke2_config(text)]),
+        parse_config,
         rke2_config("rke-cp02"),
     ),
 }

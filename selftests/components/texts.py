@@ -6,7 +6,6 @@ recognize exactly these strings.
 
 import json
 
-from rke2_acceptance.components.nodes.rke2_config import RUNBOOK_KEYS
 from rke2_acceptance.inventory.installation import SUITE_DIR
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.queries.kube.pods import build_kubectl_pods_requests
@@ -56,8 +55,6 @@ CAT_CHECK = f"sudo -n cat {CHECK}"
 RUN_CHECK = f"sudo -n {CHECK}"
 GETENT = "getent passwd keepalived_script"
 STAT_RKE2 = "sudo -n stat -c '%a %U %G %F' /etc/rancher/rke2"
-FIND_RKE2 = "sudo -n find /etc/rancher/rke2 -maxdepth 2 -name '*.y*ml'"
-SED = f"sudo -n sed -zE {RUNBOOK_KEYS.sed_script} "
 CONFIG = "/etc/rancher/rke2/config.yaml"
 
 
@@ -265,6 +262,18 @@ def rke2_config(node):
     )
 
 
-def startup_replies(config, role="server"):
+def startup_replies(config, role="server", drop_ins=()):
     """Return the output of each command that reads a node's configuration."""
-    return {FIND_RKE2: f"{CONFIG}\n", SED + CONFIG: config}
+    name = f"rke2-{role}.service"
+    command = (
+        f'sudo -n sh -c \'printf "\\0file \\0"; systemctl cat {name} 2>/dev/null; '
+        f"for path in /etc/systemd/system/{name}.d/*.conf "
+        f"$(systemctl show --value -p EnvironmentFiles {name}) "
+        f'{CONFIG} {CONFIG}.d/* {CONFIG}.d/.*.*; do if [ -f "$path" ]; then '
+        'printf "\\0file %s\\0" "$path"; head -c 262145 "$path" || exit; '
+        'else printf "\\0none %s\\0" "$path"; fi; done\''
+    )
+    output = f"\0file \0[Service]\nExecStart=/usr/local/bin/rke2 {role}\n"
+    output += f"\0none {CONFIG}\0" if config is None else f"\0file {CONFIG}\0{config}"
+    output += "".join(f"\0file {CONFIG}.d/{path}\0{text}" for path, text in drop_ins)
+    return {command: output}

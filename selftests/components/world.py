@@ -33,7 +33,6 @@ from selftests.components.texts import (
     CPS,
     CURL,
     FIND_CONFIG,
-    FIND_RKE2,
     GET_NAMESPACE,
     GET_NODES,
     GET_PODS,
@@ -45,7 +44,6 @@ from selftests.components.texts import (
     PING_OK,
     RUN_CHECK,
     SCRIPT,
-    SED,
     SHOW_KEEPALIVED,
     SHOW_SERVER,
     STAT_CHECK,
@@ -66,6 +64,7 @@ from selftests.components.texts import (
     node_object,
     pod_object,
     rke2_config,
+    startup_replies,
     unit,
 )
 
@@ -265,8 +264,7 @@ def _set_server_replies(world, node, applied):
         "sudo -n keepalived -t -f /etc/keepalived/keepalived.conf": "",
         endpoint_status_command(node): json.dumps([endpoint(name) for name in applied]),
         STAT_RKE2: "750 root root directory\n",
-        FIND_RKE2: f"/etc/rancher/rke2/rke2.yaml\n{CONFIG}\n",
-        SED + CONFIG: rke2_config(node),
+        **startup_replies(rke2_config(node)),
     }.items():
         world.say(node, command, Reply(text))
     world.say(node, GETENT, Reply(rc=2))

@@ -8,7 +8,6 @@ import msgspec
 import pytest
 
 from rke2_acceptance.discovery.hosts import (
-    _WANTED_KEYS,
     HostFacts,
     LoginServer,
     _read_settings,
@@ -21,10 +20,10 @@ from rke2_acceptance.health.detection import parse_host
 from rke2_acceptance.inventory.access import Login
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.kube.nodes import RegisteredNode
 from rke2_acceptance.queries.results import ParseError
-from selftests.components.real_shell import run_in_shell
+from selftests.components.real_shell import ShellClient
+from selftests.health.harness import load_example
 
 FACTS = """\
 0000000000000000000000000000000a
@@ -168,7 +167,7 @@ def test_a_windows_node_is_rejected_with_that_reason():
 
 
 def test_the_configuration_files_are_read_as_rke2_reads_them_and_without_the_token(tmp_path):
-    (tmp_path / "config.yaml.d").mkdir()
+    shell = ShellClient(tmp_path)
     files = {
         "config.yaml": "token: SECRET\ndata-dir: '/first' # SECRET\n# data-dir: /comment\n",
         "config.yaml.d/90-last.yml": "data-dir: /last\n",
@@ -178,11 +177,10 @@ def test_the_configuration_files_are_read_as_rke2_reads_them_and_without_the_tok
         ),
     }
     for name, text in files.items():
-        (tmp_path / name).write_text(text)
-    command = _WANTED_KEYS.build_all_files_command()
-    output = run_in_shell(command.replace(RKE2_CONFIG, str(tmp_path)))
-    assert "SECRET" not in output.text
-    assert _read_settings(output) == {"data-dir": ["/last"], "disable-apiserver": ["true"]}
+        shell.write(f"etc/{name}", text)
+    found = _read_settings(load_example("single-server"), shell)
+    assert "SECRET" not in repr(found.pop("token"))
+    assert found == {"data-dir": ["/last"], "disable-apiserver": ["true"]}
 
 
 def test_aliases_are_found_in_included_files_by_name_address_or_pattern(tmp_path):

@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.components.nodes.config_filter import build_filter_for_value
-from rke2_acceptance.components.nodes.rke2_config import ALL_KEYS_EXCEPT_SECRETS
-from rke2_acceptance.components.nodes.yaml_syntax import build_outline_command, find_syntax_error
+from rke2_acceptance.components.nodes.private_files import PrivateFile
+from rke2_acceptance.components.nodes.setting_values import parse_token, reduce_settings
+from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
 from rke2_acceptance.health.detection import detect_installed
 from rke2_acceptance.inventory.parts import Part
 from rke2_acceptance.lab.components.rancher.system_agent import CONFIG_PATH, UNIT
 from rke2_acceptance.queries.context import WARNINGS
 from rke2_acceptance.rolls.checks.rancher import check_upgrade_ownership
 from rke2_acceptance.rolls.events import RollKind
-from selftests.components.real_shell import run_in_shell
+from selftests.components.nodes.config_text import parse_config
 from selftests.health.harness import HealthLab, delete, fault, load_example, merge
 from selftests.rolls.harness import serve_roll
 
@@ -119,7 +119,7 @@ def test_health_checks_the_agents(parts, change, levels, tmp_path):
 
 
 @pytest.mark.parametrize("layout", [{"indent": 2}, {"separators": (",", ":")}])
-def test_real_sed_reads_the_json_that_rancher_writes(layout, tmp_path):
+def test_the_json_that_rancher_writes_is_read(layout):
     settings = {
         "agent-token": "first-secret",
         "disable": [],
@@ -132,24 +132,21 @@ def test_real_sed_reads_the_json_that_rancher_writes(layout, tmp_path):
         "server": "https://[2001:db8::1]:9345",
         "token": "second-secret",
     }
-    path = tmp_path / "50-rancher.yaml"
     # Go's encoder escapes the characters that are special in HTML.
-    path.write_text(json.dumps(settings, **layout).replace("<", r"\u003c"))
+    values = parse_config(json.dumps(settings, **layout).replace("<", r"\u003c"))
 
-    assert find_syntax_error(run_in_shell(build_outline_command(str(path))).text) is None
-    output = run_in_shell(ALL_KEYS_EXCEPT_SECRETS.build_file_command(str(path)))
-    values = ALL_KEYS_EXCEPT_SECRETS.read(output)[0]
-    assert values.keys() == settings.keys() - {"token", "agent-token"}
-    assert list(values["kubelet-arg"]) == settings["kubelet-arg"]
-    token = run_in_shell(f"sed -zE {build_filter_for_value('t|token')} {path}")
-    assert token.text.strip() == "second-secret"
+    assert values.keys() == settings.keys()
+    assert "-secret" not in repr(values)
+    arguments = reduce_settings({"kubelet-arg": settings["kubelet-arg"]})
+    assert values["kubelet-arg"] == arguments["kubelet-arg"]
+    assert values["token"][0].digest == parse_token("second-secret")
 
 
-def test_real_sed_accepts_the_registries_that_rancher_writes(tmp_path):
-    path = tmp_path / "registries.yaml"
-    path.write_text(
+def test_the_registries_that_rancher_writes_are_read():
+    text = (
         '{"configs":{"r.example:5000":{"auth":{"username":"a","password":"b\\u0026","auth":""},'
         '"tls":{"ca_file":"","insecure_skip_verify":false}}},'
         '"mirrors":{"*":{"endpoint":["https://r.example"],"rewrite":{"^(.*)$":"proxy/$1"}}}}'
     )
-    assert find_syntax_error(run_in_shell(build_outline_command(str(path))).text) is None
+    document = parse_yaml_file(PrivateFile("registries.yaml", text.encode()))
+    assert "b&" in {mapping.get_text("password") for mapping in document.walk()}

@@ -21,6 +21,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
 
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
 from rke2_acceptance.inventory.loader import load_inventory
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError
 from rke2_acceptance.lab import scenario
@@ -33,7 +34,6 @@ from rke2_acceptance.rolls.rules import order_nodes
 from rke2_acceptance.rolls.state import NodeProgress, Roll
 from rke2_acceptance.session.rolls.procedure import load_procedure
 from rke2_acceptance.session.rolls.shared_state import redact_event_data
-from rke2_acceptance.transport.adaptation import PathLookupClient
 from rke2_acceptance.transport.remote_client import RemoteClient
 from rke2_acceptance.transport.ssh.bastion import BastionTransport
 from selftests.health.harness import load_example

@@ -105,7 +105,7 @@ CASES = {
     "older RKE2": ("D.1", OLDER_KUBELET, "FAIL", "pins v1.36.3+rke2r1"),
     "joined without the VIP": (
         "D.1",
-        replies_in_turn(WORKER, "sed .*config.yaml", DIRECT),
+        fault("config-line", node=WORKER, key="server", text=DIRECT),
         "FAIL",
         "has server",
     ),

@@ -9,7 +9,7 @@ import pytest
 from rke2_acceptance.components.nodes.identity import build_identity_requests
 from rke2_acceptance.gates import GATES
 from rke2_acceptance.queries.query import QueryMethod
-from rke2_acceptance.queries.requests import HostCommand, NoResponse, is_secret
+from rke2_acceptance.queries.requests import HostCommand, NoResponse, is_short_lived
 from rke2_acceptance.session.batch import (
     list_gate_queries,
     list_gate_requests,
@@ -45,13 +45,13 @@ class RecordingClient:
 def test_the_batch_is_one_round_with_all_first_requests_except_secret_ones():
     cluster = wetopi()
     requests = {gate.id: list_gate_requests(gate, None, cluster) for gate in GATES}
-    assert any(map(is_secret, requests["0.5"]))
-    assert any(map(is_secret, requests["F0.plan"]))
+    assert any(map(is_short_lived, requests["0.5"]))
+    assert any(map(is_short_lived, requests["F0.plan"]))
     client = RecordingClient()
     prefetch_phase(client, cluster, [(gate, None) for gate in GATES])
     (batch,) = client.batches
     expected = {*build_identity_requests(cluster), *chain(*requests.values())}
-    assert set(batch) == {request for request in expected if not is_secret(request)}
+    assert set(batch) == {request for request in expected if not is_short_lived(request)}
 
 
 def test_no_request_of_phase_0_prints_the_token():

@@ -2,6 +2,7 @@
 
 from rke2_acceptance.rolls.checks import endpoint, target
 from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.startup.node_password import check_node_passwords
 from rke2_acceptance.rolls.checks.startup.prerequisites import check_prerequisites
 from rke2_acceptance.rolls.checks.startup.settings import check_configuration
 from rke2_acceptance.rolls.checks.startup.target_settings import check_target_settings
@@ -40,8 +41,8 @@ def test_configuration(roll: RollContext) -> None:
 # In `--accept=before.token=NODE`, the name of the node would be redacted as a secret.
 @before.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token(roll: RollContext) -> None:
-    """Each node has the cluster's token."""
-    roll.require(check_tokens)
+    """Each node has the cluster's token and its own password."""
+    roll.require(check_tokens, check_node_passwords)
 
 
 @before.gate("prerequisites", stop=PREREQUISITES_STOP, kinds=IN_PLACE, acceptable=True)
@@ -64,8 +65,8 @@ def test_configuration_of_node(roll: RollContext) -> None:
 
 @next_node.gate("rejoin", stop=REJOIN_STOP, kinds=IN_PLACE, acceptable=True)
 def test_token_of_node(roll: RollContext) -> None:
-    """The node has the cluster's token."""
-    roll.require(check_tokens)
+    """The node has the cluster's token and its own password."""
+    roll.require(check_tokens, check_node_passwords)
 
 
 @next_node.gate("prerequisites", stop=PREREQUISITES_STOP, kinds=IN_PLACE, acceptable=True)

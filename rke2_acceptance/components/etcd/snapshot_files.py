@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.nodes.settings import require_setting
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.files import (
@@ -34,7 +35,7 @@ from rke2_acceptance.queries.results import (
     require_executed,
     require_success,
 )
-from rke2_acceptance.transport.adaptation import DATA_DIR, lookup_path
+from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -188,7 +189,7 @@ class SnapshotFiles(Observer):
     def on_server(self, node: Node) -> Query[dict[str, StoredFile]]:
         """Return the files in a server's default and configured snapshot directories, by path."""
         script = 'stat -c "%F %s %Y %n" "$1"/server/db/snapshots/* "${2:-/nonexistent}"/*'
-        configured = lookup_path(node, "etcd-snapshot-dir")
+        configured, _ = yield self.observer_for(Installation).moved_directories.subquery(node)
         command = f"sudo -n sh -c '{script}' sh {DATA_DIR} {configured}"
         return _read_stored_files((yield self.command_on(node.name, command)))
 

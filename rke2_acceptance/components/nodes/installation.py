@@ -8,14 +8,24 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.rke2_config import KeySelection, merge_rke2_configs
+from rke2_acceptance.components.nodes.path_lookup import query_paths
+from rke2_acceptance.components.nodes.private_files import is_plain_path
+from rke2_acceptance.components.nodes.setting_keys import (
+    FORMS,
+    Form,
+    get_component_flags,
+    get_value,
+)
+from rke2_acceptance.components.nodes.setting_values import describe_value, reduce_value
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.commands import RKE2
-from rke2_acceptance.queries.host.files import parse_sha256sum, require_pipeline_success
+from rke2_acceptance.queries.findings import Diagnose, Finding
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.kube.nodes import Nodes
-from rke2_acceptance.queries.query import Observer, Query, query
+from rke2_acceptance.queries.query import Observer, Query, query, run_query
 from rke2_acceptance.queries.results import (
     ParseError,
     parse_stdout,
@@ -23,7 +33,7 @@ from rke2_acceptance.queries.results import (
     require_success,
 )
 from rke2_acceptance.rolls.version import Rke2Version
-from rke2_acceptance.transport.adaptation import DATA_DIR, build_unit_dump_command
+from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from rke2_acceptance.inventory.cluster import Node
@@ -33,23 +43,7 @@ _MANIFESTS: Final = f"{DATA_DIR}/agent/pod-manifests"
 _MANIFEST_LINE: Final = re.compile(
     r'(?m)^.*/pod-manifests/([\w.-]+)\.yaml:[ -]*"?(uid|image)"?: *"?([^\s",]+)'
 )
-_SETTINGS: Final = (
-    "data-dir",
-    "bind-address",
-    "node-ip",
-    "service-cidr",
-    "etcd-arg",
-    "etcd-snapshot-schedule-cron",
-    "etcd-disable-snapshots",
-    # Without the brackets, the transport would take the command for `rke2 secrets-encrypt`.
-    "secrets[-]encryption-provider",
-)
-_WANTED_KEYS: Final = KeySelection.from_keys(*_SETTINGS)
-# Only one word or one quoted value is printed, because the token may be on the same line.
-_UNIT_SETTING: Final = (
-    r"""(^|[ "'=])RKE2_DATA_DIR=["']?/[[:alnum:]_./@+-]*"""
-    rf"""| --({"|".join(_SETTINGS)})([ =]("[^"]*"|'[^']*'|[^- ][^ ]*))?"""
-)
+_REPEATED_FORMS: Final = {Form.ADDRESSES, Form.ARGUMENT}
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,32 +81,40 @@ class Installation(Observer):
 
     @query
     def token_digest(self, server: str) -> Query[str]:
-        """Return the SHA-256 of the secret part of a server's token, which stays on the server."""
-        command = f"sudo -n cut -d: -f4 {TOKEN_PATH} | tr -d '\\n' | sha256sum"
-        result = yield self.command_on(server, command)
-        return parse_stdout(require_pipeline_success(result), parse_sha256sum)
+        """Return the SHA-256 of the password in a server's token."""
+        node = self.cluster.node(server)
+        token = yield from self.observer_for(Tokens).stored.subquery(node, "token")
+        if token is None:
+            hint = Diagnose(f"on {server}: sudo ls -l {TOKEN_PATH}")
+            observed = "its token file is missing or empty"
+            raise InconclusiveError(Finding(observed, where=server, hint=hint))
+        return token.password
 
     @query
     def settings(self, node: Node) -> Query[dict[str, str]]:
-        """Return the few settings that health checks need, as the node's files have them.
+        """Return the settings in the node's files, with commas between the items of a list."""
+        startup = yield from self.observer_for(Startup).settings.subquery(node)
+        return {
+            key: describe_value(",".join(values) if FORMS[key] in _REPEATED_FORMS else values[-1])
+            for key, values in startup.values.items()
+        }
 
-        As in RKE2, a flag overrides the configuration files, and those override a variable.
+    @query
+    def moved_directories(self, node: Node) -> Query[tuple[str, str]]:
+        """Return the directories that are set for snapshots and the kubelet, as shell words.
+
+        A word is empty if the directory is not set, or if the settings cannot be read.
         """
-        select = f"grep -v '^ *#' | grep -oE {shlex.quote(_UNIT_SETTING)}"
-        config_result, unit_result = yield (
-            self.command_on(node.name, _WANTED_KEYS.build_all_files_command()),
-            self.command_on(node.name, f"{build_unit_dump_command(node)} | {select}"),
+        try:
+            startup = yield from self.observer_for(Startup).settings.subquery(node)
+        except InconclusiveError:
+            return "", ""
+        paths = (
+            get_value(startup.values, "etcd-snapshot-dir"),
+            get_component_flags(startup.values, "kubelet-arg").get("root-dir", ""),
         )
-        unit_output = require_executed(unit_result)
-        unit_text = "" if unit_output.rc == 1 else require_success(unit_output).text
-        settings = {}
-        for path in re.findall("(?m)^.?RKE2_DATA_DIR=[^/]?(/.*)", unit_text):
-            settings["data-dir"] = path
-        for key, values in merge_rke2_configs(_WANTED_KEYS.read(config_result)).items():
-            settings[key] = ",".join(values).strip()
-        for key, value in re.findall(r"(?m)^ --([a-z-]+)[ =]?(.*)", unit_text):
-            settings[key] = value.strip("\"'") or "true"
-        return settings
+        snapshots, kubelet = (shlex.quote(path) if is_plain_path(path) else "" for path in paths)
+        return snapshots, kubelet
 
     @query
     def setting(self, node: Node, key: str, default: str = "") -> Query[str]:
@@ -121,18 +123,15 @@ class Installation(Observer):
             nodes = yield self.observer_for(Nodes).via_api.subquery()
             registered = nodes.find_node(node.name)
             if registered and registered.has_settings:
-                return str(registered.read_settings().get(key, [default])[-1])
+                values = registered.read_settings().get(key)
+                return describe_value(reduce_value(key, values[-1])) if values else default
         settings = yield from self.settings.subquery(node)
         return settings.get(key) or default
 
     def get_data_dir(self, node: Node) -> str:
         """Return the node's data directory for use in advice, or the default if it is unknown."""
-        if node.paths:
-            return node.paths.data_dir
-        with suppress(InconclusiveError):
-            if path := re.match(r"/[\w./@+-]*", self.settings(node).get("data-dir", "")):
-                return path[0].rstrip("/")
-        return DATA_DIR
+        paths = node.paths or run_query(self.client, query_paths(self.observer_for(Startup), node))
+        return paths.data_dir or DATA_DIR
 
     def format_command(self, node: Node, arguments: str) -> str:
         """Return advice to run a subcommand of `rke2` on the node, with the node's own paths."""

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, TypeVar
 
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
-    RUNBOOK_KEYS,
-    ConfigValues,
-    KeySelection,
-    list_config_files_in_load_order,
-    merge_rke2_configs,
+    RETAINED_CONFIG_KEYS,
 )
+from rke2_acceptance.components.nodes.setting_keys import FORMS, ConfigValues, Form, get_items
+from rke2_acceptance.components.nodes.setting_values import describe_value
+from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.commands import RKE2_CONFIG
 from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
@@ -35,7 +34,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
-    from rke2_acceptance.queries.requests import HostCommand
 
 T = TypeVar("T")
 _EXPECTED_CONFIG_DIRECTORY = FileStat(0o750, "root", "root", "directory")
@@ -151,15 +149,13 @@ class Rke2(Observer):
 
     @query
     def config_values(self, node: Node) -> Query[ConfigValues]:
-        """Return the effective RKE2 configuration of a server or a worker.
-
-        The main file is requested in the first round, so that it is part of the phase's batch.
-        """
-        values: ConfigValues
-        values, _ = yield (
-            self.query_config_values(node.name),
-            self._build_config_read_command(node.name, CONFIG_PATH),
-        )
+        """Return the effective values of the settings that the runbook's gates read."""
+        startup = yield from self.observer_for(Startup).settings.subquery(node)
+        values = {}
+        for key in sorted(RETAINED_CONFIG_KEYS & startup.values.keys()):
+            takes_one = FORMS[key] in {Form.BOOLEAN, Form.URL}
+            items = startup.values[key][-1:] if takes_one else get_items(startup.values, key)
+            values[key] = tuple(describe_value(item) for item in items if item)
         return values
 
     def _query_server_unit(self, node: str) -> Query[Unit]:
@@ -178,28 +174,11 @@ class Rke2(Observer):
     def _query_node_config(self, node: str) -> Query[Rke2NodeConfig]:
         """Query the permissions of a node's RKE2 configuration directory and its settings."""
         stat = self.command_on(node, f"sudo -n stat -c '%a %U %G %F' {RKE2_CONFIG}")
-        folder, values = yield stat, or_unknown(self.query_config_values(node))
-        return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
-
-    def query_config_values(
-        self, node: str, selection: KeySelection = RUNBOOK_KEYS
-    ) -> Query[ConfigValues]:
-        """Read the selected keys of a node's configuration files, and merge them in load order."""
-        find = f"sudo -n find {RKE2_CONFIG} -maxdepth 2 -name '*.y*ml'"
-        find_result = yield self.command_on(node, find)
-        paths = self.or_placeholder(
-            lambda: list(list_config_files_in_load_order(files.read_found_paths(find_result))),
-            [CONFIG_PATH],
+        folder, values = yield (
+            stat,
+            or_unknown(self.config_values.subquery(self.cluster.node(node))),
         )
-        results = yield [self._build_config_read_command(node, path, selection) for path in paths]
-        return merge_rke2_configs(values for result in results for values in selection.read(result))
-
-    def _build_config_read_command(
-        self, node: str, path: str, selection: KeySelection = RUNBOOK_KEYS
-    ) -> HostCommand:
-        """Build a command that prints only the selected keys of a configuration file."""
-        request = self.command_on(node, selection.build_file_command(path))
-        return replace(request, secret=selection.is_secret)
+        return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
 
 
 def check_rke2_config(configuration: Rke2ClusterConfig, cluster: Cluster) -> Findings:

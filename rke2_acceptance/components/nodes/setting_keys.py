@@ -1,40 +1,114 @@
-"""The settings that decide whether RKE2 starts, and how their values are read.
-
-Only these keys leave a node. None of them is a credential, and RKE2 ignores keys that it does not
-know, so an unknown key is neither a risk nor a pending change.
-"""
+"""The settings that RKE2 knows, the form of each one's values, and how those are read."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import re
+from enum import Enum, auto
+from functools import cache
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.inventory.cluster import Node, Role
+from rke2_acceptance.queries.kube.nodes import SETTINGS_BY_SHORT_FLAG
 
 if TYPE_CHECKING:
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from collections.abc import Mapping
 
-_AGENT_KEYS: Final = (
-    "config|debug|data-dir|server|token-file|profile|selinux|snapshotter|resolv-conf",
-    "node-(name|label|taint|ip|external-ip)|with-node-id|lb-server-port|bind-address",
-    "(kubelet|kube-proxy)-arg|kubelet-path|protect-kernel-defaults|cloud-provider-(name|config)",
-    "private-registry|disable-default-registry-endpoint|container-runtime-endpoint|default-runtime",
-    "image-credential-provider-(bin-dir|config)",
-    "(kube-(apiserver|controller-manager|scheduler|proxy)|pause|runtime|etcd)-image",
-)
-_SERVER_KEYS: Final = (
-    "cluster-(cidr|dns|domain|reset|reset-restore-path)|service-(cidr|node-port-range)",
-    "cni|ingress-controller|egress-selector-mode|embedded-registry|supervisor-metrics",
-    "tls-san|advertise-address|agent-token-file|system-default-registry|enable-servicelb",
-    "disable(-(apiserver|cloud-controller|controller-manager|etcd|kube-proxy|scheduler))?",
-    "(kube-(apiserver|controller-manager|cloud-controller-manager|scheduler)|etcd)-arg",
-    "kube-(apiserver|controller-manager|scheduler)-extra-mount",
-    "control-plane-resource-(requests|limits)|write-kubeconfig(-mode)?",
-    "audit-policy-file|pod-security-admission-config-file|datastore-(cafile|certfile|keyfile)",
-    "etcd-(disable-snapshots|expose-metrics|snapshot-(dir|name|retention|schedule-cron|compress))",
-    "etcd-s3(-(bucket|endpoint|folder|region))?",
-    # Without the brackets, the transport would take the command for `rke2 secrets-encrypt`.
-    "secrets[-]encryption-provider",
-)
+ConfigValues: TypeAlias = "Mapping[str, tuple[str, ...]]"
+"""The values of each setting, as RKE2 passes them to its flags."""
+
+
+class Form(Enum):
+    """What a setting's value looks like. Checks only compare the values of `OTHER`."""
+
+    ADDRESSES = auto()
+    ARGUMENT = auto()
+    BOOLEAN = auto()
+    DATASTORE = auto()
+    HOSTS = auto()
+    IMAGE = auto()
+    LABELS = auto()
+    OTHER = auto()
+    PATH = auto()
+    SCHEDULE = auto()
+    TAINTS = auto()
+    TOKEN = auto()
+    URL = auto()
+    WORDS = auto()
+
+
+_AGENT_TABLE: Final = {
+    Form.BOOLEAN: (
+        "alsologtostderr debug disable-default-registry-endpoint enable-pprof nonroot-devices "
+        "node-name-from-cloud-provider-metadata protect-kernel-defaults selinux with-node-id"
+    ),
+    Form.WORDS: ("cloud-provider-name profile"),
+    Form.ADDRESSES: ("bind-address node-external-ip node-ip"),
+    Form.HOSTS: ("node-name"),
+    Form.URL: ("server"),
+    Form.PATH: (
+        "cloud-provider-config config data-dir image-credential-provider-config kubelet-path "
+        "private-registry resolv-conf token-file"
+    ),
+    Form.LABELS: ("node-label"),
+    Form.TAINTS: ("node-taint"),
+    Form.ARGUMENT: ("kube-proxy-arg kubelet-arg"),
+    Form.IMAGE: (
+        "cloud-controller-manager-image etcd-image kube-apiserver-image "
+        "kube-controller-manager-image kube-proxy-image kube-scheduler-image pause-image "
+        "runtime-image"
+    ),
+    Form.TOKEN: ("token"),
+    Form.OTHER: (
+        "airgap-extra-registry container-runtime-endpoint default-runtime "
+        "image-credential-provider-bin-dir kube-proxy-extra-env kube-proxy-extra-mount "
+        "lb-server-port log node-external-dns node-internal-dns snapshotter v vmodule"
+    ),
+}
+_SERVER_TABLE: Final = {
+    Form.BOOLEAN: (
+        "cluster-reset disable-agent disable-apiserver disable-cloud-controller "
+        "disable-controller-manager disable-etcd disable-kube-proxy disable-scheduler "
+        "embedded-registry enable-servicelb etcd-disable-snapshots etcd-expose-metrics etcd-s3 "
+        "etcd-s3-insecure etcd-s3-skip-ssl-verify etcd-snapshot-compress prime "
+        "secrets-encryption supervisor-metrics tls-san-security"
+    ),
+    Form.WORDS: ("cni disable egress-selector-mode ingress-controller secrets-encryption-provider"),
+    Form.ADDRESSES: ("advertise-address cluster-cidr cluster-dns service-cidr"),
+    Form.HOSTS: ("cluster-domain tls-san"),
+    Form.PATH: (
+        "agent-token-file audit-policy-file datastore-cafile datastore-certfile "
+        "datastore-keyfile etcd-snapshot-dir kube-apiserver-extra-mount "
+        "kube-controller-manager-extra-mount kube-scheduler-extra-mount "
+        "pod-security-admission-config-file write-kubeconfig"
+    ),
+    Form.ARGUMENT: (
+        "etcd-arg helm-controller-arg kube-apiserver-arg kube-cloud-controller-manager-arg "
+        "kube-controller-manager-arg kube-scheduler-arg"
+    ),
+    Form.SCHEDULE: ("etcd-snapshot-schedule-cron"),
+    Form.TOKEN: ("agent-token"),
+    Form.DATASTORE: ("datastore-endpoint"),
+    Form.OTHER: (
+        "cloud-controller-manager-extra-env cloud-controller-manager-extra-mount "
+        "cluster-reset-restore-path control-plane-probe-configuration "
+        "control-plane-resource-limits control-plane-resource-requests etcd-extra-env "
+        "etcd-extra-mount etcd-s3-access-key etcd-s3-bucket etcd-s3-bucket-lookup-type "
+        "etcd-s3-config-secret etcd-s3-endpoint etcd-s3-endpoint-ca etcd-s3-folder "
+        "etcd-s3-proxy etcd-s3-region etcd-s3-retention etcd-s3-secret-key "
+        "etcd-s3-session-token etcd-s3-timeout etcd-snapshot-name "
+        "etcd-snapshot-reconcile-interval etcd-snapshot-retention helm-job-image "
+        "kube-apiserver-extra-env kube-controller-manager-extra-env kube-scheduler-extra-env "
+        "service-node-port-range servicelb-namespace system-default-registry "
+        "write-kubeconfig-group write-kubeconfig-mode write-kubeconfig-name"
+    ),
+}
+_AGENT_FORMS: Final = {key: form for form, keys in _AGENT_TABLE.items() for key in keys.split()}
+FORMS: Final = _AGENT_FORMS | {
+    key: form for form, keys in _SERVER_TABLE.items() for key in keys.split()
+}
+"""The form of each setting that RKE2 v1.36 knows."""
+_CREDENTIAL_KEY: Final = re.compile(".*(token|password|(secret|access)-key|datastore-endpoint)")
+_MAX_KEY_LENGTH: Final = 60
 BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "True", "TRUE"), True),
     **dict.fromkeys(("0", "f", "F", "false", "False", "FALSE"), False),
@@ -42,10 +116,41 @@ BOOLEANS: Final = {
 """The spellings that RKE2 accepts for a Boolean flag."""
 
 
-def get_key_pattern(node: Node) -> str:
-    """Return a pattern for the keys that apply to the node's role."""
-    is_server = node.role is Role.CONTROL_PLANE
-    return "|".join((*_AGENT_KEYS, *_SERVER_KEYS) if is_server else _AGENT_KEYS)
+def get_known_keys(node: Node) -> Mapping[str, Form]:
+    """Return the settings that apply to the node's role."""
+    return FORMS if node.role is Role.CONTROL_PLANE else _AGENT_FORMS
+
+
+def get_long_key(key: str) -> str:
+    """Return the name of the setting for a key or a flag, which may be a single letter."""
+    return "token" if key == "t" else SETTINGS_BY_SHORT_FLAG.get(key, key)
+
+
+def is_credential(key: str) -> bool:
+    """Return whether a setting's value is a secret, which RKE2 masks on its Node."""
+    return _CREDENTIAL_KEY.fullmatch(key) is not None
+
+
+def find_intended_key(key: str) -> str | None:
+    """Return the known setting from which an unknown key differs by one typing mistake."""
+    if key in FORMS or len(key) > _MAX_KEY_LENGTH:
+        return None
+    return next(filter(None, map(_index_known_keys().get, _list_variants(key))), None)
+
+
+@cache
+def _index_known_keys() -> dict[str, str]:
+    """Return the known settings by their variants."""
+    return {variant: key for key in FORMS for variant in _list_variants(key) if len(variant) > 2}
+
+
+def _list_variants(key: str) -> list[str]:
+    """Return the key without case and separators, and then without each of its letters.
+
+    Two keys share a variant if a letter was added, dropped, replaced or moved.
+    """
+    letters = re.sub("[-_. ]", "", key.lower())
+    return [letters, *(letters[:index] + letters[index + 1 :] for index in range(len(letters)))]
 
 
 def get_value(settings: ConfigValues, key: str) -> str:

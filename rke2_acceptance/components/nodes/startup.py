@@ -2,53 +2,57 @@
 
 from __future__ import annotations
 
-import re
-import shlex
-from dataclasses import dataclass, field, replace
-from functools import cache, lru_cache
+import posixpath
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from rke2_acceptance.components.nodes.config_filter import build_filter_for_keys
+from rke2_acceptance.components.nodes.private_files import (
+    MAX_PATH_LENGTH,
+    PrivateFile,
+    PrivateFiles,
+    build_read_request,
+    build_root_request,
+    is_plain_path,
+    quote_patterns,
+    split_files,
+)
 from rke2_acceptance.components.nodes.rancher import RANCHER_FILE
 from rke2_acceptance.components.nodes.rke2_config import (
     CONFIG_PATH,
-    KeySelection,
+    ConfigFile,
+    list_config_files_in_load_order,
     merge_rke2_configs,
-    parse_all_settings,
+    parse_config_file,
+    parse_flags,
+    parse_variables,
 )
-from rke2_acceptance.components.nodes.setting_keys import get_key_pattern, get_value
-from rke2_acceptance.components.nodes.yaml_syntax import build_outline_command, find_syntax_error
+from rke2_acceptance.components.nodes.setting_keys import get_known_keys, get_value
+from rke2_acceptance.components.nodes.unit_file import (
+    Service,
+    expand_variables,
+    parse_service,
+    split_words,
+)
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level, split_into_findings
 from rke2_acceptance.queries.host.files import parse_path_list
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
-from rke2_acceptance.queries.kube.nodes import SETTINGS_BY_SHORT_FLAG, SETTINGS_BY_VARIABLE
 from rke2_acceptance.queries.query import Observer, Query, query
-from rke2_acceptance.queries.results import require_executed, require_success
+from rke2_acceptance.queries.results import ParseError, excerpt, require_success
+from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator, Mapping
 
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
-    from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.queries.requests import HostCommand, Result
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import HostCommand
 
-MAX_PATH_LENGTH: Final = 200
-_PLAIN_PATH: Final = re.compile(r"/[\w ./@+=:,~-]*")
-_ONE_SETTING_PER_LINE: Final = ";".join(
-    (
-        r"s/\r//g",
-        r"s/(^|\n)[ \t]*[#\x3b][^\n]*//g",
-        r"s/\\\n/ /g",
-        r"s/\n[ \t]+/\n/g",
-        r"s/\nExec(Condition|StartP|Stop|Reload)[^\n]*//g",
-        r's/[ \t]+["\x27]?(-|RKE2?_)/\n\1/g',
-        r's/([A-Z]=|Environment=)["\x27]?(--|RKE2?_)/\1\n\2/g',
-    )
-)
-# Only one word or one quoted value is printed, because a secret may follow on the same line.
-_VALUE: Final = r"""("[^"]*"|'[^']*'|[^ ]*)"""
+_UNIT_DIRECTORY: Final = "/etc/systemd/system"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,49 +60,60 @@ class UnitSettings:
     """What RKE2's unit and its environment files contribute.
 
     Attributes:
-        program: The path in `ExecStart`, or "" if the unit is missing or masked.
-        environment_files: The environment files without which systemd does not start the unit.
-        flags: The values of each flag in `ExecStart`.
+        service: The unit itself.
+        program: The program in `ExecStart`, or "" if the unit is missing or masked.
+        binary: RKE2's binary, or "" if the program is a script that hides it and its flags.
+        flags: The values of each of RKE2's flags in `ExecStart`.
         variables: The value of each setting that a variable gives.
     """
 
+    service: Service
     program: str = ""
-    environment_files: tuple[str, ...] = ()
-    flags: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    variables: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    binary: str = ""
+    flags: ConfigValues = field(default_factory=dict)
+    variables: ConfigValues = field(default_factory=dict)
+
+    @property
+    def environment_files(self) -> tuple[str, ...]:
+        """Return the environment files without which systemd does not start the unit."""
+        return tuple(path for path, is_required in self.service.environment_files if is_required)
+
+    @property
+    def named_config_path(self) -> str:
+        """Return the configuration file that a variable or else a flag names, or ""."""
+        return get_value(self.variables, "config") or get_value(self.flags, "config")
 
     @property
     def config_path(self) -> str:
         """Return the path of the main configuration file."""
-        return get_value(self.variables, "config") or get_value(self.flags, "config") or CONFIG_PATH
+        return self.named_config_path or CONFIG_PATH
 
 
 @dataclass(frozen=True, slots=True)
 class StartupSettings:
-    """The settings with which RKE2 would start on a node.
+    """The settings with which RKE2 would start on a node, as `reduce_value` has left them.
 
     Attributes:
         files: The configuration files, in the order in which RKE2 reads them.
-        values: The values of each setting, in the form in which RKE2 records them on its Node.
+        file_values: The values in those files, including those of keys that RKE2 does not know.
+        values: The values of each setting that applies to the node.
         origins: The file, the unit or the environment that has the last word on each setting.
     """
 
     unit: UnitSettings
-    files: tuple[str, ...]
+    files: tuple[ConfigFile, ...]
+    file_values: ConfigValues
     values: ConfigValues
     origins: dict[str, str]
 
     def locate(self, key: str) -> str:
         """Return where a setting is given, or else where to add it, in a form that can be shown."""
-        generated = next((path for path in self.files if path.endswith(RANCHER_FILE)), None)
+        paths = (file.path for file in self.files)
+        generated = next((path for path in paths if path.endswith(RANCHER_FILE)), None)
         origin = self.origins.get(key, generated or self.unit.config_path)
         if origin == generated:
             return f"the cluster's configuration in Rancher, which overwrites {RANCHER_FILE}"
         return sanitize(origin, MAX_PATH_LENGTH)
-
-
-class InvalidYamlError(InconclusiveError):
-    """A file that RKE2 reads at its start is not valid, so its settings are not known."""
 
 
 class Startup(Observer):
@@ -106,153 +121,127 @@ class Startup(Observer):
 
     @query
     def settings(self, node: Node) -> Query[StartupSettings]:
-        """Return the settings on disk, without credentials.
+        """Return the settings on disk. One request is enough unless the unit names other files.
 
         Raises:
-            InvalidYamlError: A configuration file has a syntax error.
+            InvalidFileError: The unit or a configuration file has a syntax error.
         """
-        unit_result, listing = yield (
-            self._build_unit_request(node),
-            self._build_listing_request(node, CONFIG_PATH),
-        )
-        unit = self.or_placeholder(lambda: _read_unit(unit_result), UnitSettings())
-        if unit.config_path != CONFIG_PATH:
-            listing = yield self._build_listing_request(node, unit.config_path)
-        paths = self.or_placeholder(lambda: _read_listing(listing, unit), [CONFIG_PATH])
-        selection = _get_selection(get_key_pattern(node))
-        results, _ = yield (
-            [self.secret_command_on(node, selection.build_file_command(path)) for path in paths],
-            [self.require_valid_yaml.subquery(node, path) for path in paths],
-        )
-        configs = {
-            path: selection.read(result, path)[0]
-            for path, result in zip(paths, results, strict=True)
-        }
-        return _combine(node, unit, configs)
+        unit, files = yield from self.sources.subquery(node)
+        return parse_settings(node, unit, files)
 
     @query
-    def require_valid_yaml(self, node: Node, path: str) -> Query[None]:
-        """Raise `InvalidYamlError`, with only the path and the line, for a syntax error."""
-        result = yield self.secret_command_on(node, build_outline_command(path))
-        if line := find_syntax_error(require_success(result).text):
-            name = sanitize(path, MAX_PATH_LENGTH)
-            raise InvalidYamlError(
-                Finding(
-                    f"{name} is not valid YAML at line {line}, so RKE2 would not start",
-                    where=node.name,
-                    hint=Fix(f"correct the indentation or the quoting in {name}"),
-                    cause=f"invalid YAML on {node.name}",
-                )
-            )
+    def sources(self, node: Node) -> Query[tuple[UnitSettings, list[PrivateFile]]]:
+        """Return the unit's settings, and the configuration files in the order of their use."""
+        read = self.observer_for(PrivateFiles).read
+        name = get_rke2_unit_name(node)
+        files = split_files((yield build_startup_request(self.cluster, node)))
+        drop_ins = _match_files(files, f"{_UNIT_DIRECTORY}/{name}.d/*.conf")
+        try:
+            service = _parse_service(files.get("", PrivateFile("")), name, node.name, drop_ins)
+            patterns = [path for path, _ in service.environment_files]
+            if unread := [path for path in patterns if not _match_files(files, path)]:
+                files |= yield read.subquery(node, unread)
+            environment = [file for path in patterns for file in _match_files(files, path)]
+            unit = parse_unit_settings(service, environment)
+        except ParseError as error:
+            observed = f"systemd would refuse the ExecStart of {name}: {error}"
+            hint = Diagnose(f"sudo systemd-analyze verify {name}")
+            raise InvalidFileError(Finding(observed, where=node.name, hint=hint)) from None
+        if unit.config_path != CONFIG_PATH:
+            files = yield read.subquery(node, _list_config_patterns(unit.config_path))
+        paths = list_config_files_in_load_order(files, unit.config_path)
+        return unit, [files[path] for path in paths if files[path].exists]
 
     @query
     def missing_paths(self, node: Node, paths: Iterable[str]) -> Query[set[str]]:
         """Return those of the absolute paths that do not exist. A broken link does not exist."""
-        checked = sorted(set(filter(is_plain_path, paths)))
-        if not checked:
+        if not (words := quote_patterns(sorted(filter(is_plain_path, paths)))):
             return set()
-        # The quotes keep the transport from replacing a path that the node itself has named.
-        words = " ".join(f"'{path}'" for path in checked)
-        script = 'for path in "$@"; do [ -e "$path" ] || echo "$path"; done'
-        result = yield self.command_on(node.name, f"sudo -n sh -c '{script}' sh {words}")
+        script = f'for path in {words}; do [ -e "$path" ] || echo "$path"; done'
+        result = yield build_root_request(self.cluster, node, script)
         return set(parse_path_list(require_success(result).text))
 
-    def secret_command_on(self, node: Node, command: str) -> HostCommand:
-        """Return a request whose output is not stored."""
-        return replace(self.command_on(node.name, command), secret=True)
 
-    def _build_unit_request(self, node: Node) -> HostCommand:
-        """Return the request that prints the wanted flags and variables of the unit."""
-        short_flags = "".join(SETTINGS_BY_SHORT_FLAG)
-        patterns = (
-            "^ExecStart=[^ ]*",
-            "^EnvironmentFile=/[^ ]*",
-            f"^(--({get_key_pattern(node)})|-[{short_flags}])([ =] *{_VALUE}|$)",
-            f"^({'|'.join(SETTINGS_BY_VARIABLE)})={_VALUE}",
-        )
-        select = f"grep -oE {shlex.quote('|'.join(patterns))}"
-        return self.secret_command_on(node, f"{build_unit_lines_command(node)} | {select}")
-
-    def _build_listing_request(self, node: Node, config_path: str) -> HostCommand:
-        """Return the request that lists a configuration file and its drop-ins."""
-        script = 'for path in "$0" "$0".d/* "$0".d/.*; do [ ! -f "$path" ] || echo "$path"; done'
-        return self.command_on(node.name, f"sudo -n sh -c '{script}' {shlex.quote(config_path)}")
+# Every command that needs one of RKE2's paths asks for the unit.
+_parse_service: Final = lru_cache(maxsize=1024)(parse_service)
 
 
-def is_plain_path(path: str) -> bool:
-    """Return whether the text is an absolute path that may stand between single quotes."""
-    return _PLAIN_PATH.fullmatch(path) is not None
+def build_startup_request(cluster: Cluster, node: Node) -> HostCommand:
+    """Return the request for the unit, its environment files and the default configuration."""
+    name = get_rke2_unit_name(node)
+    words = (
+        f"{_UNIT_DIRECTORY}/{name}.d/*.conf",
+        f"$(systemctl show --value -p EnvironmentFiles {name})",
+        *_list_config_patterns(CONFIG_PATH),
+    )
+    return build_read_request(cluster, node, " ".join(words), f"systemctl cat {name} 2>/dev/null")
 
 
-def build_unit_lines_command(node: Node) -> str:
-    """Return a command that prints the unit and its environment files, one setting on each line.
-
-    The output contains secrets, so it must be filtered on the node.
-    """
-    name = get_rke2_unit_name(node).removesuffix(".service")
-    unit = f"sudo -n systemctl cat {name} 2>/dev/null"
-    extract = rf"s,%N,{name},g;s,^EnvironmentFile=-?(/[[:alnum:]_./@+-]*).*,\1,p"
-    environment = f"sudo -n grep -hs . /dev/null $({unit} | sed -nE '{extract}')"
-    return f"{{ {unit}; echo; {environment}; }} | sed -zE '{_ONE_SETTING_PER_LINE}'"
+def _list_config_patterns(path: str) -> tuple[str, ...]:
+    """Return the patterns for a configuration file and its drop-ins, which may be hidden files."""
+    return path, f"{path}.d/*", f"{path}.d/.*.*"
 
 
-@cache
-def _get_selection(keys: str) -> KeySelection:
-    """Return the selection of these keys. Most nodes have the same file, so it is parsed once."""
-    parse = lru_cache(maxsize=64)(parse_all_settings)
-    return KeySelection(build_filter_for_keys(keys), parse, is_secret=True)
+def _match_files(files: Mapping[str, PrivateFile], pattern: str) -> tuple[PrivateFile, ...]:
+    """Return the files that match a pattern, sorted by their paths."""
+    if pattern in files:
+        return (files[pattern],)
+    return tuple(files[path] for path in sorted(files) if fnmatchcase(path, pattern))
 
 
-def _read_unit(result: Result) -> UnitSettings:
-    """Return the unit's settings. grep exits 1 if there is no unit."""
-    output = require_executed(result)
-    return UnitSettings() if output.rc == 1 else parse_unit_lines(require_success(output).text)
+@without_traceback
+def parse_unit_settings(service: Service, environment: Iterable[PrivateFile]) -> UnitSettings:
+    """Return the flags of the effective `ExecStart` and the variables that RKE2 gets."""
+    if not service.commands:
+        return UnitSettings(service)
+    if len(service.commands) > 1:
+        raise ParseError("there are several, because a drop-in does not begin with an empty one")
+    variables = service.build_environment(environment)
+    program, *arguments = service.commands[0]
+    words = [program, *expand_variables(arguments, variables)]
+    if posixpath.basename(program) in {"sh", "bash"}:
+        words = expand_variables(split_words(words[-1]), variables)
+    # A program such as `env` or `nice` may come first, with flags of its own.
+    start = next((index for index, word in enumerate(words) if word in {"server", "agent"}), 0)
+    if not start:
+        return UnitSettings(service, program, variables=parse_variables(variables))
+    variables |= dict(word.split("=", 1) for word in words[:start] if "=" in word)
+    binary = next((word for word in words[:start] if word.endswith("bin/rke2")), program)
+    flags = parse_flags(words[start + 1 :])
+    return UnitSettings(service, program, binary, flags, parse_variables(variables))
 
 
-def parse_unit_lines(text: str) -> UnitSettings:
-    """Parse the lines of the unit, its drop-ins and its environment files that were selected."""
-    program = ""
-    environment_files: list[str] = []
-    flags: dict[str, tuple[str, ...]] = {}
-    variables: dict[str, tuple[str, ...]] = {}
-    for line in text.splitlines():
-        name, *rest = re.split("[ =]", line, maxsplit=1)
-        value = "".join(rest).strip().strip("\"'")
-        if name == "ExecStart":
-            program = value
-            if not value:
-                # An empty assignment in a drop-in discards the earlier command.
-                flags = {}
-        elif name == "EnvironmentFile":
-            environment_files.append(value)
-        elif name in SETTINGS_BY_VARIABLE:
-            variables[SETTINGS_BY_VARIABLE[name]] = (value,)
-        elif name.startswith("-"):
-            key = SETTINGS_BY_SHORT_FLAG.get(name[1:], name[2:])
-            is_bare = not value and "=" not in line
-            flags[key] = (*flags.get(key, ()), "true" if is_bare else value)
-    return UnitSettings(program, tuple(environment_files), flags, variables)
-
-
-def _read_listing(result: Result, unit: UnitSettings) -> list[str]:
-    """Return the files that RKE2 reads, in its order: the main file, then drop-ins by name."""
-    return [
-        path
-        for path in parse_path_list(require_success(result).text)
-        if path == unit.config_path or path.lower().endswith((".yaml", ".yml"))
-    ]
-
-
-def _combine(node: Node, unit: UnitSettings, configs: dict[str, ConfigValues]) -> StartupSettings:
+def parse_settings(node: Node, unit: UnitSettings, files: Iterable[PrivateFile]) -> StartupSettings:
     """Return the settings as RKE2 combines them: variables, then files, then flags."""
+    try:
+        configs = tuple(map(parse_config_file, files))
+    except InconclusiveError as error:
+        (finding,) = split_into_findings(error)
+        cause = f"unreadable configuration on {node.name}"
+        raise type(error)(Finding(finding, where=node.name, cause=cause)) from None
     unit_name = get_rke2_unit_name(node)
-    from_files = merge_rke2_configs(configs.values())
-    variables = {key: values for key, values in unit.variables.items() if any(values)}
-    values = {**variables, **from_files}
-    origins = dict.fromkeys(variables, f"the environment of {unit_name}")
-    for path, config in configs.items():
-        origins |= {key.removesuffix("+"): path for key in config}
+    from_files = merge_rke2_configs(entry for config in configs for entry in config.entries)
+    # An empty list gives no flag, so it does not override a variable.
+    values = {**unit.variables, **{key: items for key, items in from_files.items() if items}}
+    origins = dict.fromkeys(unit.variables, f"the environment of {unit_name}")
+    for config in configs:
+        origins |= {key.removesuffix("+"): config.path for entry in config.entries for key in entry}
     for key, from_flags in unit.flags.items():
         values[key] = (*from_files.get(key, ()), *from_flags)
         origins[key] = f"the ExecStart of {unit_name}"
-    return StartupSettings(unit, tuple(configs), values, origins)
+    known = {key: items for key, items in values.items() if key in get_known_keys(node)}
+    return StartupSettings(unit, configs, from_files, known, origins)
+
+
+def check_ignored_keys(node: Node, startup: StartupSettings) -> Iterator[Finding]:
+    """Yield a warning for each key that was meant to have an effect and that RKE2 ignores."""
+    for file in startup.files:
+        name = sanitize(file.path, MAX_PATH_LENGTH)
+        for key, intended in file.misspelled.items():
+            if intended in get_known_keys(node):
+                observed = f"RKE2 ignores {excerpt(key)} in {name}; did you mean `{intended}`?"
+                advice = f"remove it from {startup.locate(key)}, or rename it if it should apply"
+                yield Finding(observed, hint=Fix(advice), level=Level.WARN)
+        if file.has_merge_key:
+            observed = f"RKE2 ignores the settings that `<<` merges into {name}"
+            yield Finding(observed, hint=Fix("write them out, or remove them"), level=Level.WARN)

@@ -1,55 +1,27 @@
-"""Queries of the digests of join tokens. A token itself never leaves its node."""
+"""Queries of the digests of join tokens."""
 
 from __future__ import annotations
 
-import hashlib
-import re
-import shlex
 from collections import Counter
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
-from rke2_acceptance.components.nodes.config_filter import build_filter_for_value
+from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles, is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import get_value
-from rke2_acceptance.components.nodes.startup import Startup, build_unit_lines_command
+from rke2_acceptance.components.nodes.setting_values import HiddenToken, TokenDigest, parse_token
+from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Diagnose, Finding
+from rke2_acceptance.queries.json_models import as_json
 from rke2_acceptance.queries.query import Observer, Query, or_unknown, query
-from rke2_acceptance.queries.results import ParseError, Unknown, parse_stdout, require_success
+from rke2_acceptance.queries.results import Unknown, parse_stdout, require_success
+from rke2_acceptance.queries.secrets import without_traceback
 from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rke2_acceptance.inventory.cluster import Node
-
-_EMPTY_DIGEST: Final = hashlib.sha256(b"").hexdigest()
-# `printf` is built into the shell, so the token is on no command line.
-_PRINT_DIGESTS: Final = (
-    "printf '%s' \"$token\" | sed -E 's/^K10[0-9a-f]*::([^:]*:)?//' | tr -d '\\n' | sha256sum; "
-    "printf '%s' \"$token\" | grep -oE '^K10[0-9a-f]+' | sha256sum; "
-    "printf '%s' \"$token\" | grep -cE '^(K10[0-9a-f]*::)?[a-z0-9]{6}[.][a-z0-9]{16}$'; true"
-)
-_DIGESTS: Final = re.compile(r"(?:(\d{1,12})\n)?([0-9a-f]{64})  -\n([0-9a-f]{64})  -\n([01])\n")
-_TRIM: Final = r"s/^\s+//;s/\s+$//"
-_UNQUOTE: Final = r's/^\s*["\x27]?//;s/["\x27]?(\s.*)?$//'
-
-
-@dataclass(frozen=True, slots=True)
-class TokenDigest:
-    """What can be compared about a token.
-
-    Attributes:
-        password: The digest of the part that the long and the short form have in common.
-        authority: The digest of the CA's hash in the long form, or "" for the short form.
-        is_bootstrap: Whether it has the form of the tokens that `rke2 token create` prints.
-        modified: For a token that a server has stored, when it wrote it, in epoch seconds.
-    """
-
-    password: str
-    authority: str
-    is_bootstrap: bool
-    modified: int
 
 
 class Tokens(Observer):
@@ -60,17 +32,25 @@ class Tokens(Observer):
         """Return the `token` or `agent-token` that RKE2 would start with, if there is one."""
         settings = yield self.observer_for(Startup).settings.subquery(node)
         if path := get_value(settings.values, f"{key}-file"):
-            source = f"sudo -n cat -- {shlex.quote(path)} 2>/dev/null | sed -E '{_TRIM}'"
-        else:
-            source = _build_setting_command(node, key, settings.files)
-        return (yield from self._query_digest(node, source))
+            if not is_plain_path(path):
+                return None
+            files = yield self.observer_for(PrivateFiles).read.subquery(node, [path])
+            return parse_token_file(files[path])
+        token = settings.values.get(key, [""])[-1]
+        return token.digest if isinstance(token, HiddenToken) else None
 
     @query
     def stored(self, server: Node, key: str) -> Query[TokenDigest | None]:
         """Return the `token` or `agent-token` that the server has written, if there is one."""
         path = f"{DATA_DIR}/server/{key}"
-        modified = f"sudo -n true && {{ sudo -n stat -L -c %Y {path} 2>/dev/null; true; }} || exit"
-        return self._query_digest(server, f"sudo -n cat {path} 2>/dev/null", f"{modified}; ")
+        files, modified = yield (
+            self.observer_for(PrivateFiles).read.subquery(server, [path], are_defaults=True),
+            self.command_on(server.name, f"sudo -n stat -L -c %Y {path}"),
+        )
+        token = parse_token_file(next(iter(files.values())))
+        if token is None:
+            return None
+        return replace(token, modified=parse_stdout(require_success(modified), as_json(int)))
 
     @query
     def current(self, servers: Sequence[Node], key: str) -> Query[tuple[Node, TokenDigest]]:
@@ -93,33 +73,8 @@ class Tokens(Observer):
         missing = Finding("no server has stored the cluster's token", hint=hint)
         raise InconclusiveError(reasons[0] if reasons else missing)
 
-    def _query_digest(self, node: Node, source: str, first: str = "") -> Query[TokenDigest | None]:
-        """Query the digests of the last line that a command prints."""
-        command = f"{first}token=$({source} | grep . | tail -n 1); {_PRINT_DIGESTS}"
-        result = yield self.observer_for(Startup).secret_command_on(node, command)
-        return parse_stdout(require_success(result), parse_token_digest, quote=False)
 
-
-def _build_setting_command(node: Node, key: str, files: Sequence[str]) -> str:
-    """Return a command that prints each value of the key. The last one takes precedence."""
-    variable = f"RKE2_{key.upper().replace('-', '_')}"
-    keys = "t|token" if key == "token" else key
-    unit = build_unit_lines_command(node)
-    paths = shlex.join(["/dev/null", *files])
-    commands = (
-        f"{unit} | sed -nE 's/^{variable}=//p' | sed -E '{_UNQUOTE}'",
-        f"sudo -n sed -zE {build_filter_for_value(keys)} {paths} | tr -d '\\0'",
-        f"{unit} | sed -nE 's/^--?({keys})[ =]//p' | sed -E '{_UNQUOTE}'",
-    )
-    return f"{{ {'; '.join(commands)}; }}"
-
-
-def parse_token_digest(text: str) -> TokenDigest | None:
-    """Parse the digests of a token, and return None if the token was empty."""
-    if (match := _DIGESTS.fullmatch(text)) is None:
-        raise ParseError("expected two digests and a count")
-    modified, password, authority, count = match.groups()
-    if password == _EMPTY_DIGEST:
-        return None
-    authority = "" if authority == _EMPTY_DIGEST else authority
-    return TokenDigest(password, authority, count == "1", int(modified or 0))
+@without_traceback
+def parse_token_file(file: PrivateFile) -> TokenDigest | None:
+    """Return the digest of the token in a file, or None if the file is missing or empty."""
+    return parse_token(file.read_text())

@@ -6,9 +6,6 @@ any setting that the unit file or a drop-in adds.
 
 from __future__ import annotations
 
-import hashlib
-import re
-import shlex
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -21,8 +18,13 @@ from rke2_acceptance.components.control_plane.outage import (
 from rke2_acceptance.components.etcd.snapshot_files import SnapshotFiles, check_enough_space
 from rke2_acceptance.components.etcd.snapshots import RKE2_DATA_DIR, is_normalized_subpath
 from rke2_acceptance.components.etcd.status import EtcdStatus, NodeStatusView
-from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.components.nodes.private_files import PrivateFile, PrivateFiles
 from rke2_acceptance.components.nodes.rke2 import Rke2
+from rke2_acceptance.components.nodes.rke2_config import parse_flags
+from rke2_acceptance.components.nodes.setting_keys import BOOLEANS
+from rke2_acceptance.components.nodes.setting_values import parse_token
+from rke2_acceptance.components.nodes.tokens import Tokens
+from rke2_acceptance.components.nodes.unit_file import parse_environment_file, parse_service
 from rke2_acceptance.components.preconditions.proxmox import (
     Proxmox,
     check_vm_snapshots_predate_rke2,
@@ -43,16 +45,16 @@ from rke2_acceptance.queries.host.machine import SERVER_DB_DIR, Machines
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.requests import WORKSTATION, HostCommand
 from rke2_acceptance.queries.results import (
+    ParseError,
     Unknown,
     excerpt,
-    require_executed,
     require_known,
     require_success,
-    stderr_reason,
 )
+from rke2_acceptance.queries.secrets import without_traceback
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
     from pathlib import Path
 
     from rke2_acceptance.components.nodes.rke2 import Rke2ClusterConfig
@@ -79,7 +81,7 @@ _FORBIDDEN_VARIABLE_PREFIXES = (
     "RKE2_ETCD",
     "AWS_",
 )
-_FILE_NOT_FOUND = re.compile(r"sed: can't read (?P<path>\S+): No such file or directory")
+_UNIT: Final = "rke2-server.service"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,13 +89,13 @@ class ServerSetup:
     """The settings that one server starts with, apart from its configuration files.
 
     Attributes:
-        unit: The text of the unit file and its drop-ins.
-        variables: The names of the variables in its environment files. The values stay on the host.
-        token_sha256: The SHA-256 of the secret part of its token, in hex.
+        unit: The unit file and its drop-ins.
+        variables: The names of RKE2's variables in its environment files.
+        token_sha256: The SHA-256 of the secret part of its token in hex, or "" if it has none.
     """
 
     node: str
-    unit: str
+    unit: PrivateFile
     variables: frozenset[str]
     token_sha256: str
 
@@ -104,28 +106,22 @@ class ServerSetups(Observer):
     @query
     def on_node(self, node: Node) -> Query[ServerSetup]:
         """Return the unit file, variable names and token digest of the node's server."""
-        list_names = "sudo -n sed -nE 's/^([A-Za-z_][A-Za-z0-9_]*)=.*/\\1/p'"
-        commands = (
-            "systemctl cat rke2-server.service",
-            f"{list_names} {' '.join(ENVIRONMENT_FILES)}",
+        read = self.observer_for(PrivateFiles).read
+        unit, environment, token = yield (
+            replace(self.command_on(node.name, f"systemctl cat {_UNIT}"), secret=True),
+            read.subquery(node, ENVIRONMENT_FILES, are_defaults=True),
+            self.observer_for(Tokens).stored.subquery(node, "token"),
         )
-        # A unit can set credentials, and a line of a quoted value can look like a variable's name.
-        (unit, environment), digest = yield (
-            [replace(self.command_on(node.name, command), secret=True) for command in commands],
-            self.observer_for(Installation).token_digest.subquery(node.name),
-        )
-        variables = require_executed(environment)
-        if variables.rc not in {0, 2} or not all(
-            map(_FILE_NOT_FOUND.fullmatch, variables.stderr_lines)
-        ):
-            observed = (
-                f"the environment files of rke2-server cannot be read (exit status {variables.rc})"
-            )
-            raise InconclusiveError(
-                Finding(observed, where=node.name, details=[stderr_reason(variables)])
-            )
         return ServerSetup(
-            node.name, require_success(unit).text, frozenset(variables.text.split()), digest
+            node.name,
+            PrivateFile(_UNIT, require_success(unit).stdout),
+            frozenset(
+                name
+                for file in environment.values()
+                for name in parse_environment_file(file)
+                if name.startswith(_RKE2_VARIABLE_PREFIXES)
+            ),
+            token.password if token else "",
         )
 
 
@@ -168,61 +164,39 @@ def _check_config(configuration: Rke2ClusterConfig, node: Node) -> Iterator[str]
     if settings is None:
         raise InconclusiveError(Finding("its configuration was not read", where=node.name))
     for key in FORBIDDEN_CONFIG_KEYS:
-        if (values := require_known(settings.values).get(key)) and values != ("False",):
+        values = require_known(settings.values).get(key)
+        if values and BOOLEANS.get(values[-1]) is not False:
             yield f"config.yaml sets `{key}` to {excerpt(', '.join(values))}"
-
-
-def _parse_unit_setting(unit: str, key: str) -> list[str]:
-    """Return the values of a key in a unit's text. As in systemd, an empty value clears them."""
-    values: list[str] = []
-    for line in unit.replace("\\\n", " ").splitlines():
-        name, separator, value = line.strip().partition("=")
-        if separator and name == key:
-            values = [*values, value.strip()] if value.strip() else []
-    return values
 
 
 def _check_unit_file(setup: ServerSetup) -> Iterator[str]:
     """Yield a message for each argument or variable of the unit that the reset would not get."""
-    get_values = partial(_parse_unit_setting, setup.unit)
     unreadable = Finding("the unit file of rke2-server cannot be read", where=setup.node)
     try:
-        start_commands = [
-            " ".join(shlex.split(value.lstrip("-@:+!"))) for value in get_values("ExecStart")
-        ]
-        assignments = [
-            assignment for value in get_values("Environment") for assignment in shlex.split(value)
-        ]
-    except ValueError:
-        raise InconclusiveError(Finding(unreadable, details=["a quote is not closed"])) from None
-    if not start_commands:
+        service = parse_service(setup.unit, _UNIT, setup.node, strict=True)
+    except ParseError as error:
+        raise InconclusiveError(Finding(unreadable, details=[str(error)])) from None
+    if not service.commands:
         raise InconclusiveError(Finding(unreadable, details=["it has no ExecStart"]))
-    if len(start_commands) != 1 or not start_commands[0].endswith("/rke2 server"):
-        commands = "; ".join(map(_remove_flag_values, start_commands))
+    if len(service.commands) != 1 or not " ".join(service.commands[0]).endswith("/rke2 server"):
+        commands = "; ".join(map(_describe_command, service.commands))
         yield Finding(
             f"its unit starts {excerpt(commands)}",
             expected="expected only `rke2 server`",
         )
     if lost := sorted(
-        {
-            assignment.partition("=")[0]
-            for assignment in assignments
-            if assignment.startswith(_RKE2_VARIABLE_PREFIXES)
-        }
+        name for name in service.environment if name.startswith(_RKE2_VARIABLE_PREFIXES)
     ):
         yield f"its unit file sets {excerpt(', '.join(lost))}, which the reset would not get"
-    files = {
-        value.lstrip("-").replace("%N", "rke2-server") for value in get_values("EnvironmentFile")
-    }
+    files = {path for path, _ in service.environment_files}
     if others := sorted(files - set(ENVIRONMENT_FILES)):
         yield f"its unit reads {excerpt(', '.join(others))}, which the reset would not"
 
 
-def _remove_flag_values(command: str) -> str:
+def _describe_command(words: Sequence[str]) -> str:
     """Return a command line without the values of its flags, because one may be a credential."""
-    program, separator, arguments = command.partition(" -")
-    flags = re.findall(r"(?<!\S)--[a-z0-9-]+(?![^\s=])|^-[a-z]\b", f"-{arguments}")
-    return " ".join([program, *flags]) if separator else program
+    subcommand = [word for word in words[1:2] if word in {"server", "agent"}]
+    return " ".join([words[0], *subcommand, *(f"--{key}" for key in parse_flags(words[1:]))])
 
 
 def check_token_matches(setup: ServerSetup, token_path: Path | None) -> Findings:
@@ -230,8 +204,8 @@ def check_token_matches(setup: ServerSetup, token_path: Path | None) -> Findings
 
     With a different token, a reset fails halfway.
     """
-    if setup.token_sha256 == hashlib.sha256(b"").hexdigest():
-        return _build_review_findings(setup.node, ["its token file is empty"])
+    if not setup.token_sha256:
+        return _build_review_findings(setup.node, ["its token file is empty or missing"])
     if setup.token_sha256 == _hash_token_file(token_path):
         return ()
     return _build_review_findings(
@@ -239,6 +213,7 @@ def check_token_matches(setup: ServerSetup, token_path: Path | None) -> Findings
     )
 
 
+@without_traceback
 def _hash_token_file(token_path: Path | None) -> str:
     """Return the SHA-256 of the secret in a token file.
 
@@ -258,7 +233,8 @@ def _hash_token_file(token_path: Path | None) -> str:
         raise InconclusiveError(
             build_finding(f"{token_path} cannot be read: it is not text")
         ) from None
-    return hashlib.sha256(text.split(":", 3)[-1].encode()).hexdigest()
+    token = parse_token(text)
+    return token.password if token else ""
 
 
 def require_restore_preconditions(context: DrillContext, snapshot: Snapshot) -> None:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.health import causes
 from rke2_acceptance.health.rates import forecast_hours, measure_increase, measure_process_growth
 from rke2_acceptance.inventory.verdicts import InconclusiveError
@@ -15,7 +16,7 @@ from rke2_acceptance.queries.context import Measurement
 from rke2_acceptance.queries.findings import Finding, Level, Urgency
 from rke2_acceptance.queries.query import Observer, Query, query
 from rke2_acceptance.queries.results import require_executed, require_success
-from rke2_acceptance.transport.adaptation import DATA_DIR, lookup_path
+from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -64,12 +65,12 @@ class Resources(Observer):
     @query
     def file_systems(self, node: Node) -> Query[tuple[list[FileSystem], list[str]]]:
         """Return the file systems that RKE2 writes to, and the errors that `df` reports."""
+        moved = yield self.observer_for(Installation).moved_directories.subquery(node)
         nested = f"findmnt -rn -o TARGET | grep -F -e /var/lib/rancher/ -e {DATA_DIR}/"
         command = (
             "sudo -n timeout 10 df -B1 --output=target,size,avail,itotal,iavail "
-            f"{_DIRECTORIES} $({nested} | grep -vE {_OTHER_MOUNTS}) "
-            f"{lookup_path(node, 'etcd-snapshot-dir')} {lookup_path(node, 'root-dir')}"
-        )
+            f"{_DIRECTORIES} $({nested} | grep -vE {_OTHER_MOUNTS}) {' '.join(moved)}"
+        ).rstrip()
         output = require_executed((yield self.command_on(node.name, command)))
         # An agent has no database directory, and the kubelet's directory may be elsewhere.
         errors = [line for line in output.stderr_lines if "No such file or directory" not in line]
@@ -209,21 +210,22 @@ def check_kernel_tables(ctx: HealthContext, node: Node) -> Iterator[Finding]:
         ("H40.file-descriptors", "file descriptors", open_files, max_files, "fs.file-max"),
     ]
     if count := files.get(f"{_CONNTRACK}_count"):
-        size, sysctl = files[f"{_CONNTRACK}_max"], "net.netfilter.nf_conntrack_max"
-        tables.append(("H40.conntrack", "conntrack entries", count, size, sysctl))
+        # RKE2 overwrites this sysctl at each start, so the catalogue has other advice.
+        tables.append(("H40.conntrack", "conntrack entries", count, files[f"{_CONNTRACK}_max"], ""))
     for code, entries, used, size, sysctl in tables:
         # A conntrack table whose size is 0 has no limit.
         percent = 100 * int(used) / int(size) if int(size) else 0
         name, limit = f"{entries.lower().replace(' ', '_')}_used", limits.kernel_table_fail_percent
         ctx.record(Measurement(name, percent, "percent", node.name, maximum=limit))
         if percent > min(limit, limits.kernel_table_warn_percent):
+            advice = f"Find the workload that uses them, or raise the sysctl {sysctl}."
             yield Finding(
                 f"{int(used)} of {int(size)} {entries} are in use ({percent:.0f} %)",
                 code=code,
                 where=node.name,
                 level=Level.FAIL if percent > limit else Level.WARN,
                 urgency=Urgency.NODE_DOWN if percent > limit else Urgency.AT_RISK,
-                fix=(f"Find the workload that uses them, or raise the sysctl {sysctl}.",),
+                fix=(advice,) if sysctl else (),
             )
 
 

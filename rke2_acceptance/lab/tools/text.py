@@ -23,7 +23,7 @@ _POSIX_CHARACTER_CLASSES = {
 _SED_DELIMITED_PART = r"(?:\\.|(?!(?P=by)).)*"
 _SED_COMMAND_PATTERN = re.compile(
     r"\s*(?:/(?P<where>(?:[^/\\]|\\.)*)/|(?P<first>\d+)(?:,(?P<last>\d+))?)?\s*(?P<but>!?)"
-    r"(?P<command>[dp]|Q\d+|[:t]\w+|s(?P<by>[^\s\w\\])"
+    r"(?P<command>[dp]|s(?P<by>[^\s\w\\])"
     rf"(?P<old>{_SED_DELIMITED_PART})(?P=by)(?P<new>{_SED_DELIMITED_PART})(?P=by)"
     r"(?P<flags>[\dgp]*))\s*(?:;|$)"
 )
@@ -39,10 +39,9 @@ def _decode_lines(data: bytes) -> list[str]:
     return data.decode(errors="surrogateescape").splitlines()
 
 
-def _split_records(data: bytes, options: ParsedOptions) -> list[str]:
-    """Decode bytes into lines with their ends. With `-z`, a line ends with NUL."""
-    end = "\0" if "-z" in options else "\n"
-    return re.findall(f"[^{end}]*{end}|[^{end}]+", data.decode(errors="surrogateescape"))
+def _split_records(data: bytes) -> list[str]:
+    """Decode bytes into lines with their ends."""
+    return re.findall("[^\n]*\n|[^\n]+", data.decode(errors="surrogateescape"))
 
 
 async def _read_input_lines(call: Invocation, options: ParsedOptions) -> list[str]:
@@ -99,7 +98,7 @@ async def printf(call: Invocation) -> None:
 async def grep(call: Invocation) -> int:
     """Emulate `grep [OPTIONS] PATTERN FILES…`, which exits with status 1 without a match."""
     options = call.parse_options(
-        "-E -F -i -v -q -c -o -w -x -n -s -h -H -r -a -z --color=never", "-e -m", rc=2
+        "-E -F -i -v -q -c -o -w -x -n -s -h -H -r -a --color=never", "-e -m", rc=2
     )
     expressions = _pop_expressions(call, options)
     pattern = "|".join(
@@ -112,7 +111,6 @@ async def grep(call: Invocation) -> int:
         pattern = rf"(?<!\w)(?:{pattern})(?!\w)"
     matcher = re.compile(pattern, re.IGNORECASE if "-i" in options else 0)
     matched = False
-    end = "\0" if "-z" in options else "\n"
     paths = options.positional
     if "-r" in options:
         paths = [
@@ -125,7 +123,7 @@ async def grep(call: Invocation) -> int:
     shows_paths = paths[1:] or paths != options.positional or "-H" in options
     for path, data in await read_inputs(reader, paths, 2):
         prefix = f"{path}:" if shows_paths and "-h" not in options else ""
-        lines = enumerate((line.removesuffix(end) for line in _split_records(data, options)), 1)
+        lines = enumerate((line.removesuffix("\n") for line in _split_records(data)), 1)
         hits = [
             (number, line)
             for number, line in lines
@@ -141,7 +139,7 @@ async def grep(call: Invocation) -> int:
                     [match[0] for match in matcher.finditer(line)] if "-o" in options else [line]
                 )
                 start = prefix + (f"{number}:" if "-n" in options else "")
-                call.write("".join(start + part + end for part in parts))
+                call.write("".join(f"{start}{part}\n" for part in parts))
     return 0 if matched and "-q" in options else reader.rc or int(not matched)
 
 
@@ -167,31 +165,19 @@ def _list_files_recursively(call: Invocation, path: str) -> list[str]:
     ]
 
 
-async def sed(call: Invocation) -> int | None:
-    """Emulate `sed [-n] [-E] [-z] SCRIPT FILES…` with labels and the commands d, p, s, t and Q.
+async def sed(call: Invocation) -> None:
+    """Emulate `sed [-n] [-E] SCRIPT FILES…` with the commands d, p and s.
 
     An address is a line, a range or a /pattern/, and `!` negates it.
     """
-    options = call.parse_options("-n -E|-r -z", "-e")
+    options = call.parse_options("-n -E|-r", "-e")
     script = ";".join(_pop_expressions(call, options))
     if unknown := _SED_COMMAND_PATTERN.sub("", script):
         raise UsageError(f"sed: -e expression #1: unknown command: `{unknown}'")
     edits = list(_SED_COMMAND_PATTERN.finditer(script))
     for _, data in await read_inputs(call, options.positional, 2):
-        for number, line in enumerate(_split_records(data, options), 1):
-            if (status := _apply_sed_commands(call, options, edits, number, line)) is not None:
-                return status
-    return None
-
-
-def _compile_sed_regex(pattern: str, options: ParsedOptions) -> re.Pattern[str]:
-    """Compile one of sed's patterns, in which a line break is an ordinary character."""
-    pattern = re.sub(
-        r"(?:\\x[89a-f][0-9a-f])+",
-        lambda match: bytes.fromhex(match[0].replace("\\x", "")).decode(),
-        _translate_posix_regex(pattern, options),
-    )
-    return re.compile(re.sub(r"(?<!\\)\$(?=$|[|)])", r"\\Z", pattern), re.DOTALL)
+        for number, line in enumerate(_split_records(data), 1):
+            _apply_sed_commands(call, options, edits, number, line)
 
 
 def _apply_sed_commands(
@@ -200,45 +186,33 @@ def _apply_sed_commands(
     edits: list[re.Match[str]],
     line_number: int,
     line: str,
-) -> int | None:
-    """Apply the parsed sed commands to one input line, and return the status if sed quits."""
-    line, end, _ = line.partition("\0" if "-z" in options else "\n")
-    commands = [edit["command"] for edit in edits]
-    position = 0
-    has_substituted = False
-    while position < len(edits):
-        edit = edits[position]
-        command = commands[position]
-        position += 1
-        chosen = bool(_compile_sed_regex(edit["where"] or "", options).search(line))
+) -> None:
+    """Apply the parsed sed commands to one input line."""
+    line, end, _ = line.partition("\n")
+    for edit in edits:
+        command = edit["command"]
+        chosen = bool(re.search(_translate_posix_regex(edit["where"] or "", options), line))
         if edit["first"]:
             chosen = int(edit["first"]) <= line_number <= int(edit["last"] or edit["first"])
         if chosen == bool(edit["but"]):
             continue
         if command == "d":
-            return None
-        if command.startswith("Q"):
-            return int(command[1:])
+            return
         if command == "p":
             call.write(line + end)
-        elif command.startswith("t") and has_substituted:
-            position = commands.index(f":{command[1:]}")
-            has_substituted = False
-        elif command.startswith("s") and (changed := _substitute(edit, options, line)) is not None:
+        elif (changed := _substitute(edit, options, line)) is not None:
             line = changed
-            has_substituted = True
             if "p" in edit["flags"]:
                 call.write(line + end)
     if "-n" not in options:
         call.write(line + end)
-    return None
 
 
 def _substitute(edit: re.Match[str], options: ParsedOptions, line: str) -> str | None:
     """Return the line after sed's `s` command, or None if the pattern does not match."""
     # A number among the flags is that match; with `g`, from that match on.
     first = int(edit["flags"].strip("gp") or 1)
-    matches = list(_compile_sed_regex(edit["old"], options).finditer(line))[first - 1 :]
+    matches = list(re.finditer(_translate_posix_regex(edit["old"], options), line))[first - 1 :]
     new = re.sub(r"(?<!\\)&", r"\\g<0>", edit["new"])
     for match in reversed(matches if "g" in edit["flags"] else matches[:1]):
         line = line[: match.start()] + match.expand(new) + line[match.end() :]

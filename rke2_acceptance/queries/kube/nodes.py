@@ -40,6 +40,7 @@ _FLAG: Final = re.compile(r"--.*|-[a-z](?:=.*)?", re.DOTALL)
 SETTINGS_BY_SHORT_FLAG: Final = {
     "c": "config",
     "d": "data-dir",
+    "i": "node-ip",
     "s": "server",
     "o": "write-kubeconfig",
 }
@@ -59,10 +60,13 @@ SETTINGS_BY_VARIABLE: Final = {
     "RKE2_AUDIT_POLICY_FILE": "audit-policy-file",
     "RKE2_POD_SECURITY_ADMISSION_CONFIG_FILE": "pod-security-admission-config-file",
     "RKE2_CLOUD_PROVIDER_CONFIG": "cloud-provider-config",
+    "RKE2_CLOUD_PROVIDER_NAME": "cloud-provider-name",
+    "RKE2_NODE_NAME_FROM_CLOUD_PROVIDER_METADATA": "node-name-from-cloud-provider-metadata",
+    "RKE2_DATASTORE_ENDPOINT": "datastore-endpoint",
     "RKE2_RESOLV_CONF": "resolv-conf",
     "RKE2_SYSTEM_DEFAULT_REGISTRY": "system-default-registry",
 }
-"""The variables that give a setting and are not credentials."""
+"""The variables that give a setting. On a Node, RKE2 masks the datastore's endpoint."""
 
 
 class Nodes(Observer):

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.nodes.rke2_config import (
-    ALL_KEYS_EXCEPT_SECRETS,
     CONFIG_PATH,
-    SECRET_KEYS,
 )
+from rke2_acceptance.components.nodes.setting_keys import get_long_key, get_value, is_credential
+from rke2_acceptance.components.nodes.setting_values import quote_value, reduce_settings
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.cluster import Role
@@ -22,8 +20,8 @@ from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Findings, Fix
 from rke2_acceptance.queries.host.units import get_rke2_unit_name
 from rke2_acceptance.queries.kube.nodes import ARGUMENTS_ANNOTATION, Nodes, parse_node_arguments
-from rke2_acceptance.queries.results import ParseError, excerpt, require_executed
-from rke2_acceptance.rolls.checks.maintenance import build_command, find_peer, format_advice
+from rke2_acceptance.queries.results import ParseError, excerpt
+from rke2_acceptance.rolls.checks.maintenance import find_peer, format_advice
 from rke2_acceptance.rolls.checks.startup.nodes import get_running_settings
 from rke2_acceptance.rolls.checks.startup.shared_settings import (
     ServerSettings,
@@ -35,33 +33,26 @@ from rke2_acceptance.transport.routes import get_known_names
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
-
-
-def _query_settings(roll: RollContext) -> Query[ConfigValues]:
-    """Query the node's config.yaml, merged with its drop-ins and without its secrets."""
-    return roll.query(Rke2).query_config_values(roll.node.name, ALL_KEYS_EXCEPT_SECRETS)
 
 
 def check_arguments(roll: RollContext) -> Query[Findings]:
     """Return a finding for each setting that differs between the files and the running RKE2."""
     node, unit = roll.node, get_rke2_unit_name(roll.node)
-    # Only the names of the unit's flags are printed, because a value may be the token.
-    list_flags = f"systemctl show -p ExecStart {unit} | grep -oE ' --[a-z0-9-]+'"
-    settings, registered, unit_flags = yield (
-        _query_settings(roll),
+    startup, registered = yield (
+        roll.query(Startup).settings.subquery(node),
         roll.query(Nodes).node_object.subquery(node),
-        build_command(roll.cluster, node, list_flags),
     )
+    settings = startup.file_values
     try:
         annotation = registered and registered.get_annotation(ARGUMENTS_ANNOTATION)
-        running = parse_node_arguments(annotation or "")
+        arguments = parse_node_arguments(annotation or "")
     except ParseError:
         observed = f"its Node has no readable annotation {ARGUMENTS_ANNOTATION}"
         raise InconclusiveError(Finding(observed, where=node.name)) from None
-    from_unit = {flag[2:] for flag in require_executed(unit_flags).text.split()}
+    running = reduce_settings({get_long_key(key): values for key, values in arguments.items()})
     restart = format_advice(roll.cluster, node, f"sudo systemctl restart {unit}")
     return tuple(
         Finding(
@@ -70,18 +61,16 @@ def check_arguments(roll: RollContext) -> Query[Findings]:
             details=[f"compare {CONFIG_PATH} and config.yaml.d with {ARGUMENTS_ANNOTATION}"],
             hint=Fix(f"if RKE2 does not know the key, remove it; otherwise {restart}"),
         )
-        for key in sorted((settings.keys() | running.keys()) - from_unit)
-        # A short flag, such as `-d`, can only come from the unit. Secrets stay on the node.
-        if len(key) > 1
-        and not re.fullmatch(SECRET_KEYS, key)
+        for key in sorted((settings.keys() | running.keys()) - startup.unit.flags.keys())
+        if not is_credential(key)
         and list(filter(None, settings.get(key, ()))) != list(filter(None, running.get(key, ())))
     )
 
 
 def check_join_settings(roll: RollContext) -> Query[Findings]:
     """Return findings unless the rebuilt node is configured to join this cluster."""
-    settings: ConfigValues = yield _query_settings(roll)
-    findings = list(_check_server_url(roll, "".join(settings.get("server", ()))))
+    settings: ConfigValues = (yield roll.query(Startup).settings.subquery(roll.node)).values
+    findings = list(_check_server_url(roll, get_value(settings, "server")))
     if roll.node.role is Role.CONTROL_PLANE:
         findings += _check_server_settings(roll, settings)
     if roll.node.role is Role.CONTROL_PLANE and not findings:
@@ -114,9 +103,9 @@ def _check_server_url(roll: RollContext, url: str) -> Iterator[Finding]:
         result = "found a new cluster" if node.role is Role.CONTROL_PLANE else "not start"
         observed = f"its configuration has no `server`, so RKE2 would {result}"
     elif host in {*get_known_names(node), "localhost", "127.0.0.1", "::1"}:
-        observed = f"its `server` is {excerpt(url)}, which is the node itself"
+        observed = f"its `server` is {quote_value(url)}, which is the node itself"
     elif not host or port == network.api_port:
-        observed = f"its `server` is {excerpt(url)}, which is not the URL of a supervisor"
+        observed = f"its `server` is {quote_value(url)}, which is not the URL of a supervisor"
     else:
         return
     target = network.endpoint.host if network.endpoint else str(find_peer(roll).address)
@@ -141,7 +130,7 @@ def _check_server_settings(roll: RollContext, settings: ConfigValues) -> Iterato
         observed, expected = ",".join(settings.get(key, ())) or default, list(filter(None, values))
         if set(map(_normalize, observed.split(","))) != set(map(str, expected)):
             yield Finding(
-                f"its `{key}` is {excerpt(observed)}",
+                f"its `{key}` is {quote_value(observed)}",
                 where=node.name,
                 expected=f"expected {','.join(map(str, expected))}",
                 hint=Fix(f"do not start RKE2 yet; first correct {CONFIG_PATH} on {node.name}"),

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.components.etcd.members import EtcdMembers
+from rke2_acceptance.components.nodes.path_lookup import list_path_lookups
 from rke2_acceptance.drills.dry_run import RUN_PLACEHOLDER, DryRunLocks
 from rke2_acceptance.drills.placeholders import make_placeholder
 from rke2_acceptance.drills.plan import PlanningClient, PlanNote
@@ -32,7 +33,6 @@ from rke2_acceptance.session.commands.dry_run import PlanSection, plan_log_ancho
 from rke2_acceptance.session.rolls import optional_gates, procedure, readiness, steps
 from rke2_acceptance.session.rolls.opening import draft_roll
 from rke2_acceptance.session.state import CLUSTER, ROLL_REQUEST
-from rke2_acceptance.transport.adaptation import add_path_lookups
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
@@ -98,10 +98,10 @@ class _PlanningContext(RollContext):
 
 
 def _add_lookups(cluster: Cluster, entry: PlanEntry) -> PlanEntry:
-    """Return a gate's entry with the commands as the gate's client would send them."""
+    """Return a gate's entry with the requests that find the paths in its commands."""
     if isinstance(entry, PlanNote):
         return entry
-    requests = tuple(add_path_lookups(cluster, request) for request in entry.requests)
+    requests = tuple(dict.fromkeys([*list_path_lookups(cluster, entry.requests), *entry.requests]))
     return replace(entry, requests=requests)
 
 

@@ -3,16 +3,17 @@
 import pytest
 
 from selftests.components.gate_runner import run_gate
-from selftests.components.texts import CONFIG, FIND_RKE2, SED, STAT_RKE2, rke2_config
+from selftests.components.texts import STAT_RKE2, rke2_config, startup_replies
 from selftests.components.world import Reply, healthy
 
 CP = "rke-cp02"
 NO_FILE = "No such file or directory\n"
 
 
-def rke2(text, node=CP):
+def rke2(text, node=CP, drop_ins=()):
     world = healthy()
-    world.say(node, SED + CONFIG, Reply(text))
+    for command, output in startup_replies(text, drop_ins=drop_ins).items():
+        world.say(node, command, Reply(output))
     return world
 
 
@@ -38,11 +39,13 @@ def rke2(text, node=CP):
         ("https://10.72.0.20:9345", "https://10.72.0.21:9345", "FAIL", "server is"),
         ("https://10.72.0.20:9345", "https://10.72.0.20:9345/", "PASS", ""),
         ("https://10.72.0.20:9345", "https://10.72.0.20:6443", "FAIL", "server is"),
-        ("cni: none", "cni: {a: b}", "UNKNOWN", ""),
-        ("cni: none", "cni: [[none]]", "UNKNOWN", ""),
+        ("cni: none", "cni: {a: b}", "FAIL", "cni is <unexpected text"),
+        ("cni: none", "cni: [[none]]", "FAIL", "cni is <unexpected text"),
         ("cni: none", "cni: 'none", "UNKNOWN", ""),
-        ("cni: none", "x: !!python/object:os.system", "UNKNOWN", ""),
-        ("cni: none", "cni: none\nwhen: 2026-99-99", "UNKNOWN", ""),
+        ("cni: none", "x: !!python/object:os.system", "FAIL", "cni is not set"),
+        ("cni: none", "cni: none\nwhen: 2026-99-99", "PASS", ""),
+        ("cni: none", "cni:\tnone\t# note", "PASS", ""),
+        ("cni: none", "cni: none\n  wJalrXUtnFEMI", "FAIL", "cni is <unexpected text"),
     ],
 )
 def test_rke2_values(old, new, verdict, expected_text):
@@ -70,12 +73,7 @@ def test_the_first_server_must_not_set_server():
     ],
 )
 def test_drop_ins_are_merged_in_order(drop_ins, verdict):
-    world = healthy()
-    directory = f"{CONFIG}.d"
-    paths = ["/etc/rancher/rke2/rke2.yaml", CONFIG, *(f"{directory}/{name}" for name in drop_ins)]
-    world.say(CP, FIND_RKE2, Reply("".join(f"{path}\n" for path in paths)))
-    for name, text in drop_ins.items():
-        world.say(CP, f"{SED}{directory}/{name}", Reply(text))
+    world = rke2(rke2_config(CP), drop_ins=drop_ins.items())
     assert run_gate(world, "B.8").verdict == verdict
     assert not any("rke2.yaml" in command for command in world.commands(CP))
 
@@ -104,6 +102,5 @@ def test_config_directory_mode_and_owner(reply, verdict):
 
 
 def test_an_enabled_unit_without_any_file_fails():
-    world = healthy()
-    world.say(CP, FIND_RKE2, Reply("/etc/rancher/rke2/rke2.yaml\n"))
+    world = rke2(None)
     run_gate(world, "B.8").expect("FAIL", "cni is not set")

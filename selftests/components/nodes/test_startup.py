@@ -1,82 +1,27 @@
-"""The commands that read RKE2's settings and tokens work in a real shell, and print no secret."""
+"""The commands that read RKE2's settings and tokens work in a real shell, and keep no secret."""
 
 import hashlib
-import os
-import subprocess
-from contextlib import suppress
-from datetime import UTC, datetime
 
 import pytest
 import yaml
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
-from rke2_acceptance.components.nodes.startup import InvalidYamlError, Startup, parse_unit_lines
-from rke2_acceptance.components.nodes.tokens import Tokens, parse_token_digest
-from rke2_acceptance.components.nodes.yaml_syntax import find_syntax_error
-from rke2_acceptance.queries.requests import CommandResult
-from rke2_acceptance.queries.results import ParseError
+from rke2_acceptance.components.nodes.installation import Installation
+from rke2_acceptance.components.nodes.setting_keys import is_credential
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.components.nodes.tokens import Tokens
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from selftests.components.real_shell import ShellClient
 from selftests.health.harness import load_example
 
 CLUSTER = load_example("load-balancer")
 SERVER = CLUSTER.node("server-1")
-SECRET = "s3cr3tvalue"
-UNIT = """\
-[Service]
-EnvironmentFile=-{root}/%N.env
-ExecStartPre=/bin/sh -xc '! /usr/bin/systemctl is-enabled --quiet nm-cloud-setup.service'
-ExecStart=/usr/bin/rke2 server
-"""
-
-
-class ShellClient:
-    """Runs commands in bash, with a directory in place of RKE2's and with a fake systemctl."""
-
-    def __init__(self, root):
-        self.root = root
-        self.output = ""
-        self.write("bin/sudo", '#!/bin/sh\nshift\nexec "$@"\n').chmod(0o755)
-        self.write("bin/systemctl", f"#!/bin/sh\ncat {root}/unit\n").chmod(0o755)
-        self.write_unit("")
-
-    def write(self, name, text):
-        path = self.root / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(text.encode())
-        return path
-
-    def write_unit(self, drop_in):
-        self.write("unit", f"{UNIT.format(root=self.root)}\n# local.conf\n{drop_in}")
-
-    def send(self, requests):
-        return {request: self._run(request) for request in requests}
-
-    refresh = send
-
-    def _run(self, request):
-        directories = {
-            "/etc/rancher/rke2": f"{self.root}/etc",
-            "/var/lib/rancher/rke2": f"{self.root}/data",
-        }
-        command = request.command
-        for default, local in directories.items():
-            command = command.replace(default, local)
-        environment = {"PATH": f"{self.root}/bin:{os.environ['PATH']}", "LC_ALL": "C.UTF-8"}
-        ended = subprocess.run(
-            ["bash", "-c", command], capture_output=True, env=environment, check=False
-        )
-        self.output += (ended.stdout + ended.stderr).decode()
-        stdout = ended.stdout.replace(f"{self.root}/etc".encode(), b"/etc/rancher/rke2")
-        return CommandResult(
-            request, ended.returncode, stdout, ended.stderr, datetime.now(UTC), 0.0
-        )
+SECRET = "CANARYs3cr3t"
 
 
 @pytest.fixture
 def shell(tmp_path):
-    client = ShellClient(tmp_path)
-    yield client
-    assert SECRET not in client.output
+    return ShellClient(tmp_path)
 
 
 def digest(text):
@@ -97,7 +42,8 @@ def test_files_flags_and_variables_are_combined_as_rke2_does(shell):
         f"  --etcd-s3-secret-key={SECRET} --disable-etcd=false -d /data --tls-san 'd'\n"
     )
     startup = Startup(CLUSTER, shell).settings(SERVER)
-    assert startup.values == {
+    assert SECRET not in repr(startup)
+    assert {key: values for key, values in startup.values.items() if not is_credential(key)} == {
         "cni": ("calico",),
         "profile": ("etcd",),
         "tls-san": ("a", "b", "c", "d"),
@@ -126,6 +72,10 @@ def test_another_configuration_file_is_followed(shell):
         f'"token": "{SECRET}!#x \\"y\\\\"\n',
         f"token: '{SECRET}''s #1'\n",
         f"token: {SECRET}-#:x\n",
+        f"token: a:{SECRET}::b:c\n",
+        f'token: "{SECRET}\\x41\\u0026"\n',
+        f"token: {SECRET}\n  continued\n",
+        f"agent-token: &shared {SECRET}\ntoken: *shared\n",
         f"token: >-\n  {SECRET}\n",
         f"token:\n  # new\n  {SECRET}\n",
         f"token: old\ntoken: {SECRET}\n# token: older\n",
@@ -184,12 +134,12 @@ def test_every_source_of_a_token_gives_the_stored_digest(shell, environment, uni
     ],
 )
 def test_a_syntax_error_is_found_by_its_line(shell, text, line):
-    path = str(shell.write("file.yaml", text))
+    shell.write("etc/config.yaml", text)
     if line is None:
-        assert Startup(CLUSTER, shell).require_valid_yaml(SERVER, path) is None
+        assert Startup(CLUSTER, shell).settings(SERVER).files
         return
-    with pytest.raises(InvalidYamlError, match=f"file.yaml is not valid YAML at line {line},"):
-        Startup(CLUSTER, shell).require_valid_yaml(SERVER, path)
+    with pytest.raises(InvalidFileError, match=f"config.yaml is not valid YAML at line {line},"):
+        Startup(CLUSTER, shell).settings(SERVER)
 
 
 def test_a_broken_link_is_a_missing_path(shell):
@@ -200,10 +150,38 @@ def test_a_broken_link_is_a_missing_path(shell):
     assert Startup(CLUSTER, shell).missing_paths(SERVER, paths) == {str(link)}
 
 
-@settings(max_examples=60, derandomize=True, deadline=None)
-@given(st.text("x:-#[]{},'\"&*!|>%?= \t\n\0", max_size=30))
-def test_any_output_is_parsed_or_refused(text):
-    assert 1 <= (find_syntax_error(text) or 1) <= text.count("\n") + 2
-    assert all(parse_unit_lines(text).flags.values())
-    with suppress(ParseError):
-        assert parse_token_digest(text) is None
+def test_the_stored_password_may_contain_colons(shell):
+    shell.write("data/server/token", f"K10abc::server:a:{SECRET}::b\n")
+    assert Installation(CLUSTER, shell).token_digest(SERVER.name) == digest(f"a:{SECRET}::b")
+
+
+def test_a_variable_overrides_the_config_flag_and_its_drop_ins_count(shell):
+    ignored = shell.write("flag.yaml", "cni: calico\n")
+    shell.write("variable.yaml.d/.hidden.YML", "cni: cilium\n")
+    shell.write_unit(f"ExecStart=\nExecStart=/usr/bin/rke2 server -c {ignored}")
+    assert Startup(CLUSTER, shell).settings(SERVER).values["cni"] == ("calico",)
+    shell.write("rke2-server.env", f"RKE2_CONFIG_FILE={shell.root}/variable.yaml\n")
+    assert Startup(CLUSTER, shell).settings(SERVER).values["cni"] == ("cilium",)
+
+
+def test_the_usual_files_take_one_request(shell):
+    shell.write("rke2-server.env", "RKE2_CNI=cilium\n")
+    shell.write("etc/config.yaml.d/a.yaml", "profile: cis\n")
+    assert Startup(CLUSTER, shell).settings(SERVER).values.keys() == {"cni", "profile"}
+    assert len(shell.requests) == 1
+
+
+def test_files_count_that_systemd_has_not_loaded_yet(shell):
+    shell.write("more/b.env", "RKE2_CNI=cilium\n")
+    shell.write("more/a.env", "RKE2_CNI=calico\n")
+    drop_in = f"[Service]\nEnvironmentFile=-{shell.root}/more/*.env\n"
+    shell.write("systemd/rke2-server.service.d/new.conf", drop_in)
+    assert Startup(CLUSTER, shell).settings(SERVER).values == {"cni": ("cilium",)}
+
+
+def test_a_file_beyond_the_limit_is_refused_only_if_rke2_reads_it(shell):
+    backup = shell.write("etc/config.yaml.d/a.bak", "#" * 300_000)
+    assert not Startup(CLUSTER, shell).settings(SERVER).files
+    backup.rename(backup.with_suffix(".yaml"))
+    with pytest.raises(InconclusiveError, match="larger than the 256 KiB"):
+        Startup(CLUSTER, shell).settings(SERVER)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from rke2_acceptance.components.etcd.status import EtcdClusterStatus, MemberStatus, NodeStatusView
+from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2ClusterConfig, Rke2NodeConfig
 from rke2_acceptance.components.restore.preflight import (
     ServerSetup,
@@ -32,7 +33,8 @@ ExecStartPre=-/sbin/modprobe overlay
 ExecStart=/usr/local/bin/rke2 server
 ExecStopPost=-/bin/sh -c "systemd-cgls /system.slice/%n | grep kubelet"
 """
-SECRET = "hush"
+UNIT_FILE = PrivateFile("unit", UNIT.encode())
+SECRET = "hu:s:h:h"
 DIGEST = hashlib.sha256(SECRET.encode()).hexdigest()
 
 
@@ -55,7 +57,9 @@ def check_setup(unit=UNIT, variables=frozenset(), values=None):
     settings = Rke2NodeConfig(HOST, None, {"cni": ("none",)} if values is None else values)
     configuration = Rke2ClusterConfig((settings,), AppliedServers(frozenset({HOST})))
     return check_setup_allows_reset(
-        configuration, ServerSetup(HOST, unit, variables, DIGEST), node(HOST)
+        configuration,
+        ServerSetup(HOST, PrivateFile("unit", unit.encode()), variables, DIGEST),
+        node(HOST),
     )
 
 
@@ -127,7 +131,7 @@ def test_unreadable_setup_is_inconclusive():
     with pytest.raises(InconclusiveError, match="it has no ExecStart"):
         check_setup("[Service]\n")
     empty = Rke2ClusterConfig((), AppliedServers(frozenset()))
-    setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
+    setup = ServerSetup(HOST, UNIT_FILE, frozenset(), DIGEST)
     with pytest.raises(InconclusiveError, match="was not read"):
         check_setup_allows_reset(empty, setup, node(HOST))
     assert check_setup("[Service]\n", values={"server": ("x",)})
@@ -137,22 +141,22 @@ def test_unreadable_setup_is_inconclusive():
 def test_the_same_token_in_either_form(tmp_path, text):
     file = tmp_path / "node-token"
     file.write_text(text)
-    assert check_token_matches(ServerSetup(HOST, UNIT, frozenset(), DIGEST), file) == ()
+    assert check_token_matches(ServerSetup(HOST, UNIT_FILE, frozenset(), DIGEST), file) == ()
 
 
 def test_different_token_fails(tmp_path):
     file = tmp_path / "node-token"
     file.write_text("K10abc::server:other")
-    setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
+    setup = ServerSetup(HOST, UNIT_FILE, frozenset(), DIGEST)
     (finding,) = check_token_matches(setup, file)
     assert "differs from the workstation's" in finding
     assert "other" not in finding
-    empty = ServerSetup(HOST, UNIT, frozenset(), hashlib.sha256(b"").hexdigest())
+    empty = ServerSetup(HOST, UNIT_FILE, frozenset(), "")
     assert "is empty" in check_token_matches(empty, file)[0]
 
 
 def test_unreadable_workstation_token_is_inconclusive(tmp_path):
-    setup = ServerSetup(HOST, UNIT, frozenset(), DIGEST)
+    setup = ServerSetup(HOST, UNIT_FILE, frozenset(), DIGEST)
     os.mkfifo(tmp_path / "pipe")
     for path in (None, tmp_path / "absent", tmp_path, tmp_path / "pipe", Path("/dev/zero")):
         with pytest.raises(InconclusiveError):

@@ -7,18 +7,19 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rke2_acceptance.components.nodes.certificates import compute_digest
-from rke2_acceptance.components.nodes.rke2_config import parse_all_settings
+from rke2_acceptance.components.nodes.setting_values import reduce_settings
 from rke2_acceptance.queries.findings import Finding, Urgency
 from rke2_acceptance.queries.kube.nodes import parse_node_arguments
 from rke2_acceptance.queries.results import ParseError
 from rke2_acceptance.rolls.checks.maintenance import is_repaired
 from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeProgress, Roll
+from selftests.components.nodes.config_text import parse_config
 
 
-def finding(code, subject, *nodes, urgency=Urgency.DEGRADED):
+def finding(code, subject, *nodes, **fields):
     causes = tuple(f"node {name}" for name in nodes)
-    return Finding("a problem", code=code, where=subject, urgency=urgency, symptom_of=causes)
+    return Finding("a problem", code=code, where=subject, symptom_of=causes, **fields)
 
 
 @pytest.mark.parametrize(
@@ -35,8 +36,8 @@ def finding(code, subject, *nodes, urgency=Urgency.DEGRADED):
         ("replace", finding("H16.not-ready", "b"), False),
         ("replace", finding("H30.unavailable", "shop/web", "a"), True),
         ("replace", finding("H30.unavailable", "shop/web", "a", "b"), False),
-        ("replace", finding("H10.member", "b", "b", "a"), True),
-        ("replace", finding("H10.member", "b", "b", "a", "c"), False),
+        ("replace", finding("H10.member", "b", "b", "a", suspects=["a"]), True),
+        ("replace", finding("H10.member", "b", "b", "a", "c", suspects=["a", "c"]), False),
         ("replace", finding("H8.no-leader", "a", urgency=Urgency.CLUSTER_DOWN), False),
     ],
     ids=lambda value: (
@@ -49,12 +50,12 @@ def test_a_roll_over_one_node_excuses_only_what_it_repairs(kind, problem, expect
 
 
 def test_settings_and_arguments_have_the_same_form():
-    configured = parse_all_settings("selinux: true\nretention: 5\nkubelet-arg: [--v=2, 'a=1,b=2']")
+    configured = parse_config("selinux: true\nretention: 5\nkubelet-arg: [--v=2, 'a=1,b=2']")
     running = parse_node_arguments(
         '["agent","--selinux","true","--retention","5",'
         '"--kubelet-arg","--v=2","--kubelet-arg","a=1,b=2"]'
     )
-    assert {key: list(values) for key, values in configured.items()} == running
+    assert configured == reduce_settings(running)
 
 
 @settings(max_examples=60, derandomize=True, deadline=None)
@@ -62,6 +63,6 @@ def test_settings_and_arguments_have_the_same_form():
 def test_the_parsers_raise_only_parse_errors(parts):
     text = "".join(parts)
     assert compute_digest(text) == ""
-    for parse in (parse_all_settings, parse_node_arguments):
+    for parse in (parse_config, parse_node_arguments):
         with suppress(ParseError):
             assert isinstance(parse(text), dict)

@@ -10,7 +10,7 @@ from rke2_acceptance.rolls.checks.startup.settings import check_configuration
 from rke2_acceptance.rolls.checks.startup.target_settings import check_target_settings
 from rke2_acceptance.rolls.checks.startup.tokens import check_tokens
 from rke2_acceptance.rolls.events import RollKind
-from selftests.health.harness import ROOT, fault, merge
+from selftests.health.harness import ROOT, fault, merge, reply
 from selftests.rolls.harness import serve_roll
 
 NAMES = ("configuration", "rejoin", "prerequisites", "target-settings")
@@ -76,13 +76,85 @@ def kubelet(version, node="server-2"):
     return merge("Node", {"status": {"nodeInfo": {"kubeletVersion": version}}}, name=node)
 
 
+def second_interface(metric):
+    """Return changes that add a default route through another interface. The first has 100."""
+    addresses = {"eth0": "192.0.2.12", "eth1": "198.51.100.12"}
+    links = [{"ifname": name, "addr_info": [{"local": ip}]} for name, ip in addresses.items()]
+    metrics = {"eth0": 100, "eth1": metric}
+    routes = [{"dst": "default", "dev": name, "metric": value} for name, value in metrics.items()]
+    return [
+        reply("server-2", "^ip -j addr", json.dumps(links)),
+        reply("server-2", "^ip -j -4 route", json.dumps(routes)),
+    ]
+
+
+def databases(endpoint):
+    """Return changes that give all servers a database, and server-2 this endpoint."""
+    return [
+        *everywhere("datastore-endpoint: postgres://u:p@db/k"),
+        drop_in(f"datastore-endpoint: {endpoint}"),
+        started_with("--datastore-endpoint", "********"),
+    ]
+
+
 def run_next(lab, node="server-2", **options):
     return lab.run_step("next", node, gates=[f"next.{name}" for name in NAMES], **options)
 
 
 CGROUP_V1 = [remove("/sys/fs/cgroup/cgroup.controllers"), kubelet("v1.34.9+rke2r1")]
 REGISTRIES = "/etc/rancher/rke2/registries.yaml"
+DATA = "/var/lib/rancher/rke2"
+KUBELET_DROP_IN = f"{DATA}/agent/etc/kubelet.conf.d/1.conf"
+KUBELET_TYPE = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+PASSWORD_FILE = "/etc/rancher/node/password"
+RENAMED = reply("server-2", "^uname -n", "server-2.corp.example.com\n")
+CIS_SYSCTLS = "vm.overcommit_memory=1\nkernel.panic=10\nkernel.panic_on_oops=1\n"
 BROKEN = {
+    "role label": (
+        [drop_in("node-label: a=b,node-role.kubernetes.io/db=")],
+        "configuration",
+        "reserved label",
+    ),
+    "reserved label as an argument": (
+        [drop_in("kubelet-arg: --node-labels=kubernetes.io/role=db")],
+        "configuration",
+        "reserved label",
+    ),
+    "label as a mapping": ([drop_in("node-label:\n- tier: db")], "configuration", "KEY=VALUE"),
+    "argument as a mapping": ([drop_in("kubelet-arg:\n- v: 2")], "configuration", "NAME=VALUE"),
+    "taint without an effect": ([drop_in("node-taint: [a=b]")], "configuration", "EFFECT"),
+    "unknown effect": ([drop_in("node-taint: ['a=b:noschedule']")], "configuration", "EFFECT"),
+    "cloud provider and external address": (
+        [
+            drop_in("node-external-ip: 192.0.2.99"),
+            file("/etc/default/rke2-server", "RKE2_CLOUD_PROVIDER_NAME=external\n"),
+        ],
+        "configuration",
+        "with a cloud provider",
+    ),
+    "multus alone": (everywhere("cni: multus"), "configuration", "multus and then one"),
+    "multus last": (everywhere("cni: [canal, multus]"), "configuration", "multus and then one"),
+    "host name": ([RENAMED], "configuration", "`node-name: server-2`"),
+    "address of the default route": (
+        second_interface(metric=50),
+        "configuration",
+        "another address",
+    ),
+    "datastore": (
+        everywhere("datastore-endpoint: postgres://u:not-the-right-one@db/k"),
+        "configuration",
+        "without the cluster's data",
+    ),
+    "another database": (databases("postgres://u:p@db/other"), "configuration", "another host"),
+    "node password": ([file(PASSWORD_FILE, "not-the-right-one\n")], "rejoin", "has registered"),
+    "no node password": ([remove(PASSWORD_FILE)], "rejoin", "password is missing"),
+    "invalid admission file": (
+        [drop_in("pod-security-admission-config-file: /etc/a"), file("/etc/a", "a: b\nc: [d\n")],
+        "prerequisites",
+        "/etc/a is not valid YAML at line 2",
+    ),
+    "invalid kubelet drop-in": ([file(KUBELET_DROP_IN, "a: b\n c: d")], "prerequisites", "line 2"),
+    "kubelet drop-in without a kind": ([file(KUBELET_DROP_IN, "a: b")], "prerequisites", "`kind`"),
     "pod range": ([drop_in("cluster-cidr: 10.99.0.0/16")], "configuration", "50-local.yaml"),
     "service range": ([drop_in("service-cidr: 10.9.0.0/16")], "configuration", "10.43.0.0/16"),
     "range on all servers": (everywhere("cluster-cidr: 10.9.0.0/16"), "configuration", "10.42."),
@@ -111,7 +183,7 @@ BROKEN = {
     "names replaced": ([drop_in("tls-san: [old.example.com]")], "configuration", "k8s.example.com"),
     "wrong token": ([drop_in("token: not-the-right-one")], "rejoin", "not the cluster's"),
     "wrong token as a flag": ([flags("--token not-the-right-one")], "rejoin", "not the cluster's"),
-    "no token": ([without("token")], "rejoin", "no token"),
+    "no token": ([without("token"), remove(f"{DATA}/server/token")], "rejoin", "no token"),
     "no token file": ([drop_in("token-file: /etc/token")], "rejoin", "/etc/token"),
     "one agent token": ([drop_in("agent-token: not-the-right-one")], "rejoin", "agent-token"),
     "audit policy": ([drop_in("audit-policy-file: /etc/a.yaml")], "prerequisites", "logs nothing"),
@@ -156,6 +228,21 @@ BROKEN = {
     "cgroup v1": (CGROUP_V1, "target-settings", "cgroup v1"),
 }
 HEALTHY = {
+    "allowed labels": [
+        drop_in("node-label: [node.kubernetes.io/a=, topology.kubernetes.io/zone=a, x-k8s.io/b=c]")
+    ],
+    "taints": [drop_in("node-taint: ['node-role.kubernetes.io/etcd:NoExecute', 'a=b:NoSchedule']")],
+    "arguments": [
+        drop_in("kubelet-arg: ['--eviction-hard=a<1,b<2', 'feature-gates+=A=true', v=2]")
+    ],
+    "renamed host with a node name": [RENAMED, drop_in("node-name: server-2")],
+    "host name in capitals": [reply("server-2", "^uname -n", "SERVER-2\n")],
+    "fallback route": second_interface(metric=200),
+    "another database password": databases("postgres://u:new@db/k?sslmode=require"),
+    "cloud configuration in INI": [
+        drop_in("cloud-provider-name: external\ncloud-provider-config: /etc/c"),
+        file("/etc/c", "[Global]\na = b\n"),
+    ],
     "defaults spelled out": [
         drop_in("cluster-cidr: [10.42.0.0/16]\ncluster-dns: 10.43.0.10\ncni: [canal]\n"),
         flags("--disable-cloud-controller=false --node-name server-2"),
@@ -187,7 +274,7 @@ HEALTHY = {
     "cgroup v1 by flag": [*CGROUP_V1, drop_in("kubelet-arg: [fail-cgroupv1=false]")],
     "cgroup v1 by file": [
         *CGROUP_V1,
-        file("/var/lib/rancher/rke2/agent/etc/kubelet.conf.d/1.conf", "failCgroupV1: false\n"),
+        file(KUBELET_DROP_IN, f"{KUBELET_TYPE}failCgroupV1: false\n"),
     ],
 }
 
@@ -227,6 +314,7 @@ def test_a_healthy_server_may_go(lab, case):
         (f"{JOIN}token: wrong", "rejoin"),
         (f"{JOIN}token: K10{'0' * 64}::server:SECRET", "rejoin"),
         (JOIN, "rejoin"),
+        (f"{JOIN}token: SECRET\nnode-ip: 192.0.2.99", "configuration"),
         ("token: SECRET", "configuration"),
     ],
 )
@@ -249,7 +337,7 @@ def test_a_syntax_error_is_shown_only_by_file_and_line(lab):
 
 
 def test_a_file_that_cannot_be_checked_is_accepted_only_by_its_nodes_name(lab):
-    lab.apply(drop_in("a: &shared {debug: true}\n<<: *shared\n"))
+    lab.apply(drop_in("#" * 300_000))
     for name, verdict in ("before.rejoin", "UNKNOWN"), ("before.rejoin=server-2", "PASS"):
         lab.create_roll(accepted={name: "it was read by hand"})
         assert run_next(lab).verdicts["next.rejoin"] == verdict
@@ -278,6 +366,62 @@ def test_protected_kernel_parameters_must_survive_a_reboot(lab):
     assert not run_next(lab).failures
     lab.create_roll(RollKind.REBOOT)
     assert "after a reboot" in run_next(lab).failures["next.prerequisites"]
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("path", "text", "stops"),
+    [
+        ("/etc/sysctl.d/99-db.conf", "vm.overcommit_memory = 2\r\n", True),
+        ("/usr/lib/sysctl.d/70-vendor.conf", "-vm/panic_on_oom=1", True),
+        ("/etc/sysctl.conf", "kernel.panic=0", True),
+        ("/etc/sysctl.d/60-rke2-cis.conf", "kernel.panic=10", True),
+        ("/etc/sysctl.d/10-earlier.conf", "kernel.panic=0", False),
+        ("/usr/lib/sysctl.d/60-rke2-cis.conf", "vm.panic_on_oom=1", False),
+        ("/etc/sysctl.d/99-db.conf.bak", "kernel.panic=0", False),
+        ("/etc/sysctl.d/99-db.conf", "# kernel.panic=0", False),
+        ("/etc/hostname", "# renamed\nother\n", True),
+        ("/etc/hostname", "localhost.localdomain\n", False),
+    ],
+)
+def test_what_is_stored_for_the_next_boot_stops_only_a_reboot(lab, path, text, stops):
+    lab.apply(drop_in("protect-kernel-defaults: true"))
+    lab.apply(file("/etc/sysctl.d/60-rke2-cis.conf", CIS_SYSCTLS), file(path, text))
+    assert not run_next(lab).failures
+    lab.create_roll(RollKind.REBOOT)
+    failures = "".join(run_next(lab).failures.values())
+    assert "after a reboot" in failures if stops else not failures
+    assert "--system" not in failures
+
+
+@pytest.mark.parametrize(
+    ("change", "check", "phrase"),
+    [
+        (without("token"), check_tokens, "has `server` but no `token`"),
+        (drop_in("tls-sans: [a]"), check_configuration, "did you mean `tls-san`?"),
+        (drop_in("<<: {debug: true}"), check_configuration, "ignores the settings that `<<`"),
+    ],
+)
+def test_what_does_not_stop_the_start_only_warns(lab, change, check, phrase):
+    lab.apply(change)
+    context = lab.build_context("next.configuration", "server-2")
+    assert not context.evaluate(check)
+    (warning,) = context.facts["remarks"]
+    assert phrase in warning
+
+
+def test_an_air_gapped_node_is_told_about_the_archive_of_ingress_nginx(lab):
+    def is_warned(change):
+        lab.apply(change)
+        context = lab.build_context("next.target-settings", "server-2")
+        assert not context.evaluate(check_target_settings)
+        return "rke2-images-ingress-nginx" in str(context.facts)
+
+    images = f"{DATA}/agent/images"
+    assert not is_warned(file(f"{images}/rke2-images.linux-amd64.tar.zst"))
+    name = "rke2-ingress-nginx-controller"
+    assert is_warned(merge("DaemonSet", {"spec": {}}, name=name, namespace="kube-system"))
+    assert not is_warned(file(f"{images}/rke2-images-ingress-nginx.linux-amd64.tar.zst"))
 
 
 def test_a_rebuilt_server_must_have_the_clusters_cni(lab):

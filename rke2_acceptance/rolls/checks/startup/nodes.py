@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.setting_values import reduce_settings
 from rke2_acceptance.inventory.text import format_first_names
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.context import collect_findings
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable
     from typing import Any
 
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
@@ -94,7 +95,7 @@ def get_running_settings(
     found = registered.get(node.name)
     try:
         if found and found.has_settings:
-            return {key: tuple(values) for key, values in found.read_settings().items()}
+            return reduce_settings(found.read_settings())
         observed = f"it has no Node with the annotation {ARGUMENTS_ANNOTATION}"
     except ParseError as error:
         observed = str(error)

@@ -9,20 +9,29 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from rke2_acceptance.components.nodes.setting_keys import (
-    BOOLEANS,
+    FORMS,
+    Form,
     get_items,
-    get_key_pattern,
+    get_known_keys,
     get_value,
+    is_credential,
     is_enabled,
 )
-from rke2_acceptance.components.nodes.startup import InvalidYamlError, Startup, StartupSettings
+from rke2_acceptance.components.nodes.setting_values import quote_value, reduce_value
+from rke2_acceptance.components.nodes.startup import (
+    Startup,
+    StartupSettings,
+    check_ignored_keys,
+)
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
 from rke2_acceptance.queries.host.tcp import Ports
 from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.queries.results import require_known
 from rke2_acceptance.rolls.checks.endpoint import covers_name, get_shared_host
+from rke2_acceptance.rolls.checks.startup.identity import check_identity, check_same_datastore
 from rke2_acceptance.rolls.checks.startup.nodes import (
     check_nodes_to_restart,
     find_running_settings,
@@ -36,12 +45,12 @@ from rke2_acceptance.rolls.checks.startup.shared_settings import (
     check_shared_settings,
     get_effective_value,
 )
-from rke2_acceptance.transport.adaptation import DATA_DIR
+from rke2_acceptance.rolls.checks.startup.values import CHOICES, check_values
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.findings import Findings
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
@@ -49,20 +58,10 @@ if TYPE_CHECKING:
     from rke2_acceptance.queries.results import Unknown
     from rke2_acceptance.rolls.checks.context import RollContext
 
-_CHOICES: Final = {
-    "profile": ("cis", "etcd"),
-    "cni": ("calico", "canal", "cilium", "flannel", "multus", "none"),
-    "ingress-controller": ("ingress-nginx", "traefik", "none"),
-    "egress-selector-mode": ("agent", "cluster", "pod", "disabled"),
-}
-_BOOLEAN_KEYS: Final = re.compile(
-    "debug|selinux|with-node-id|protect-kernel-defaults|cluster-reset|embedded-registry|etcd-s3"
-    "|supervisor-metrics|enable-servicelb|disable-.*|etcd-(disable-snapshots|expose-metrics)"
-)
 _SHOWN_KEYS: Final = frozenset(
-    {*SHARED_KEYS, *_CHOICES, "tls-san", "disable", "data-dir", "node-ip", "node-taint"}
+    {*SHARED_KEYS, *CHOICES, "tls-san", "disable", "data-dir", "node-ip", "node-taint"}
 )
-"""The settings whose values may be shown. An argument of a component may contain a password."""
+"""The settings whose pending changes are shown with their values."""
 _HOST: Final = re.compile(r"[a-z0-9:][a-z0-9.:-]{0,252}")
 
 
@@ -100,14 +99,16 @@ def _check_node(
     """Yield the requests and the findings for one node."""
     try:
         startup: StartupSettings = yield from roll.query(Startup).settings.subquery(node)
-    except InvalidYamlError as error:
+    except InvalidFileError as error:
         yield from split_into_findings(error)
         return
     # Whatever value RKE2 has started with is valid for its version.
     proven = find_running_settings(registered, node) or {}
-    yield from _check_values(startup, proven)
+    yield from check_values(startup, proven)
+    yield from check_ignored_keys(node, startup)
     if node.role is Role.CONTROL_PLANE:
         yield from check_shared_settings(node, startup, servers)
+        yield from check_same_datastore(startup, servers)
         yield from _check_certificate_names(roll, node, startup)
     yield from _check_server_url(roll, node, startup, proven)
     try:
@@ -118,41 +119,9 @@ def _check_node(
             raise
         yield Finding("its files could not be compared with its last start", level=Level.WARN)
         return
-    yield from _check_identity(node, startup, running)
+    yield from check_identity(roll, node, startup, running, require_known(registered)[node.name])
     if changes := list(_describe_changes(node, startup.values, running)):
         yield Finding(f"a restart will change {'; '.join(changes)}", level=Level.WARN)
-
-
-def _check_values(startup: StartupSettings, proven: ConfigValues) -> Iterator[Finding]:
-    """Yield a finding for each value with which RKE2 exits at its start."""
-    settings = startup.values
-
-    def refuse(key: str, observed: str, advice: str) -> Finding:
-        return Finding(f"its `{key}` {observed}", hint=Fix(f"{advice} in {startup.locate(key)}"))
-
-    for key, choices in _CHOICES.items():
-        values = [get_value(settings, key)] if key == "profile" else get_items(settings, key)
-        for value in values:
-            if value not in {"", *choices, *get_items(proven, key)}:
-                observed = f"is {excerpt(value)}, which RKE2 refuses"
-                yield refuse(key, observed, f"use one of {', '.join(choices)}")
-    for key in filter(_BOOLEAN_KEYS.fullmatch, settings):
-        if get_value(settings, key) not in {*BOOLEANS, ""}:
-            yield refuse(key, "is neither true nor false, which RKE2 refuses", "correct it")
-    if is_enabled(settings, "cluster-reset"):
-        observed = "is set, so its next start would reset etcd to this one member"
-        yield refuse("cluster-reset", observed, "remove it")
-    elif get_value(settings, "cluster-reset-restore-path"):
-        observed = "is left over from a restore, and RKE2 refuses it without a reset"
-        yield refuse("cluster-reset-restore-path", observed, "remove it")
-    has_cis_profile = get_value(settings, "profile") == "cis"
-    if has_cis_profile and BOOLEANS.get(get_value(settings, "protect-kernel-defaults")) is False:
-        yield refuse(
-            "protect-kernel-defaults", "is false, which `profile: cis` refuses", "remove it"
-        )
-    if get_value(settings, "cloud-provider-config") and "cloud-provider-name" not in settings:
-        observed = "is set without `cloud-provider-name`, which RKE2 refuses"
-        yield refuse("cloud-provider-config", observed, "remove it or name the provider")
 
 
 def _check_certificate_names(
@@ -161,7 +130,7 @@ def _check_certificate_names(
     """Yield a finding if the server's next certificate would lack the shared endpoint's name."""
     host = get_shared_host(roll.cluster)
     names = get_items(startup.values, "tls-san") + get_items(startup.values, "advertise-address")
-    if host and node.runs_api_server and not covers_name(names, host):
+    if host and node.runs_api_server and not covers_name(names, reduce_value("tls-san", host)):
         yield Finding(
             f"its `tls-san` lacks {host}, so clients of that endpoint would reject the "
             "certificate that RKE2 issues next",
@@ -214,44 +183,13 @@ def _split_url(url: str) -> tuple[str, int]:
     return "", 0
 
 
-def _check_identity(
-    node: Node, startup: StartupSettings, running: ConfigValues
-) -> Iterator[Finding]:
-    """Yield a finding for each pending change after which the node would not be the same one."""
-    settings = startup.values
-
-    def refuse(key: str, consequence: str) -> Finding:
-        return Finding(
-            f"its `{key}` has changed since RKE2 started, so {consequence}",
-            hint=Fix(f"undo that change in {startup.locate(key)}"),
-        )
-
-    data_dirs = {get_value(values, "data-dir") or DATA_DIR for values in (settings, running)}
-    if len({path.rstrip("/") for path in data_dirs}) > 1:
-        yield refuse("data-dir", "it would start without its certificates and its data")
-    names = {"", node.name.lower(), get_value(running, "node-name").lower()}
-    if get_value(settings, "node-name").lower() not in names:
-        yield refuse("node-name", "it would register as another node")
-    if is_enabled(settings, "with-node-id") != is_enabled(running, "with-node-id"):
-        yield refuse("with-node-id", "it would register as another node")
-    if node.role is not Role.CONTROL_PLANE:
-        return
-    for key in ("disable-etcd", "disable-apiserver"):
-        if is_enabled(settings, key) != is_enabled(running, key):
-            yield refuse(key, "it would come back with another role")
-    addresses = {*map(str, (node.address, *node.ip_addresses)), *get_items(running, "node-ip")}
-    if node.runs_etcd and not addresses.issuperset(get_items(settings, "node-ip")[:1]):
-        yield refuse("node-ip", "etcd would not recognize it as its member")
-
-
 def _describe_changes(node: Node, settings: ConfigValues, running: ConfigValues) -> Iterator[str]:
     """Yield a phrase for each setting whose value on disk is not the one that RKE2 runs with."""
-    keys = re.compile(get_key_pattern(node))
-    for key in sorted(filter(keys.fullmatch, settings.keys() | running.keys())):
+    for key in sorted((settings.keys() | running.keys()) & get_known_keys(node).keys()):
         old = _format_value(running, key)
         new = _format_value(settings, key)
-        if old != new:
-            values = f" from {excerpt(old)} to {excerpt(new)}" if key in _SHOWN_KEYS else ""
+        if old != new and not is_credential(key):
+            values = f" from {quote_value(old)} to {quote_value(new)}" if key in _SHOWN_KEYS else ""
             yield f"`{key}`{values}"
 
 
@@ -259,6 +197,6 @@ def _format_value(settings: ConfigValues, key: str) -> str:
     """Return a setting in a form in which equal values are equal texts."""
     if key in SHARED_KEYS and (key != "cluster-dns" or key in settings):
         return get_effective_value(settings, key)
-    if _BOOLEAN_KEYS.fullmatch(key):
+    if FORMS[key] is Form.BOOLEAN:
         return str(is_enabled(settings, key)).lower()
     return ",".join(sorted(get_items(settings, key)))

@@ -13,14 +13,14 @@ from ipaddress import ip_address, ip_network
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.components.nodes.setting_keys import get_items, get_value, is_enabled
+from rke2_acceptance.components.nodes.setting_values import quote_value
 from rke2_acceptance.inventory.parts import DEFAULT_POD_RANGE, DEFAULT_SERVICE_RANGE
 from rke2_acceptance.queries.findings import Finding, Fix, Level
-from rke2_acceptance.queries.results import excerpt
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
     from rke2_acceptance.inventory.cluster import Node
 
@@ -124,11 +124,11 @@ def _check_key(
         # The change was made on all servers, and is shown as a pending one.
         return None
     is_set = key in startup.values
-    observed = f"its `{key}` is {excerpt(value)}{'' if is_set else ' by default'}"
-    comparison = f"but the cluster runs with {excerpt(expected)}"
+    observed = f"its `{key}` is {quote_value(value)}{'' if is_set else ' by default'}"
+    comparison = f"but the cluster runs with {quote_value(expected)}"
     if not is_fixed and running.get(node) == value:
         return Finding(observed, expected=comparison, level=Level.WARN)
-    advice = f"set `{key}` to {excerpt(expected)} in {startup.locate(key)}"
+    advice = f"set `{key}` to {quote_value(expected)} in {startup.locate(key)}"
     if not is_fixed:
         advice += ", or make the same change on every server first"
     return Finding(observed, expected=comparison, hint=Fix(advice))

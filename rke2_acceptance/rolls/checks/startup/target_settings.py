@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-import shlex
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.components.nodes.installation import get_image_version, normalize_version
+from rke2_acceptance.components.nodes.private_files import PrivateFiles, is_plain_path
 from rke2_acceptance.components.nodes.setting_keys import (
     BOOLEANS,
     get_component_flags,
     get_items,
     get_value,
 )
-from rke2_acceptance.components.nodes.startup import Startup, is_plain_path
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode
+from rke2_acceptance.queries.kube.workloads import DaemonSets
 from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.queries.results import require_executed
+from rke2_acceptance.queries.results import Unknown, require_executed
 from rke2_acceptance.rolls.checks.maintenance import build_command
+from rke2_acceptance.rolls.checks.startup.named_files import read_kubelet_drop_ins
 from rke2_acceptance.rolls.checks.startup.nodes import check_nodes_to_restart
 from rke2_acceptance.rolls.checks.target import get_target
 from rke2_acceptance.rolls.releases import load_releases
@@ -28,7 +31,7 @@ from rke2_acceptance.transport.adaptation import DATA_DIR
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
     from rke2_acceptance.inventory.cluster import Node
     from rke2_acceptance.queries.findings import Findings
@@ -37,6 +40,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.releases import RemovedSetting
 
 _CGROUP_V2_FILE: Final = "/sys/fs/cgroup/cgroup.controllers"
+_SEPARATE_NGINX_ARCHIVE_SINCE: Final = (1, 36)
+_NGINX_ARCHIVE: Final = "rke2-images-ingress-nginx"
 _VERSIONED_IMAGES: Final = (
     "runtime-image",
     "kube-apiserver-image",
@@ -53,14 +58,18 @@ def check_target_settings(roll: RollContext) -> Query[Findings]:
 
 def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
     """Yield the requests and the findings for one node."""
-    startup, missing, archives = yield (
+    startup, missing, listing = yield (
         roll.query(Startup).settings.subquery(node),
         roll.query(Startup).missing_paths.subquery(node, [_CGROUP_V2_FILE]),
         build_command(roll.cluster, node, f"sudo -n ls -1 {DATA_DIR}/agent/images"),
     )
     target = get_target(roll)
     yield from _check_removed_settings(node, startup, target)
-    yield from _check_images(startup.values, require_executed(archives).text.splitlines(), target)
+    names = require_executed(listing).text.splitlines()
+    archives = [name for name in names if name.startswith("rke2-images") and ".tar" in name]
+    yield from _check_images(startup.values, archives, target)
+    if archives and (target.major, target.minor) >= _SEPARATE_NGINX_ARCHIVE_SINCE:
+        yield from _check_ingress_archive(roll, archives)
     if missing and _refuses_cgroup_v1(str(target)):
         yield from _check_cgroup_v1_allowed(roll, node, startup)
 
@@ -89,7 +98,7 @@ def _uses(settings: ConfigValues, removed: RemovedSetting) -> bool:
 
 
 def _check_images(
-    settings: ConfigValues, file_names: list[str], target: Rke2Version
+    settings: ConfigValues, archives: list[str], target: Rke2Version
 ) -> Iterator[Finding]:
     """Yield a warning for images that have to be replaced together with the binary.
 
@@ -101,11 +110,25 @@ def _check_images(
             observed = f"its `{key}` is pinned to {version}; change it before you start {target}"
             yield Finding(observed, level=Level.WARN)
     # Reading the version from an archive would mean decompressing gigabytes on every node.
-    archives = [name for name in file_names if name.startswith("rke2-images") and ".tar" in name]
     if archives and not any(target.kubernetes in name for name in archives):
         yield Finding(
             f"it loads its images from archives in agent/images; unless it can pull from a "
             f"registry, put those of {target} there before you restart it",
+            level=Level.WARN,
+        )
+
+
+def _check_ingress_archive(roll: RollContext, archives: list[str]) -> Generator[Any, Any, None]:
+    """Yield a warning if the cluster runs ingress-nginx, which has left the main archive."""
+    if any(name.startswith(_NGINX_ARCHIVE) for name in archives):
+        return
+    daemon_sets = yield or_unknown(roll.query(DaemonSets).all_daemonsets.subquery())
+    if isinstance(daemon_sets, Unknown) or any(
+        daemon_set.name.startswith("rke2-ingress-nginx") for daemon_set in daemon_sets
+    ):
+        yield Finding(
+            f"the main archive of {roll.state.target} does not have ingress-nginx; unless the node "
+            f"can pull from a registry, put the archive {_NGINX_ARCHIVE} into agent/images too",
             level=Level.WARN,
         )
 
@@ -115,23 +138,20 @@ def _check_cgroup_v1_allowed(
 ) -> Generator[Any, Any, None]:
     """Yield a finding unless the kubelet of a node with cgroup v1 is told to accept that."""
     flags = get_component_flags(startup.values, "kubelet-arg")
-    named = [flags.get("config", ""), flags.get("config-dir", "")]
-    paths = [f"'{path}'" for path in named if is_plain_path(path)]
-    paths.append(f"{DATA_DIR}/agent/etc/kubelet.conf.d")
-    pattern = shlex.quote("^[^#]*failCgroupV1.? *: *false")
-    command = f"sudo -n grep -rqsE {pattern} {' '.join(paths)}"
-    in_file, registered = yield (
-        build_command(roll.cluster, node, command),
+    named = filter(is_plain_path, [flags.get("config", "")])
+    files, drop_ins, registered = yield (
+        roll.query(PrivateFiles).read.subquery(node, named),
+        read_kubelet_drop_ins(roll, node, startup.values),
         or_unknown(roll.query(Nodes).node_object.subquery(node)),
     )
     if isinstance(registered, RegisteredNode) and _refuses_cgroup_v1(registered.kubelet):
         # This kubelet runs, so it has been told in some way.
         return
-    if "fail-cgroupv1" in flags:
-        is_allowed = BOOLEANS.get(flags["fail-cgroupv1"]) is False
-    else:
-        is_allowed = require_executed(in_file).rc == 0
-    if not is_allowed:
+    values = [
+        parse_yaml_file(file).get_text("failCgroupV1") for file in (*files.values(), *drop_ins)
+    ]
+    in_files = next(filter(None, reversed(values)), "")
+    if BOOLEANS.get(flags.get("fail-cgroupv1", in_files)) is not False:
         yield Finding(
             f"it uses cgroup v1, on which the kubelet of {roll.state.target} does not start",
             hint=Fix(

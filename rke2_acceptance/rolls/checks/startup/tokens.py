@@ -6,12 +6,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rke2_acceptance.components.nodes.setting_keys import get_value
+from rke2_acceptance.components.nodes.setting_values import TokenDigest, quote_value
 from rke2_acceptance.components.nodes.startup import Startup
-from rke2_acceptance.components.nodes.tokens import TokenDigest, Tokens
+from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.query import or_unknown
-from rke2_acceptance.queries.results import excerpt, require_known
+from rke2_acceptance.queries.results import require_known
 from rke2_acceptance.rolls.checks.maintenance import format_advice
 from rke2_acceptance.rolls.checks.startup.nodes import check_nodes_to_restart, list_nodes_to_restart
 from rke2_acceptance.transport.adaptation import DATA_DIR
@@ -49,6 +50,11 @@ def check_tokens(roll: RollContext) -> Query[Findings]:
         advise = partial(_build_advice, roll, startup, known)
         token = yield tokens.configured.subquery(node, "token")
         digests = {key: digest for key, (_, digest) in known.items()}
+        if token is None and _uses_stored_token(node, startup):
+            token = yield tokens.stored.subquery(node, "token")
+            if token and get_value(startup.values, "server"):
+                observed = "it has `server` but no `token`, so it starts only while it has its data"
+                yield Finding(observed, level=Level.WARN)
         if finding := _check_token(node, startup, token, digests):
             key = "token" if node.role is Role.CONTROL_PLANE else "agent-token"
             yield finding if finding.level is Level.WARN else finding.copy_with(hint=advise(key))
@@ -56,6 +62,14 @@ def check_tokens(roll: RollContext) -> Query[Findings]:
             yield finding
 
     return (yield from check_nodes_to_restart(roll, check))
+
+
+def _uses_stored_token(node: Node, startup: StartupSettings) -> bool:
+    """Return whether a node without a `token` reads the one in its data directory."""
+    if node.role is not Role.CONTROL_PLANE or get_value(startup.values, "token-file"):
+        return False
+    # A server without etcd has to log in to `server` at every start.
+    return node.runs_etcd or not get_value(startup.values, "server")
 
 
 def _check_token(
@@ -68,10 +82,7 @@ def _check_token(
     is_server = node.role is Role.CONTROL_PLANE
     if token is None:
         if path := get_value(startup.values, "token-file"):
-            return Finding(f"its `token-file`, {excerpt(path)}, is missing or empty")
-        # The first server generates a token, and reads it from its data directory from then on.
-        if is_server and not get_value(startup.values, "server"):
-            return None
+            return Finding(f"its `token-file`, {quote_value(path)}, is missing or empty")
         return Finding("it has no token with which to join the cluster")
     accepted = [current["token"]] if is_server else current.values()
     is_known = token.password in {digest.password for digest in accepted}
@@ -119,5 +130,5 @@ def _build_advice(
     name = "token" if digest.password == current["token"][1].password else key
     source = format_advice(roll.cluster, server, f"sudo cat {DATA_DIR}/server/{name}")
     path = get_value(startup.values, "token-file")
-    place = excerpt(path) if path else "`token` in RKE2's configuration"
+    place = quote_value(path) if path else "`token` in RKE2's configuration"
     return Fix(f"set {place} to the output of this:\n{source}")

@@ -1,25 +1,28 @@
-"""Only the wanted keys of RKE2's configuration leave a node, however YAML writes the values."""
+"""No secret is kept of RKE2's configuration, however YAML writes the values."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from rke2_acceptance.components.nodes.rke2 import Rke2
 from rke2_acceptance.components.nodes.rke2_config import (
-    ALL_KEYS_EXCEPT_SECRETS,
     CONFIG_PATH,
     RETAINED_CONFIG_KEYS,
-    RUNBOOK_KEYS,
-    merge_rke2_configs,
-    parse_rke2_config,
 )
-from rke2_acceptance.inventory.verdicts import InconclusiveError
-from selftests.components.real_shell import build_result, run_in_shell
+from rke2_acceptance.components.nodes.setting_values import reduce_settings
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.queries.results import ParseError, value_or_unknown
+from selftests.components.nodes.config_text import parse_config
+from selftests.components.real_shell import ShellClient
+from selftests.components.world import Reply, build_result, wetopi
 from selftests.lab.world import ask, world_at
 
 SECRET = "CANARY/wJalr+XUtnFEMI="
+NODE = wetopi().node("rke-cp02")
 KEY = "etcd-s3-secret-key"
 EXPECTED = {"cni": ("none",), "tls-san": ("a", "b")}
 
@@ -76,8 +79,16 @@ READABLE_DOCUMENTS = {
     "explicit keys": "? cni\n: none\n? tls-san\n: [a, b]\n",
     "appending": "cni: none\ntls-san: a\ntls-san+: b\n",
     "comments": f"cni: none # t: {SECRET}\ntls-san: # {SECRET}\n#{SECRET}\n- a # it's\n- b\n",
+    "tabs": "cni:\tnone\t# note\ntls-san: [a,\tb]\t\n",
+    "JSON with tabs": json.dumps(AS_DICT, indent="\t"),
+    "repeated appending": "cni: none\ntls-san+: a\ntls-san+: b\n",
+    "aliases": "x: &a none\ncni: *a\nz: &a [a, b]\ntls-san: *a\n",
+    "an ignored merge key": f"{PLAIN_DOCUMENT}<<: {{server: 'https://a'}}\n",
+    "an ignored second document": f"{PLAIN_DOCUMENT}---\ncni: canal\n",
 }
-UNREADABLE_DOCUMENTS = {
+MISTYPED_DOCUMENTS = {
+    "value without its key": f"cni: none\n  {SECRET}\n",
+    "secret as a key": f"{SECRET}: a\n",
     "alias of a secret": f"token: &a {SECRET}\nserver: *a\n",
     "alias of a redefined anchor": f"cni: &a none\ntoken: &a {SECRET}\nserver: *a\n",
     "alias as a key": f"token: &a server\n*a : {SECRET}\n",
@@ -99,7 +110,7 @@ UNREADABLE_DOCUMENTS = {
     "nested lists": f"token: [[a],\nserver: {SECRET}]\n",
     "comment sign in a value": "cni: |\n  none #x\n",
     "Unicode line break": f"cni: none\u2028token: {SECRET}\n",
-    "the filter's markers": f"\fcni: {SECRET}\v",
+    "control characters": f"\fcni: {SECRET}\v",
     "not a mapping": f"- {SECRET}\n",
 }
 
@@ -109,33 +120,35 @@ def world():
     return world_at("c")
 
 
-@pytest.fixture(params=["real sed", "lab"])
+@pytest.fixture(params=["real shell", "lab"])
 def read_config(request, tmp_path, world):
-    """Return a function that filters a file, and fails if the secret is in the output."""
+    """Return a function that reads a file, and fails if the secret is in what is kept."""
 
-    def read(text, selection=RUNBOOK_KEYS):
+    def send_to_lab(requests):
+        (sent,) = requests
+        reply = ask(world, NODE.name, sent.command, limit=60)
+        assert reply.known
+        assert sent.secret
+        return {sent: build_result(sent, Reply(reply.out, stderr=reply.err, rc=reply.rc))}
+
+    def read(text):
         if request.param == "lab":
-            world.hosts["rke-cp02"].files.add_file(CONFIG_PATH, text.encode(), 0o600)
-            command = selection.build_file_command(CONFIG_PATH)
-            reply = ask(world, "rke-cp02", command, limit=60)
-            assert reply.known
-            result = build_result(command, reply.rc, reply.out.encode(), reply.err.encode())
+            world.hosts[NODE.name].files.add_file(CONFIG_PATH, text.encode(), 0o600)
+            client = SimpleNamespace(send=send_to_lab)
         else:
-            path = tmp_path / "config.yaml"
-            path.write_bytes(text.encode())
-            result = run_in_shell(selection.build_file_command(str(path)))
-        assert b"CANARY" not in result.stdout + result.stderr
-        return merge_rke2_configs(selection.read(result))
+            client = ShellClient(tmp_path)
+            client.write("etc/config.yaml", text)
+        assert "CANARY" not in repr(Startup(wetopi(), client).settings(NODE))
+        return Rke2(wetopi(), client).config_values(NODE)
 
     return read
 
 
 @pytest.mark.parametrize("entry", SECRET_ENTRIES.values(), ids=SECRET_ENTRIES)
-def test_a_secret_stays_on_the_node_and_hides_no_other_key(read_config, entry):
+def test_a_secret_is_not_kept_and_hides_no_other_key(read_config, entry):
     text = f"{entry}\ncni: none\n{entry.replace('key', 'key2')}\ntls-san: [a, b]\n"
     assert yaml.safe_load(text).keys() & {"cni", "server", "tls-san"} == EXPECTED.keys()
     assert read_config(text) == EXPECTED
-    assert read_config(text, ALL_KEYS_EXCEPT_SECRETS) == EXPECTED
 
 
 @pytest.mark.parametrize("text", READABLE_DOCUMENTS.values(), ids=READABLE_DOCUMENTS)
@@ -143,10 +156,19 @@ def test_wanted_values_are_read_correctly(read_config, text):
     assert read_config(text) == EXPECTED
 
 
-@pytest.mark.parametrize("text", UNREADABLE_DOCUMENTS.values(), ids=UNREADABLE_DOCUMENTS)
-def test_what_cannot_be_filtered_is_inconclusive(read_config, text):
-    with pytest.raises(InconclusiveError):
-        read_config(text)
+@pytest.mark.parametrize("text", MISTYPED_DOCUMENTS.values(), ids=MISTYPED_DOCUMENTS)
+def test_a_misplaced_secret_is_in_neither_the_values_nor_the_error(read_config, text):
+    assert "CANARY" not in repr(value_or_unknown(lambda: read_config(text)))
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["a: " + "[" * 500 + "]" * 500, "a: &a x\n" + "a: &a [*a, *a, *a]\n" * 50],
+    ids=["nesting", "aliases"],
+)
+def test_a_document_beyond_a_limit_is_refused(text):
+    with pytest.raises(ParseError, match="more than 64 levels, or aliases that expand"):
+        parse_config(text)
 
 
 @pytest.mark.parametrize("text", ["", "\n", "---\n", f"# {SECRET}", "{}\n", f"other: {SECRET}"])
@@ -162,14 +184,12 @@ FRAGMENTS = [
 
 @settings(max_examples=150, derandomize=True, deadline=None)
 @given(fragments=st.lists(st.sampled_from(FRAGMENTS), max_size=12))
-def test_the_filter_never_disagrees_with_a_yaml_parser(tmp_path_factory, fragments):
+def test_the_parser_agrees_with_pyyaml_on_strings(fragments):
     text = "token: " + "".join(fragments) + "\ntls-san: a\n"
-    path = tmp_path_factory.getbasetemp() / "generated.yaml"
-    path.write_text(text)
     try:
-        document = yaml.safe_load(text)
-        (values,) = RUNBOOK_KEYS.read(run_in_shell(RUNBOOK_KEYS.build_file_command(str(path))))
-    except (yaml.YAMLError, ValueError, InconclusiveError):
+        document = yaml.load(text, yaml.CSafeLoader)
+    except (yaml.YAMLError, ValueError):
         return
-    wanted = {key: document[key] for key in document.keys() & RETAINED_CONFIG_KEYS}
-    assert values == parse_rke2_config(json.dumps(wanted))
+    keys = document.keys() & {"token", *RETAINED_CONFIG_KEYS}
+    strings = {key: [document[key]] for key in keys if isinstance(document[key], str)}
+    assert reduce_settings(strings).items() <= parse_config(text).items()

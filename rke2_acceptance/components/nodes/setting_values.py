@@ -1,0 +1,186 @@
+"""Reduces the values of settings to what may be kept: digests, and values of the expected form.
+
+A typing mistake can move a secret into any setting. A value that does not have the form that its
+key expects is therefore replaced by a placeholder, which is equal only to that of the same value.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import re
+import secrets
+from dataclasses import dataclass, field
+from ipaddress import ip_interface
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.nodes.setting_keys import BOOLEANS, FORMS, Form, is_credential
+from rke2_acceptance.queries.results import excerpt
+from rke2_acceptance.queries.secrets import register_secret
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+
+# With a key that lasts only for this run, a placeholder cannot be used to guess its value.
+_DIGEST_KEY: Final = secrets.token_bytes(16)
+_PLACEHOLDER: Final = re.compile(r"<hidden [0-9a-f]{16}>")
+_MAX_VALUE_LENGTH: Final = 4096
+
+_BOOTSTRAP_TOKEN: Final = r"[a-z0-9]{6}\.[a-z0-9]{16}"
+_TOKEN_PREFIX: Final = re.compile(r"(K10[0-9a-f]*)::([^:]*:)?")
+WORDS: Final = re.compile(r"[A-Za-z][a-z]{0,14}[0-9]?(-([a-z]{1,15}[0-9]?|[0-9.]{1,5})){0,9}")
+"""Matches names such as `rke2-ingress-nginx` and `cis-1.23`, but no generated secret."""
+_HOST: Final = (
+    rf"(?!{_BOOTSTRAP_TOKEN}\Z)[\w*-]{{1,63}}(\.[\w-]{{1,63}})+\.?"
+    r"|(?i:(?!.*[a-z0-9]{14})[a-z0-9-]{1,31})"
+)
+# After a space, only an extension tells the rest of a path from a line that YAML has joined to it.
+_PATH: Final = r"/[\w./@+=:,~-]*( [\w ./-]*\.[a-z]{2,6})?"
+_LABEL_NAME: Final = r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
+_LABEL_KEY: Final = rf"([a-z0-9]([-a-z0-9.]{{0,251}}[a-z0-9])?/)?{_LABEL_NAME}"
+_PATTERNS: Final = {
+    Form.BOOLEAN: "|".join(BOOLEANS),
+    Form.WORDS: WORDS.pattern,
+    Form.HOSTS: _HOST,
+    Form.URL: rf"(?i:https?://([\w.-]+|\[[0-9a-f:.]+\])(:\d+)?(/[a-z]{{0,15}})?)|({_HOST}):\d+",
+    Form.PATH: _PATH,
+    Form.LABELS: rf"{_LABEL_KEY} *= *({_LABEL_NAME})?",
+    Form.TAINTS: rf"{_LABEL_KEY}(=({_LABEL_NAME})?)?:(NoSchedule|PreferNoSchedule|NoExecute)",
+    Form.IMAGE: r"[a-z0-9./:_-]+:v[\w.+-]+(@sha256:[0-9a-f]{64})?",
+    Form.SCHEDULE: (
+        r"((CRON_)?TZ=[\w/+-]+ +)?"
+        r"(@[a-z]{5,8}( [0-9.hms]+)?|(([0-9*/,?-]|[A-Za-z]{3}\b)++\s*+){1,6})"
+    ),
+}
+_LIST_FORMS: Final = {Form.ADDRESSES, Form.HOSTS, Form.LABELS, Form.TAINTS, Form.URL, Form.WORDS}
+FILE_FLAG: Final = re.compile(r"(.*-)?(config|kubeconfig|(config|policy|ca|cert|key|auth)-file)")
+"""Matches the flags of Kubernetes' components that name a file which must exist."""
+_FORMS_BY_COMPONENT_FLAG: Final = {
+    f"{FILE_FLAG.pattern}|config-dir|root-dir": Form.PATH,
+    "listen-.*-urls": Form.URL,
+    "fail-cgroupv1": Form.BOOLEAN,
+    "node-labels": Form.LABELS,
+    "register-with-taints": Form.TAINTS,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class TokenDigest:
+    """What can be compared about a token.
+
+    Attributes:
+        password: The SHA-256 of the part that the long and the short form have in common.
+        authority: The CA's hash in the long form, or "" for the short form.
+        is_bootstrap: Whether it has the form of the tokens that `rke2 token create` prints.
+        modified: For a token that a server has stored, when it wrote it, in epoch seconds.
+    """
+
+    password: str = field(repr=False)
+    authority: str = field(repr=False)
+    is_bootstrap: bool
+    modified: int = 0
+
+
+class HiddenToken(str):
+    """The placeholder for a token, with its digest."""
+
+    __slots__ = ("digest",)
+    digest: TokenDigest | None
+
+
+def parse_token(text: str) -> TokenDigest | None:
+    """Parse `K10<CA hash>::<user>:<password>` or a bare password, which may contain colons."""
+    password = text.strip()
+    authority = ""
+    if prefix := _TOKEN_PREFIX.match(password):
+        authority = prefix[1].removeprefix("K10")
+        password = password[prefix.end() :]
+    if not password:
+        return None
+    register_secret(password)
+    has_user = prefix is not None and prefix[2] is not None
+    is_bootstrap = not has_user and re.fullmatch(_BOOTSTRAP_TOKEN, password) is not None
+    return TokenDigest(hashlib.sha256(password.encode()).hexdigest(), authority, is_bootstrap)
+
+
+def reduce_value(key: str, text: str) -> str:
+    """Return what may be kept of a setting's value, and have it redacted if it is a credential."""
+    value = text.strip()
+    form = FORMS.get(key, Form.OTHER)
+    # RKE2 replaces credentials by asterisks on its Node.
+    if is_credential(key) and value.strip("*"):
+        return _reduce_credential(form, value)
+    if form is not Form.ARGUMENT:
+        return keep_if_expected(form, value)
+    name, separator, argument = value.lstrip("-").partition("=")
+    if not WORDS.fullmatch(re.sub("[_+]", "-", name).removesuffix("-")):
+        return _hide(value)
+    forms = (form for flags, form in _FORMS_BY_COMPONENT_FLAG.items() if re.fullmatch(flags, name))
+    return name + separator + keep_if_expected(next(forms, Form.OTHER), argument)
+
+
+def reduce_settings(settings: Mapping[str, Iterable[str]]) -> ConfigValues:
+    """Reduce the settings on a Node object, so that they compare with those in its files."""
+    return {
+        key: tuple(reduce_value(key, value) for value in values) for key, values in settings.items()
+    }
+
+
+def _reduce_credential(form: Form, value: str) -> str:
+    """Return the placeholder of a credential. That of a datastore stands only for its location."""
+    if form is Form.TOKEN:
+        token = HiddenToken(_hide(value))
+        token.digest = parse_token(value)
+        return token
+    if form is Form.DATASTORE:
+        login, _, location = value.split("://", 1)[-1].rpartition("@")
+        register_secret(login.partition(":")[2])
+        return _hide(location.partition("?")[0] or value)
+    register_secret(value)
+    return _hide(value)
+
+
+def keep_if_expected(form: Form, value: str) -> str:
+    """Return the value with a placeholder for each item that does not have the form."""
+    items = [item.strip() for item in value.split(",")] if form in _LIST_FORMS else [value]
+    return ",".join(
+        item if _has_form(form, item) else _hide(item.lower() if form is Form.HOSTS else item)
+        for item in items
+    )
+
+
+def _has_form(form: Form, item: str) -> bool:
+    """Return whether one item of a value has the form."""
+    if len(item) > _MAX_VALUE_LENGTH:
+        return False
+    if form in _PATTERNS and re.fullmatch(_PATTERNS[form], item):
+        return True
+    try:
+        ip_interface(item)
+    except ValueError:
+        return False
+    # The zone of an IPv6 address may be any text.
+    return form in {Form.ADDRESSES, Form.HOSTS} and "%" not in item
+
+
+def _hide(value: str) -> str:
+    """Return the placeholder for a value. An empty value stays empty."""
+    digest = hmac.digest(_DIGEST_KEY, value.encode(errors="replace"), "sha256")
+    return f"<hidden {digest[:8].hex()}>" if value else ""
+
+
+def is_hidden(value: str) -> bool:
+    """Return whether a value is a placeholder."""
+    return _PLACEHOLDER.fullmatch(value) is not None
+
+
+def describe_value(value: str) -> str:
+    """Return a value with an explanation in place of its placeholders."""
+    return _PLACEHOLDER.sub("<unexpected text that may be a secret>", value)
+
+
+def quote_value(value: str) -> str:
+    """Return a value for a message."""
+    return excerpt(describe_value(value))

@@ -1,0 +1,172 @@
+"""Parses a YAML file on a node as Go programs do, with errors that never quote it.
+
+Go's parser is a port of libyaml, so the syntax is libyaml's. PyYAML's later stages are not used,
+because they drop repeated keys, refuse repeated anchors, and convert scalars by other rules.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+import yaml
+
+from rke2_acceptance.inventory.document import FastSafeLoader
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.secrets import without_traceback
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.components.nodes.private_files import PrivateFile
+
+YamlValue: TypeAlias = "str | list[YamlValue] | YamlMapping"
+
+_MAX_DEPTH: Final = 64
+_MAX_EXPANDED_LENGTH: Final = 1024 * 1024
+_CONSTANTS: Final = {
+    spelling: value
+    for value, words in {"true": "y yes on true", "false": "n no off false", "": "~ null"}.items()
+    for word in words.split()
+    for spelling in (word, word.title(), word.upper())
+}
+_FLOAT: Final = re.compile(r"[-+]?(\.[0-9]++|[0-9]++(\.[0-9]*+)?)([eE][-+]?[0-9]++)?")
+
+
+class InvalidFileError(InconclusiveError):
+    """A file that RKE2 needs at its start is not valid, so its settings are not known."""
+
+
+@dataclass(frozen=True, slots=True)
+class YamlMapping:
+    """A mapping without a printable form. Its entries are in order, and a key may be repeated."""
+
+    entries: list[tuple[str, YamlValue]] = field(default_factory=list, repr=False)
+
+    def get_text(self, key: str) -> str:
+        """Return the key's last value if that is a scalar, or else an empty string."""
+        value = dict(self.entries).get(key)
+        return value if isinstance(value, str) else ""
+
+    def walk(self) -> Iterator[YamlMapping]:
+        """Yield this mapping and the mappings among its values, at any depth."""
+        pending = [self]
+        while pending:
+            mapping = pending.pop()
+            yield mapping
+            pending += [value for _, value in mapping.entries if isinstance(value, YamlMapping)]
+
+
+@without_traceback
+def parse_yaml_file(file: PrivateFile) -> YamlMapping:
+    """Parse the first document of a file. Its scalars become the text that Go prints for them.
+
+    Raises:
+        InvalidFileError: The document is neither a valid mapping nor empty.
+        InconclusiveError: It exceeds a limit.
+    """
+    try:
+        return _Composer(file).read_document()
+    except yaml.MarkedYAMLError as error:
+        # An unclosed quote or bracket is noticed only later, often at the end of the file.
+        is_unclosed = re.search("quoted|simple key|flow sequence", error.context or "")
+        mark = error.context_mark if is_unclosed else error.problem_mark
+        line = mark.line + 1 if mark else 1
+    except yaml.reader.ReaderError as error:
+        line = file.data.count(b"\n", 0, error.position) + 1
+    if b"\t" in file.data and not yaml.__with_libyaml__:
+        observed = f"{file.name} has tabs, which PyYAML reads as RKE2 does only with libyaml"
+        raise InconclusiveError(Finding(observed, hint=Fix("install PyYAML from its wheel")))
+    raise _build_syntax_error(file, line)
+
+
+def _build_syntax_error(file: PrivateFile, line: int) -> InvalidFileError:
+    """Return the error for a file, with only its path and the line."""
+    return InvalidFileError(
+        Finding(
+            f"{file.name} is not valid YAML at line {line}, so RKE2 would not start",
+            hint=Fix(f"correct the indentation, the quoting or the encoding of {file.name}"),
+        )
+    )
+
+
+class _Composer:
+    """Builds the values of a document from the parser's events, within limits."""
+
+    def __init__(self, file: PrivateFile) -> None:
+        self._file = file
+        self._events = yaml.parse(file.read_bytes(), FastSafeLoader)
+        self._anchors: dict[str, tuple[YamlValue, int]] = {}
+        self._expanded_length = 0
+
+    def read_document(self) -> YamlMapping:
+        """Return the root of the first document."""
+        for event in self._events:
+            if isinstance(event, yaml.NodeEvent):
+                root = self._read_value(event, 0)
+                # An error directly behind the root is raised with the document's last event.
+                next(self._events)
+                if isinstance(root, YamlMapping):
+                    return root
+                if root:
+                    raise self._refuse(event)
+                break
+        return YamlMapping()
+
+    def _read_value(self, event: yaml.NodeEvent, depth: int) -> YamlValue:
+        """Return the value that begins with the event."""
+        if depth > _MAX_DEPTH or self._expanded_length > _MAX_EXPANDED_LENGTH:
+            observed = (
+                f"{self._file.name} has more than {_MAX_DEPTH} levels, or aliases that expand "
+                f"to more than {_MAX_EXPANDED_LENGTH // 1024} KiB"
+            )
+            raise InconclusiveError(Finding(observed, hint=Fix("simplify the file")))
+        start = self._expanded_length
+        self._expanded_length += 1
+        if isinstance(event, yaml.AliasEvent):
+            if event.anchor not in self._anchors:
+                raise self._refuse(event)
+            value, length = self._anchors[event.anchor]
+            self._expanded_length += length
+            return value
+        if isinstance(event, yaml.ScalarEvent):
+            self._expanded_length += len(event.value)
+            is_text = event.style or event.tag == "tag:yaml.org,2002:str"
+            value = event.value if is_text else _format_plain_scalar(event.value)
+        else:
+            value = self._read_collection(event, depth)
+        if event.anchor:
+            self._anchors[event.anchor] = value, self._expanded_length - start
+        return value
+
+    def _read_collection(self, start: yaml.NodeEvent, depth: int) -> YamlValue:
+        """Return the list or the mapping that begins with the event."""
+        items = []
+        while isinstance(event := next(self._events), yaml.NodeEvent):
+            items.append(self._read_value(event, depth + 1))
+        if isinstance(start, yaml.SequenceStartEvent):
+            return items
+        pairs = zip(items[::2], items[1::2], strict=True)
+        return YamlMapping([(key, value) for key, value in pairs if isinstance(key, str)])
+
+    def _refuse(self, event: yaml.Event) -> InvalidFileError:
+        """Return the syntax error for the event's line."""
+        return _build_syntax_error(self._file, event.start_mark.line + 1 if event.start_mark else 1)
+
+
+def _format_plain_scalar(text: str) -> str:
+    """Return an unquoted scalar as Go prints it: `yes` becomes `true`, and `0644` becomes `420`."""
+    if not (text.isascii() and re.match("[-+.0-9]", text)):
+        return _CONSTANTS.get(text, text)
+    digits = text.replace("_", "")
+    with suppress(ValueError):
+        number = int(digits, 8 if re.fullmatch("[-+]?0[0-7]+", digits) else 0)
+        if number.bit_length() <= 64:
+            return str(number)
+    if _FLOAT.fullmatch(digits) and math.isfinite(float(digits)):
+        return str(float(digits)).removesuffix(".0")
+    return text

@@ -1,0 +1,31 @@
+"""H13: RKE2's configuration files have no mistake that goes unnoticed while it runs."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rke2_acceptance.components.nodes.startup import Startup, check_ignored_keys
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
+from rke2_acceptance.queries.findings import Finding, Level, Urgency, split_into_findings
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.health.context import HealthContext
+    from rke2_acceptance.inventory.cluster import Node
+
+
+def check_configuration(ctx: HealthContext, node: Node) -> Iterator[Finding]:
+    """Yield a warning for a syntax error, and for each misspelled key."""
+    try:
+        findings = list(check_ignored_keys(node, ctx.query(Startup).settings(node)))
+    except InvalidFileError as error:
+        findings = split_into_findings(error)
+    for finding in findings:
+        yield Finding(
+            finding,
+            code="H13.configuration",
+            where=node.name,
+            level=Level.WARN,
+            urgency=Urgency.AT_RISK,
+        )

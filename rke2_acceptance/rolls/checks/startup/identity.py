@@ -1,0 +1,214 @@
+"""Checks that a node would come back with the same name, address, role and data."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from ipaddress import ip_interface
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.components.nodes.setting_keys import (
+    get_component_flags,
+    get_items,
+    get_value,
+    is_enabled,
+)
+from rke2_acceptance.components.nodes.setting_values import (
+    is_hidden,
+    reduce_value,
+)
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.results import (
+    excerpt,
+    parse_stdout,
+    require_executed,
+    require_success,
+)
+from rke2_acceptance.rolls.checks.maintenance import build_command
+from rke2_acceptance.rolls.events import RollKind
+from rke2_acceptance.transport.adaptation import DATA_DIR
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Iterable, Iterator
+
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+    from rke2_acceptance.components.nodes.startup import StartupSettings
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.kube.nodes import RegisteredNode
+    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.rolls.checks.context import RollContext
+    from rke2_acceptance.rolls.checks.startup.shared_settings import ServerSettings
+
+
+class _Address(JsonModel, frozen=True):
+    local: str = ""
+    scope: str = ""
+
+
+class _Interface(JsonModel, frozen=True, rename=None):
+    ifname: str = ""
+    addr_info: tuple[_Address, ...] = ()
+
+
+class _Route(JsonModel, frozen=True):
+    dst: str = ""
+    dev: str = ""
+    metric: int = 0
+
+
+def check_identity(
+    roll: RollContext,
+    node: Node,
+    startup: StartupSettings,
+    running: ConfigValues,
+    registered: RegisteredNode,
+) -> Generator[Any, Any, None]:
+    """Yield a finding for each change after which the node would not be the same one."""
+    yield from _check_settings(node, startup, running)
+    commands = ("uname -n", "cat /etc/hostname", "ip -j addr show", "ip -j -4 route")
+    current_name, stored_name, interfaces, routes = yield [
+        build_command(roll.cluster, node, command) for command in commands
+    ]
+    if _is_named_after_host(startup.values):
+        yield from _check_host_name(roll, node, startup, current_name, stored_name)
+    links = parse_stdout(require_success(interfaces), as_json(list[_Interface]))
+    if get_items(startup.values, "node-ip"):
+        yield from _check_configured_address(node, startup, running, links)
+    elif "bind-address" not in startup.values:
+        table = parse_stdout(require_success(routes), as_json(list[_Route]))
+        yield from _check_default_address(node, startup, registered, links, table)
+
+
+def _check_settings(
+    node: Node, startup: StartupSettings, running: ConfigValues
+) -> Iterator[Finding]:
+    """Yield a finding for each pending change of a setting that identifies the node."""
+    settings = startup.values
+
+    def refuse(key: str, consequence: str) -> Finding:
+        return Finding(
+            f"its `{key}` has changed since RKE2 started, so {consequence}",
+            hint=Fix(f"undo that change in {startup.locate(key)}"),
+        )
+
+    data_dirs = {get_value(values, "data-dir") or DATA_DIR for values in (settings, running)}
+    if len({path.rstrip("/") for path in data_dirs}) > 1:
+        yield refuse("data-dir", "it would start without its certificates and its data")
+    names = {
+        "",
+        reduce_value("node-name", node.name.lower()),
+        get_value(running, "node-name").lower(),
+    }
+    if get_value(settings, "node-name").lower() not in names:
+        yield refuse("node-name", "it would register as another node")
+    if is_enabled(settings, "with-node-id") != is_enabled(running, "with-node-id"):
+        yield refuse("with-node-id", "it would register as another node")
+    if node.role is not Role.CONTROL_PLANE:
+        return
+    for key in ("disable-etcd", "disable-apiserver"):
+        if is_enabled(settings, key) != is_enabled(running, key):
+            yield refuse(key, "it would come back with another role")
+    if bool(get_value(settings, "datastore-endpoint")) != bool(
+        get_value(running, "datastore-endpoint")
+    ):
+        yield refuse("datastore-endpoint", "it would come back without the cluster's data")
+    addresses = {*map(str, (node.address, *node.ip_addresses)), *get_items(running, "node-ip")}
+    if node.runs_etcd and not addresses.issuperset(get_items(settings, "node-ip")[:1]):
+        yield refuse("node-ip", "etcd would not recognize it as its member")
+
+
+def check_same_datastore(startup: StartupSettings, servers: ServerSettings) -> Iterator[Finding]:
+    """Yield a finding unless most servers name the same database. Its Node does not record it."""
+    key = "datastore-endpoint"
+    location = get_value(startup.values, key)
+    counts = Counter(filter(None, (get_value(values, key) for values in servers.on_disk.values())))
+    if location and 2 * counts[location] <= counts.total():
+        yield Finding(
+            f"its `{key}` names another host or database than that of other servers",
+            hint=Fix(f"correct it in {startup.locate(key)}, unless both lead to the same data"),
+        )
+
+
+def _is_named_after_host(settings: ConfigValues) -> bool:
+    """Return whether RKE2 takes the node's name from the kernel's host name."""
+    return not (
+        get_value(settings, "node-name")
+        or get_value(settings, "cloud-provider-name") == "aws"
+        or is_enabled(settings, "node-name-from-cloud-provider-metadata")
+        or "hostname-override" in get_component_flags(settings, "kubelet-arg")
+    )
+
+
+def _check_host_name(
+    roll: RollContext, node: Node, startup: StartupSettings, current: Result, stored: Result
+) -> Iterator[Finding]:
+    """Yield a finding if the host's name is not the Node's, now or after a reboot."""
+    expected = node.name.lower()
+    if is_enabled(startup.values, "with-node-id"):
+        expected = re.sub(r"-[0-9a-f]{8}\Z", "", expected)
+    hint = Fix(f"set `node-name: {expected}` in {startup.locate('node-name')}")
+    name = require_success(current).text.strip()
+    # Without a name in this file, or with `localhost`, the name comes from DHCP.
+    names_at_boot = re.findall(
+        r"(?m)^[ \t]*+(?!localhost\b)([^#\s]+)", require_executed(stored).text
+    )
+    if name.lower() != expected:
+        observed = f"its host name is now {excerpt(name)}, so it would register as another node"
+        yield Finding(observed, hint=hint)
+    elif names_at_boot and names_at_boot[0].lower() != expected:
+        yield Finding(
+            f"/etc/hostname has {excerpt(names_at_boot[0])}, so it would register as another node "
+            "after a reboot",
+            hint=hint,
+            level=Level.FAIL if roll.state.kind is RollKind.REBOOT else Level.WARN,
+        )
+
+
+def _list_addresses(links: Iterable[_Interface]) -> set[str]:
+    """Return the addresses of the interfaces, except loopback and link-local ones."""
+    entries = (entry for link in links for entry in link.addr_info)
+    return {entry.local for entry in entries if entry.scope not in {"host", "link"}}
+
+
+def _check_configured_address(
+    node: Node, startup: StartupSettings, running: ConfigValues, links: list[_Interface]
+) -> Iterator[Finding]:
+    """Yield a finding if the host does not have the first address in `node-ip`."""
+    first = get_items(startup.values, "node-ip")[0]
+    if is_hidden(first):
+        return
+    address = ip_interface(first).ip
+    if not address.is_unspecified and str(address) not in _list_addresses(links):
+        # etcd has to bind the address, but a kubelet may have been running behind NAT.
+        may_work = not node.runs_etcd and first in get_items(running, "node-ip")
+        yield Finding(
+            f"its `node-ip`, {address}, is on none of its interfaces",
+            hint=Fix(f"give the host that address, or correct {startup.locate('node-ip')}"),
+            level=Level.WARN if may_work else Level.FAIL,
+        )
+
+
+def _check_default_address(
+    node: Node,
+    startup: StartupSettings,
+    registered: RegisteredNode,
+    links: list[_Interface],
+    routes: list[_Route],
+) -> Iterator[Finding]:
+    """Yield a finding if RKE2 would pick another address, which is that of the default route."""
+    chosen = registered.get_annotation("rke2.io/internal-ip") or ""
+    known = [*filter(None, chosen.split(",")), *registered.valid_addresses]
+    defaults = [route for route in routes if route.dst == "default"]
+    device = min(defaults, key=lambda route: route.metric, default=_Route()).dev
+    preferred = _list_addresses(link for link in links if link.ifname == device)
+    candidates = preferred or _list_addresses(links)
+    if known and candidates.isdisjoint(known):
+        consequence = ", and etcd would not recognize it as its member" if node.runs_etcd else ""
+        yield Finding(
+            f"it would come back with another address than {excerpt(known[0])}{consequence}",
+            details=["without `node-ip`, RKE2 uses the interface of the default route"],
+            hint=Fix(f"keep the address, and set it as `node-ip` in {startup.locate('node-ip')}"),
+            level=Level.FAIL if node.runs_etcd else Level.WARN,
+        )

@@ -1,0 +1,169 @@
+"""Checks that the files which a node's unit and settings name exist and can be parsed."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.components.nodes.private_files import (
+    PrivateFile,
+    PrivateFiles,
+    is_plain_path,
+)
+from rke2_acceptance.components.nodes.setting_keys import (
+    Form,
+    get_component_flags,
+    get_value,
+)
+from rke2_acceptance.components.nodes.setting_values import (
+    FILE_FLAG,
+    is_hidden,
+    keep_if_expected,
+)
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError, parse_yaml_file
+from rke2_acceptance.queries.commands import RKE2_CONFIG
+from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
+from rke2_acceptance.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.queries.results import (
+    excerpt,
+)
+from rke2_acceptance.queries.secrets import register_secret, without_traceback
+from rke2_acceptance.transport.adaptation import DATA_DIR
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Iterator
+
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+    from rke2_acceptance.components.nodes.startup import StartupSettings
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.rolls.checks.context import RollContext
+
+REGISTRIES_PATH: Final = f"{RKE2_CONFIG}/registries.yaml"
+_FILE_KEYS: Final = (
+    "agent-token-file",
+    "cloud-provider-config",
+    "datastore-cafile",
+    "datastore-certfile",
+    "datastore-keyfile",
+    "kubelet-path",
+    "resolv-conf",
+)
+_API_SERVER_FILE_KEYS: Final = ("audit-policy-file", "pod-security-admission-config-file")
+_API_SERVER_COMPONENTS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+_YAML_SETTING: Final = re.compile(
+    "config|(.*-)?kubeconfig|audit-policy-file|.*-config-file"
+    "|(authentication|authorization|encryption-provider|image-credential-provider)-config"
+)
+"""Matches the settings and flags that name a YAML file. A cloud provider's file may be INI."""
+_TYPED_SETTINGS: Final = {"config", "audit-policy-file"}
+"""Those whose files cannot be decoded without `apiVersion` and `kind`."""
+_GENERATED_DROP_INS: Final = ("/00-rke2-defaults.conf", "/10-cli-config.conf")
+"""The kubelet's drop-ins that RKE2 writes again at every start."""
+
+
+def check_named_files(
+    roll: RollContext, node: Node, startup: StartupSettings
+) -> Generator[Any, Any, None]:
+    """Yield a finding for each file that the start needs and that is missing or invalid."""
+    unit = startup.unit
+    sources = dict.fromkeys(
+        (unit.program, unit.binary, *unit.environment_files), get_rke2_unit_name(node)
+    )
+    if not startup.files:
+        sources[unit.named_config_path] = "`config`"
+    documents = {}
+    for path, key, setting in _list_named_files(node, startup.values):
+        sources[path] = f"`{key}`"
+        if is_hidden(path):
+            yield Finding(
+                f"its `{key}` names a file by something other than a plain, absolute path",
+                hint=Fix(f"correct it in {startup.locate(key)} on {node.name}"),
+                level=Level.UNKNOWN,
+            )
+        elif path and _YAML_SETTING.fullmatch(setting):
+            documents[path] = setting in _TYPED_SETTINGS
+    registries = get_value(startup.values, "private-registry") or REGISTRIES_PATH
+    find_missing = roll.query(Startup).missing_paths
+    missing, files, drop_ins = yield (
+        find_missing.subquery(node, sources),
+        roll.query(PrivateFiles).read.subquery(node, [*documents, registries]),
+        read_kubelet_drop_ins(roll, node, startup.values),
+    )
+    for file in (*(files[path] for path in documents), *drop_ins):
+        if file.exists:
+            yield from _check_document(file, needs_type=documents.get(file.path, True))
+    if not files[registries].exists and registries != REGISTRIES_PATH:
+        observed = f"its `private-registry`, {excerpt(registries)}, does not exist"
+        yield Finding(observed, expected="so it will use no mirror", level=Level.WARN)
+    try:
+        certificates = _list_registry_certificates(files[registries])
+    except InvalidFileError as error:
+        yield from split_into_findings(error)
+    else:
+        sources |= dict.fromkeys(certificates, registries)
+        missing |= yield find_missing.subquery(node, certificates)
+    for path in sorted(missing & sources.keys()):
+        is_policy = sources[path] == "`audit-policy-file`"
+        yield Finding(
+            f"{excerpt(path)}, which {sources[path]} names, does not exist",
+            expected="so RKE2 would write a policy that logs nothing" if is_policy else "",
+            hint=Fix("restore the file, or remove the setting that names it"),
+        )
+
+
+def read_kubelet_drop_ins(
+    roll: RollContext, node: Node, settings: ConfigValues
+) -> Query[list[PrivateFile]]:
+    """Return the operator's drop-ins for the kubelet, in the order in which it reads them."""
+    data_dir = get_value(settings, "data-dir") or DATA_DIR
+    named = get_component_flags(settings, "kubelet-arg").get("config-dir", "")
+    directories = filter(is_plain_path, (f"{data_dir}/agent/etc/kubelet.conf.d", named))
+    patterns = [f"{directory}/*.conf" for directory in directories]
+    files = yield from roll.query(PrivateFiles).read.subquery(node, patterns)
+    return [file for file in files.values() if not file.path.endswith(_GENERATED_DROP_INS)]
+
+
+def _check_document(file: PrivateFile, *, needs_type: bool) -> Iterator[Finding]:
+    """Yield a finding if one of Kubernetes' components could not decode the file."""
+    try:
+        document = parse_yaml_file(file)
+    except InvalidFileError as error:
+        yield from split_into_findings(error)
+        return
+    if needs_type and not (document.get_text("apiVersion") and document.get_text("kind")):
+        observed = f"{file.name} lacks `apiVersion` or `kind`, so its component would not start"
+        yield Finding(observed, hint=Fix(f"add both to {file.name}"))
+
+
+@without_traceback
+def _list_registry_certificates(file: PrivateFile) -> list[str]:
+    """Return the files that registries.yaml names, and have its credentials redacted."""
+    paths = []
+    for mapping in parse_yaml_file(file).walk():
+        for key in ("password", "auth", "identity_token"):
+            register_secret(mapping.get_text(key))
+        paths += map(mapping.get_text, ("ca_file", "cert_file", "key_file"))
+    return [keep_if_expected(Form.PATH, path) for path in paths]
+
+
+def _list_named_files(node: Node, settings: ConfigValues) -> Iterator[tuple[str, str, str]]:
+    """Yield each path in the settings, its key, and its component's flag or else the key again."""
+    for key in (*_FILE_KEYS, *(_API_SERVER_FILE_KEYS if node.runs_api_server else ())):
+        yield get_value(settings, key), key, key
+    for component in ("kubelet", *(_API_SERVER_COMPONENTS if node.runs_api_server else ())):
+        for flag, path in get_component_flags(settings, f"{component}-arg").items():
+            if FILE_FLAG.fullmatch(flag):
+                yield _find_host_path(settings, component, path), f"{component}-arg", flag
+
+
+def _find_host_path(settings: ConfigValues, component: str, path: str) -> str:
+    """Return where a path in a static pod is on the node, which an extra mount may change."""
+    for mount in settings.get(f"{component}-extra-mount", ()):
+        source, _, rest = mount.partition(":")
+        destination = rest.partition(":")[0].rstrip("/")
+        if destination and f"{path}/".startswith(f"{destination}/"):
+            return posixpath.normpath(source + path.removeprefix(destination))
+    return path

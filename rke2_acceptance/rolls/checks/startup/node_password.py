@@ -1,0 +1,99 @@
+"""Checks that a node still has the password with which it has registered its name."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Any, Final
+
+from rke2_acceptance.components.nodes.private_files import (
+    PrivateFile,
+    PrivateFiles,
+)
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.kube.configuration import Secret
+from rke2_acceptance.queries.kube.model import parse_object
+from rke2_acceptance.queries.kube.objects import parse_response_or_none
+from rke2_acceptance.queries.requests import KubeGet
+from rke2_acceptance.queries.results import (
+    ParseError,
+)
+from rke2_acceptance.queries.secrets import without_traceback
+from rke2_acceptance.rolls.checks.startup.nodes import check_nodes_to_restart
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.findings import Findings
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.queries.requests import Result
+    from rke2_acceptance.rolls.checks.context import RollContext
+
+_PASSWORD_PATH: Final = "/etc/rancher/node/password"
+# RKE2 stores `$1:<salt>:<log2 of N>:<r>:<p>:<key>` of scrypt. The cost is limited to its own.
+_HASH: Final = re.compile(r"\$1:((?:[0-9a-f]{2})+):([1-9]|1[0-5]):8:1:([A-Za-z0-9+/]{86})")
+_SCRYPT_MEMORY_BYTES: Final = 64 * 1024 * 1024
+
+
+def check_node_passwords(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each node whose name the servers would not give back to it."""
+    return check_nodes_to_restart(roll, partial(_check_node, roll))
+
+
+def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
+    """Yield the requests and the findings for one node."""
+    name = f"{node.name}.node-password.rke2"
+    files, response = yield (
+        roll.query(PrivateFiles).read.subquery(node, [_PASSWORD_PATH]),
+        KubeGet(Secret.path_of(name, "kube-system"), roll.limits.kubectl, secret=True),
+    )
+    file = files[_PASSWORD_PATH]
+    try:
+        is_rejected = _is_rejected(file, response)
+    except InconclusiveError:
+        # A node is resumed to repair it, and it may be the one that took the API down.
+        if not roll.options.get("resume"):
+            raise
+        yield Finding("its node password could not be verified", level=Level.WARN)
+        return
+    if is_rejected:
+        state = "is not the one that it has registered" if file.exists else "is missing"
+        yield Finding(
+            f"{_PASSWORD_PATH} {state}, so the servers would reject the node",
+            hint=Fix(
+                "restore the file; if it is lost, run this right before the restart: "
+                f"kubectl -n kube-system delete secret {name}"
+            ),
+        )
+
+
+@without_traceback
+def _is_rejected(file: PrivateFile, response: Result) -> bool:
+    """Return whether the Secret has another password's hash. Without one, any password will do."""
+
+    def verify(text: str) -> bool:
+        return _matches_hash(file, parse_object(text, Secret).read_text("hash"))
+
+    return parse_response_or_none(response, verify) is False
+
+
+# A gate runs several times while its requests are collected, and scrypt is slow on purpose.
+@lru_cache(maxsize=1024)
+def _matches_hash(file: PrivateFile, stored: str) -> bool:
+    """Return whether the password in the file has the stored hash."""
+    if not (match := _HASH.fullmatch(stored)):
+        raise ParseError("the hash of the node password has an unknown format")
+    salt, cost, expected = match.groups()
+    key = hashlib.scrypt(
+        file.read_bytes().strip(),
+        salt=bytes.fromhex(salt),
+        n=2 ** int(cost),
+        r=8,
+        p=1,
+        maxmem=_SCRYPT_MEMORY_BYTES,
+    )
+    return key == base64.b64decode(f"{expected}==")

@@ -1,0 +1,138 @@
+"""Finds the settings with which RKE2 or one of its components exits at its start."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.components.nodes.setting_keys import (
+    BOOLEANS,
+    FORMS,
+    Form,
+    get_component_flags,
+    get_items,
+    get_value,
+    is_enabled,
+)
+from rke2_acceptance.components.nodes.setting_values import (
+    is_hidden,
+    quote_value,
+)
+from rke2_acceptance.queries.findings import Finding, Fix
+from rke2_acceptance.queries.results import (
+    excerpt,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+    from rke2_acceptance.components.nodes.startup import StartupSettings
+
+CHOICES: Final = {
+    "profile": ("cis", "etcd"),
+    "cni": ("calico", "canal", "cilium", "flannel", "multus", "none"),
+    "ingress-controller": ("ingress-nginx", "traefik", "none"),
+    "egress-selector-mode": ("agent", "cluster", "pod", "disabled"),
+}
+_EXPECTED_BY_FORM: Final = {
+    Form.ADDRESSES: "an IP address or range",
+    Form.ARGUMENT: "a flag in the form NAME=VALUE",
+    Form.LABELS: "a valid label in the form KEY=VALUE",
+    Form.TAINTS: "a taint in the form KEY=VALUE:EFFECT, with an effect such as NoSchedule",
+}
+_RESERVED_LABEL: Final = re.compile(r"(.*\.)?(kubernetes|k8s)\.io/.*")
+_KUBELET_LABEL: Final = re.compile(
+    r"(.*\.)?(kubelet|node)\.kubernetes\.io/.*|kubernetes\.io/(hostname|arch|os)"
+    r"|beta\.kubernetes\.io/(arch|os|instance-type)"
+    r"|(topology|failure-domain\.beta)\.kubernetes\.io/(zone|region)"
+)
+"""Matches the reserved labels that a kubelet may give itself."""
+
+
+def check_values(startup: StartupSettings, proven: ConfigValues) -> Iterator[Finding]:
+    """Yield a finding for each value that stops the start. Those in `proven` are known to work."""
+    yield from _check_choices(startup, proven)
+    yield from _check_forms(startup, proven)
+    yield from _check_labels(startup)
+    yield from _check_combinations(startup)
+
+
+def _refuse(startup: StartupSettings, key: str, observed: str, advice: str) -> Finding:
+    """Return a finding about a setting, with advice that says where it is given."""
+    return Finding(f"its `{key}` {observed}", hint=Fix(f"{advice} in {startup.locate(key)}"))
+
+
+def _check_choices(startup: StartupSettings, proven: ConfigValues) -> Iterator[Finding]:
+    """Yield a finding for each value that is not one of its setting's choices."""
+    settings = startup.values
+    for key, choices in CHOICES.items():
+        values = [get_value(settings, key)] if key == "profile" else get_items(settings, key)
+        for value in values:
+            if value not in {"", *choices, *get_items(proven, key)}:
+                observed = f"is {quote_value(value)}, which RKE2 refuses"
+                yield _refuse(startup, key, observed, f"use one of {', '.join(choices)}")
+    # RKE2 counts a plugin twice if both a file and a flag name it.
+    plugins = ",".join(settings.get("cni", ())).split(",")
+    if len(plugins) != (2 if plugins[0] == "multus" else 1):
+        observed = f"is {quote_value(','.join(plugins))}, which RKE2 refuses"
+        yield _refuse(startup, "cni", observed, "name one plugin, or multus and then one plugin,")
+
+
+def _check_forms(startup: StartupSettings, proven: ConfigValues) -> Iterator[Finding]:
+    """Yield a finding for each value that does not have the form that its setting requires."""
+    for key, values in startup.values.items():
+        form = FORMS[key]
+        if form is Form.BOOLEAN and values[-1] not in {*BOOLEANS, ""}:
+            observed = "is neither true nor false, which RKE2 refuses"
+            yield _refuse(startup, key, observed, "correct it")
+        untried = set(get_items(startup.values, key)) - set(get_items(proven, key))
+        if form in _EXPECTED_BY_FORM and any(map(is_hidden, untried)):
+            observed = f"has an item that is not {_EXPECTED_BY_FORM[form]}, so it would not start"
+            yield _refuse(startup, key, observed, "correct it")
+
+
+def _check_labels(startup: StartupSettings) -> Iterator[Finding]:
+    """Yield a finding for each label or taint that the kubelet may not give itself."""
+    flags = get_component_flags(startup.values, "kubelet-arg")
+    for flag, form in (("node-labels", Form.LABELS), ("register-with-taints", Form.TAINTS)):
+        if any(map(is_hidden, flags.get(flag, "").split(","))):
+            observed = f"has an item in {flag} that is not {_EXPECTED_BY_FORM[form]}"
+            yield _refuse(startup, "kubelet-arg", observed, "correct it")
+    labels_by_key = {
+        "node-label": get_items(startup.values, "node-label"),
+        "kubelet-arg": flags.get("node-labels", "").split(","),
+    }
+    for key, labels in labels_by_key.items():
+        for label in labels:
+            name = label.partition("=")[0].strip()
+            if _RESERVED_LABEL.fullmatch(name) and not _KUBELET_LABEL.fullmatch(name):
+                observed = f"has the reserved label {excerpt(name)}, with which the kubelet exits"
+                advice = "set the label with `kubectl label node` instead, and remove it"
+                yield _refuse(startup, key, observed, advice)
+
+
+def _check_combinations(startup: StartupSettings) -> Iterator[Finding]:
+    """Yield a finding for a leftover reset, and for settings that exclude each other."""
+    settings = startup.values
+    refuse = partial(_refuse, startup)
+    if is_enabled(settings, "cluster-reset"):
+        observed = "is set, so its next start would reset etcd to this one member"
+        yield refuse("cluster-reset", observed, "remove it")
+    elif get_value(settings, "cluster-reset-restore-path"):
+        observed = "is left over from a restore, and RKE2 refuses it without a reset"
+        yield refuse("cluster-reset-restore-path", observed, "remove it")
+    has_cis_profile = get_value(settings, "profile") == "cis"
+    if has_cis_profile and BOOLEANS.get(get_value(settings, "protect-kernel-defaults")) is False:
+        yield refuse(
+            "protect-kernel-defaults", "is false, which `profile: cis` refuses", "remove it"
+        )
+    if get_value(settings, "cloud-provider-config") and "cloud-provider-name" not in settings:
+        observed = "is set without `cloud-provider-name`, which RKE2 refuses"
+        yield refuse("cloud-provider-config", observed, "remove it or name the provider")
+    # RKE2 only asks whether these are set, so an empty value counts too.
+    has_provider = settings.keys() & {"cloud-provider-name", "cloud-provider-config"}
+    if has_provider and "node-external-ip" in settings:
+        observed = "is set together with a cloud provider, which RKE2 refuses"
+        yield refuse("node-external-ip", observed, "remove it")

@@ -1,0 +1,19 @@
+"""Parses the text of a configuration file as the suite does with a node's file."""
+
+from rke2_acceptance.components.nodes.private_files import PrivateFile
+from rke2_acceptance.components.nodes.rke2_config import (
+    CONFIG_PATH,
+    merge_rke2_configs,
+    parse_config_file,
+)
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.results import ParseError
+
+
+def parse_config(text):
+    """Return the file's settings. A refusal becomes the `ParseError` that fuzz tests expect."""
+    file = PrivateFile(CONFIG_PATH, text.encode(errors="surrogatepass"))
+    try:
+        return merge_rke2_configs(parse_config_file(file).entries)
+    except InconclusiveError as error:
+        raise ParseError(str(error)) from None

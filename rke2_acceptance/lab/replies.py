@@ -1,7 +1,6 @@
 """Canned replies and other overrides of a command's simulated output.
 
-`host` and `pod` (`namespace/name`) are globs. `command` is searched for in the command line,
-in which a path that the suite looks up on the node also counts as RKE2's default path.
+`host` and `pod` (`namespace/name`) are globs. `command` is searched for in the command line.
 """
 
 import asyncio
@@ -12,7 +11,6 @@ from fnmatch import fnmatchcase
 
 LOCALE_WARNING = b"bash: warning: setlocale: LC_ALL: cannot change locale (es_ES.UTF-8)\n"
 FILLER_BLOCK = b"0123456789abcdef" * 4095 + b"0123456789abcde\n"
-_PATH_WITH_LOOKUP = re.compile(r'"\$\{(?:data|rke2):-([^}]+)\}"')
 # Part of a command that a gate has gained, and the same part of a command that it always sent.
 _ADDED_COMMANDS = {
     # Since release 0.2, phase F also checks the checkout. `git .* grep` matches this pipeline.
@@ -98,8 +96,7 @@ class CannedReply:
     def _matches(self, line: str) -> bool:
         """Return whether this fixed response applies to the command line and has uses left."""
         has_uses_left = self.times is None or self.use_count < self.times
-        spellings = (line, _PATH_WITH_LOOKUP.sub(r"\1", line))
-        matches = has_uses_left and any(map(self.command.search, spellings))
+        matches = has_uses_left and self.command.search(line) is not None
         return matches and not is_meant_for_older_command(self.command, line)
 
     async def consume_and_wait(self) -> None:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from kubernetes.client import V1Taint
 
-    from rke2_acceptance.components.nodes.rke2_config import ConfigValues
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.inventory.cluster import Cluster, Node, Taint
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
 

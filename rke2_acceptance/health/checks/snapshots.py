@@ -185,6 +185,57 @@ def _get_max_age(ctx: HealthContext, node: Node) -> timedelta:
     return find_longest_interval(schedule) + timedelta(seconds=ctx.limits.snapshot_grace)
 
 
+def _is_admin_host_a_server(cluster: Cluster) -> bool:
+    """Return whether a copy on the admin host would be lost together with the servers."""
+    return any(node.name == cluster.admin_host for node in cluster.control_planes)
+
+
+def _build_no_copy_warning(ctx: HealthContext) -> Finding:
+    """Return the warning for a cluster that has no place for copies, and none in the default."""
+    host = ctx.cluster.admin_host
+    steps = ["Set `etcd-s3` in RKE2's configuration on the servers."]
+    if not _is_admin_host_a_server(ctx.cluster):
+        steps.append(
+            f"Or copy the snapshots to {host} regularly, and name that directory as "
+            "`operations.snapshots` in the inventory."
+        )
+    return Finding(
+        "no copy outside the servers is known, so losing them may lose the cluster",
+        code="H6.no-copy",
+        where="snapshots",
+        level=Level.WARN,
+        urgency=Urgency.AT_RISK,
+        fix=(" ".join(steps),),
+    )
+
+
+def _measure_copies(
+    ctx: HealthContext, snapshots: Sequence[ListedSnapshot], interval: timedelta, limit: timedelta
+) -> tuple[list[timedelta], list[str]]:
+    """Return the ages of the admin host's complete copies, and a remark on each recent file."""
+    ages = []
+    rejected = []
+    sizes = {snapshot.name: snapshot.size for snapshot in snapshots}
+    for path, file in ctx.query(SnapshotFiles).on_admin_host().items():
+        match = _COPY_NAME.fullmatch(name := posixpath.basename(path))
+        if not match or name.endswith(".part"):
+            continue
+        taken = datetime.fromtimestamp(int(match["taken"]), UTC)
+        written = min(file.modified, ctx.now)
+        is_complete = file.size > PAGE_BYTES and (
+            match["extensions"] or file.size % PAGE_BYTES == TRAILER_BYTES
+        )
+        if is_complete and file.size == (sizes.get(name) or file.size):
+            # Copying an old snapshot again does not make it recent.
+            ages.append(ctx.now - (written if written - taken <= interval else taken))
+            problem = f"holds a snapshot of {taken:%Y-%m-%d %H:%M} UTC"
+        else:
+            problem = f"is truncated: it has {file.size} bytes"
+        if ctx.now - written <= limit:
+            rejected.append(f"{name} was written recently, but {problem}")
+    return ages, rejected
+
+
 def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
     """Yield a finding unless S3 or the admin host has a complete copy of a recent snapshot."""
     listed = ctx.query(Snapshots).via_api()
@@ -201,46 +252,20 @@ def _check_copies(ctx: HealthContext) -> Iterator[Finding]:
             message, code="H6.upload", where="s3", urgency=Urgency.AT_RISK, diagnose=diagnose
         )
     has_directory = _has_copy_directory(ctx.cluster)
-    if not (has_directory or uploads or _uses_s3(ctx)):
-        steps = ["Set `etcd-s3` in RKE2's configuration on the servers."]
-        # A copy on an admin host that is itself a server would be lost with the servers.
-        if all(node.name != host for node in ctx.cluster.control_planes):
-            steps.append(
-                f"Or copy the snapshots to {host} regularly, and name that directory as "
-                "`operations.snapshots` in the inventory."
-            )
-        yield Finding(
-            "no copy outside the servers is known, so losing them may lose the cluster",
-            code="H6.no-copy",
-            where="snapshots",
-            level=Level.WARN,
-            urgency=Urgency.AT_RISK,
-            fix=(" ".join(steps),),
-        )
+    is_configured = has_directory or bool(uploads) or _uses_s3(ctx)
+    if not is_configured and _is_admin_host_a_server(ctx.cluster):
+        yield _build_no_copy_warning(ctx)
         return
     interval = _get_cluster_max_age(ctx)
     limit = max(timedelta(seconds=ctx.limits.snapshot_copy_age), interval)
     ages = [ctx.now - upload.created for upload in uploads if not upload.defect]
     rejected: list[str] = []
-    if has_directory and min(ages, default=timedelta.max) > limit:
-        sizes = {snapshot.name: snapshot.size for snapshot in snapshots}
-        for path, file in ctx.query(SnapshotFiles).on_admin_host().items():
-            match = _COPY_NAME.fullmatch(name := posixpath.basename(path))
-            if not match or name.endswith(".part"):
-                continue
-            taken = datetime.fromtimestamp(int(match["taken"]), UTC)
-            written = min(file.modified, ctx.now)
-            is_complete = file.size > PAGE_BYTES and (
-                match["extensions"] or file.size % PAGE_BYTES == TRAILER_BYTES
-            )
-            if is_complete and file.size == (sizes.get(name) or file.size):
-                # Copying an old snapshot again does not make it recent.
-                ages.append(ctx.now - (written if written - taken <= interval else taken))
-                problem = f"holds a snapshot of {taken:%Y-%m-%d %H:%M} UTC"
-            else:
-                problem = f"is truncated: it has {file.size} bytes"
-            if ctx.now - written <= limit:
-                rejected.append(f"{name} was written recently, but {problem}")
+    if (has_directory or not is_configured) and min(ages, default=timedelta.max) > limit:
+        copy_ages, rejected = _measure_copies(ctx, snapshots, interval, limit)
+        ages += copy_ages
+    if not is_configured and min(ages, default=timedelta.max) > limit:
+        yield _build_no_copy_warning(ctx)
+        return
     if ages:
         ctx.record(Measurement("copy_age", min(ages) / _HOUR, "hours", maximum=limit / _HOUR))
     if min(ages, default=timedelta.max) > limit:

@@ -19,7 +19,8 @@ that is marked **acceptable**. A gate without kinds belongs to upgrades and to a
 A gate that does not apply, such as `node.etcd` on an agent, is reported as left out.
 
 Each step begins with the gate `STEP.state`: the roll can be read, it was opened on this cluster,
-and its [rules](upgrades.md#the-rules-of-a-roll) allow the step. `STEP.record` appears only if the
+and its [rules](upgrade-reference.md#the-rules-of-a-roll)
+allow the step. `STEP.record` appears only if the
 decision could not be stored.
 """
 _NOTES = """\

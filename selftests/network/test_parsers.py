@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from rke2_acceptance.inventory.finding_catalog import list_codes
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
 from rke2_acceptance.monitoring.network import build_network_schema
 from rke2_acceptance.network import busybox, hosts
@@ -13,7 +14,6 @@ from rke2_acceptance.network.diagnosis import Symptom
 from rke2_acceptance.network.hosts import Backend
 from rke2_acceptance.network.pods import index_by_family
 from rke2_acceptance.network.probes import Kind, Probe
-from rke2_acceptance.queries.finding_catalog import list_codes
 from rke2_acceptance.queries.kube.model import decode
 from rke2_acceptance.queries.kube.network_policies import ClusterPolicy
 
@@ -138,5 +138,7 @@ def test_the_published_schema_is_current():
 def test_explain_and_the_manual_have_every_code():
     sources = "".join(path.read_text() for path in (PACKAGE_DIR / "network").glob("*.py"))
     codes = {*re.findall(r'"(network\.[a-z]+)"', sources), *(f"network.{s}" for s in Symptom)}
-    manual = (PACKAGE_DIR.parent / "docs" / "network.md").read_text()
-    assert set(list_codes("network")) == codes == set(re.findall(r"`(network\.[a-z-]+)`", manual))
+    manual = (PACKAGE_DIR.parent / "docs" / "findings.md").read_text()
+    assert (
+        set(list_codes("network")) == codes == set(re.findall(r"\*\*`(network\.[a-z-]+)`", manual))
+    )

@@ -19,6 +19,7 @@ from selftests.project.tree import ROOT
 from selftests.session.suite import environment, log_lines
 
 README = (ROOT / "README.md").read_text("utf-8")
+RUNBOOK_PART, HEALTH_PART = README.split("## Checking the health")
 TUTORIAL = (ROOT / "docs" / "tutorial.md").read_text("utf-8")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
 RELEASE = f"rke2-acceptance {PROJECT['version']}"
@@ -46,6 +47,8 @@ def read_steps(page):
     """Return every line of the page's code blocks. A `text` block quotes the previous command."""
     steps = []
     for language, block in re.findall(r"(?ms)^```(\w*)\n(.*?)^```$", page):
+        if language == "python":
+            continue
         if language == "text":
             steps[-1].quoted_output = block
             continue
@@ -112,7 +115,7 @@ class Shell:
 
 
 def install_as_in_the_readme(home):
-    """Run the README's first command on a commit of the working tree; return the environment.
+    """Run the README's installation in a copy of the working tree; return the environment.
 
     uv builds and installs the wheel. So that nothing is downloaded, it leaves out the
     dependencies, and the new environment links to this one's libraries but not to the checkout.
@@ -135,8 +138,8 @@ def install_as_in_the_readme(home):
     }
     shell.run("git init")
     shell.run(f"git --work-tree={shlex.quote(str(ROOT))} add --all -- ':!selftests'")
-    shell.run("git -c user.name=test -c user.email=test@example.com commit --quiet --message=Test")
-    shell.run(read_steps(README)[0].command.replace("REPOSITORY_URL", shell.directory.as_uri()))
+    shell.run("git checkout-index --all")
+    shell.run(read_steps(HEALTH_PART)[0].command)
 
     venv = home / "tools" / "rke2-acceptance"
     (site,) = venv.glob("lib/*/site-packages")
@@ -161,7 +164,7 @@ def check_installed_files(site):
 
 
 def follow_the_readme(shell):
-    for step in read_steps(README)[1:]:
+    for step in read_steps(HEALTH_PART)[1:]:
         needs_no_cluster = re.match(r"export |rke2-acceptance (explain|examples)", step.command)
         if not needs_no_cluster and "--lab" not in step.command:
             step.command = step.command.replace("my-server", "server-1")
@@ -206,6 +209,22 @@ def run_custom_checks(shell):
     output = shell.run("rke2-acceptance --lab test_own.py test_twin.py -v", status=1)
     assert "5 selected: 1 FAIL, 4 PASS" in output
     assert "4 of 4 checks PASS" in shell.run("python -m pytest --lab test_own.py")
+
+
+@pytest.mark.thorough
+def test_the_readmes_runbook_commands_work_in_a_checkout(tmp_path):
+    shell = Shell(tmp_path / "shell", Path(sys.executable).parent)
+    shell.directory = ROOT
+    bring_up, adoption = RUNBOOK_PART.split("## Adopting")
+    commands = [step.command for step in read_steps(bring_up) if step.command.startswith("pytest")]
+    on_the_lab = [command for command in commands if "--lab" in command]
+    assert {command.replace("pytest -m", "pytest --lab -m") for command in commands} == {
+        *on_the_lab
+    }
+    for command in on_the_lab:
+        shell.run(f"{command} --reports={tmp_path}/built")
+    for step in read_steps(adoption):
+        shell.run(f"{step.command} --lab --reports={tmp_path}/adopted")
 
 
 @pytest.mark.external

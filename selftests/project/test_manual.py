@@ -6,11 +6,11 @@ import tomllib
 import pytest
 import yaml
 
-from docs import alert_list, api_reference, gate_list, limit_list, roll_gate_list
+from docs import alert_list, api_reference, finding_list, gate_list, limit_list, roll_gate_list
 from rke2_acceptance.inventory.health_checks import CHECKS
 from selftests.project.tree import ROOT, read_inventory_pages
 
-GENERATORS = [alert_list, api_reference, gate_list, limit_list, roll_gate_list]
+GENERATORS = [alert_list, api_reference, finding_list, gate_list, limit_list, roll_gate_list]
 FILES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 PAGES = {str(path.relative_to(ROOT)): path.read_text("utf-8") for path in FILES}
 EXAMPLE = (ROOT / "inventories" / "wetopi.yaml").read_text("utf-8")
@@ -55,8 +55,14 @@ def test_the_table_of_alerts_is_complete():
 
 
 def test_each_health_check_is_in_the_manual():
-    listed = re.findall(r"(?m)^\| (H\d+) \| ([\w-]+) \|", PAGES["docs/health.md"])
-    assert listed == [(check.id, check.name) for check in CHECKS]
+    listed = re.findall(r"\[(H\d+) ([\w-]+)\]", PAGES["docs/health.md"])
+    assert sorted(listed) == sorted((check.id, check.name) for check in CHECKS)
+
+
+def test_the_readme_quotes_a_real_gate():
+    (source,) = re.findall(r"(?s)```python\n(.*?)```", PAGES["README.md"])
+    assert source.startswith("@gate(")
+    assert source in (ROOT / "tests" / "d" / "test_gates.py").read_text("utf-8")
 
 
 def test_decision_numbers_are_unique_and_sorted():
@@ -92,9 +98,9 @@ def test_the_tutorial_is_under_8_kb():
     assert (ROOT / "docs" / "tutorial.md").stat().st_size < 8_000
 
 
-def test_the_first_part_is_under_160_kb_without_generated_pages():
+def test_the_first_part_has_under_24_500_words_without_generated_pages():
     pages = set((ROOT / "docs").glob("*.md")) - {generator.TARGET for generator in GENERATORS}
-    assert sum(page.stat().st_size for page in pages) < 160_000
+    assert sum(len(page.read_text("utf-8").split()) for page in pages) < 24_500
 
 
 @pytest.mark.parametrize("part", ["docs", "docs/runbook", "docs/development"])

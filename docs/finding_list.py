@@ -1,0 +1,41 @@
+"""Generates docs/findings.md from the catalogue of findings; run it with `make docs`."""
+
+from pathlib import Path
+
+from rke2_acceptance.inventory.finding_catalog import list_codes, load_catalog
+from rke2_acceptance.inventory.health_checks import CHECKS
+from rke2_acceptance.inventory.limits import Limits
+
+TARGET = Path(__file__).with_name("findings.md")
+_PAGE_HEADER = """\
+# Findings
+
+Look up the code of a card here, or run `rke2-acceptance explain H11.memory`.
+`make docs` generates this page from the catalogue of findings, with the default
+[limits](limits.md). [Health](health.md#the-checks) has an index of its checks.
+"""
+
+
+def render() -> str:
+    """Return the page, with a section for each health check and one for the network test."""
+    sections = {f"{check.id} {check.name}": list_codes(check.id) for check in CHECKS}
+    sections["Any health check"] = [code for code in load_catalog() if "." not in code]
+    sections["The network test"] = list_codes("network")
+    return _PAGE_HEADER + "".join(
+        f"\n## {title}\n" + "".join(map(_format_entry, codes)) for title, codes in sections.items()
+    )
+
+
+def _format_entry(code: str) -> str:
+    """Return the meaning, the limit and the repair of a finding."""
+    entry = load_catalog()[code]
+    keys = "".join(f" (`limits.{name}`)" for name in entry.limit_names)
+    return (
+        f"\n**`{code}`**: {entry.meaning}\n\n"
+        f"- Limit: {entry.format_limit(Limits())}{keys}\n"
+        f"- Repair: {entry.repair}\n"
+    )
+
+
+if __name__ == "__main__":
+    TARGET.write_text(render(), encoding="utf-8")

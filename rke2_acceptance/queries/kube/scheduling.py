@@ -16,7 +16,7 @@ from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube.model import parse_quantity
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping
 
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.kube.pod_model import AntiAffinity, NodeSelector, SchedulingRules
@@ -82,6 +82,7 @@ class Scheduler:
             for pod in self._pods[name]:
                 self._neighbours.add(pod, name)
         self._matching: dict[tuple[SchedulingRules, tuple[NodeSelector, ...]], list[str]] = {}
+        self._candidates: dict[object, list[str]] = {}
 
     def list_movable_pods(self, node: str) -> list[PodSummary]:
         """Return the pods that would leave the node, or for "" those that wait for a node."""
@@ -106,44 +107,52 @@ class Scheduler:
         """
         free = {name: room for name, room in self._free.items() if name not in without}
         placed = _Neighbours(self._nodes)
-        choices = [
-            (pod, self._list_matching_nodes(pod.rules, self._list_volume_affinities(pod)))
-            for pod in pods
-        ]
+        choices = [(pod, self._list_candidates(pod)) for pod in pods]
         choices.sort(key=lambda choice: (len(choice[1]), -choice[0].memory, -choice[0].cpu))
+
+        def is_repelled(pod: PodSummary, name: str) -> bool:
+            return self._neighbours.repel(pod, name, without) or placed.repel(pod, name, ())
+
         unplaced = []
-        for pod, matching in choices:
-            lacking: set[str] = set()
-            for name in filter(free.__contains__, matching):
-                short = _list_shortages(free[name], pod)
-                if short and lacking.issuperset(short):
+        for pod, candidates in choices:
+            for name in candidates:
+                if name not in free or _list_shortages(free[name], pod) or is_repelled(pod, name):
                     continue
-                if self._neighbours.repel(pod, name, without) or placed.repel(pod, name, ()):
-                    continue
-                if not short:
-                    free[name] = _subtract_requests(free[name], pod)
-                    placed.add(pod, name)
-                    break
-                lacking.update(short)
+                free[name] = _subtract_requests(free[name], pod)
+                placed.add(pod, name)
+                break
             else:
-                unplaced.append(self._explain(pod, matching, free, lacking))
+                unplaced.append(self._explain(pod, free, is_repelled))
         return unplaced
 
     def _explain(
         self,
         pod: PodSummary,
-        matching: Sequence[str],
-        available: Collection[str],
-        lacking: Collection[str],
+        free: Mapping[str, Mapping[str, float]],
+        is_repelled: Callable[[PodSummary, str], bool],
     ) -> UnplacedPod:
-        """Return the pod with the filter that rejected its last candidates."""
-        if lacking:
-            return UnplacedPod(pod, Obstacle.RESOURCES, tuple(sorted(lacking)))
-        if any(name in available for name in matching):
+        """Return a pod that fits nowhere with the filter that rejected its last nodes."""
+        matching = self._list_matching_nodes(pod.rules, self._list_volume_affinities(pod))
+        for name in matching:
+            if name in free and not is_repelled(pod, name):
+                return UnplacedPod(pod, Obstacle.RESOURCES, tuple(_list_shortages(free[name], pod)))
+        if any(name in free for name in matching):
             return UnplacedPod(pod, Obstacle.OTHER_PODS)
-        if any(name in available for name in self._list_matching_nodes(pod.rules, ())):
+        if any(name in free for name in self._list_matching_nodes(pod.rules, ())):
             return UnplacedPod(pod, Obstacle.VOLUME)
         return UnplacedPod(pod, Obstacle.SELECTOR)
+
+    def _list_candidates(self, pod: PodSummary) -> list[str]:
+        """Return the matching nodes that have room for the pod before any other pod has moved."""
+        affinities = self._list_volume_affinities(pod)
+        key = (pod.rules, affinities, *pod.requests.items())
+        if key not in self._candidates:
+            self._candidates[key] = [
+                name
+                for name in self._list_matching_nodes(pod.rules, affinities)
+                if name in self._free and not _list_shortages(self._free[name], pod)
+            ]
+        return self._candidates[key]
 
     def _list_volume_affinities(self, pod: PodSummary) -> tuple[NodeSelector, ...]:
         """Return where the pod's volumes can be attached. An ephemeral one is created again."""
@@ -195,18 +204,20 @@ class _Neighbours:
         ):
             return True
         labels = self._nodes[node].metadata.labels
-        avoids_them = any(
+        # This comes first, because it is cheap and decides for replicas that avoid each other.
+        is_avoided = any(
+            term.selects(pod.namespace, pod.labels) and not names.issubset(emptied)
+            for domain in labels.items()
+            if domain in self._terms_by_domain
+            for term, names in self._terms_by_domain[domain].items()
+        )
+        return is_avoided or any(
             term.selects(other.namespace, other.labels)
             for term in pod.anti_affinity
             if term.topology_key in labels
             for name in self._nodes_by_domain[term.topology_key, labels[term.topology_key]]
             if name not in emptied
             for other in self._pods[name]
-        )
-        return avoids_them or any(
-            term.selects(pod.namespace, pod.labels) and not names.issubset(emptied)
-            for domain in filter(self._terms_by_domain.__contains__, labels.items())
-            for term, names in self._terms_by_domain[domain].items()
         )
 
 

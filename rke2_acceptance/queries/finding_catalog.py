@@ -1,9 +1,7 @@
 """Gives a finding without repair steps of its own those of its entry in the catalogue."""
 
-from rke2_acceptance.inventory.finding_catalog import find_entry, list_codes
+from rke2_acceptance.inventory.finding_catalog import find_entry
 from rke2_acceptance.queries.findings import Finding
-
-__all__ = ["find_entry", "list_codes", "list_repair_steps"]
 
 
 def list_repair_steps(finding: Finding) -> tuple[str, ...]:

@@ -145,10 +145,17 @@ def _reduce_credential(form: Form, value: str) -> str:
 def keep_if_expected(form: Form, value: str) -> str:
     """Return the value with a placeholder for each item that does not have the form."""
     items = [item.strip() for item in value.split(",")] if form in _LIST_FORMS else [value]
-    return ",".join(
-        item if _has_form(form, item) else _hide(item.lower() if form is Form.HOSTS else item)
-        for item in items
-    )
+    return ",".join(_reduce_item(form, item) for item in items)
+
+
+def _reduce_item(form: Form, item: str) -> str:
+    """Return one item of a value, or its placeholder."""
+    if not _has_form(form, item):
+        return _hide(item.lower() if form is Form.HOSTS else item)
+    # A secret in base64 can be a valid label with an empty value.
+    if form is Form.LABELS and "." not in item:
+        return f"{_hide(item)}="
+    return item
 
 
 def _has_form(form: Form, item: str) -> bool:

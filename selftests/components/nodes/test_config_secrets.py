@@ -53,9 +53,10 @@ FRAGMENT_LENGTH = 10
 def generate_secret(rng):
     """Return a secret in one of the forms that people and tools generate."""
     data = rng.randbytes(rng.choice([12, 16, 20, 32]))
-    encoded = base64.b64encode(data).decode()
+    # With a leading slash, a secret would have the form of a path.
+    encoded = base64.b64encode(data).decode().lstrip("/")
     bootstrap_token = f"{data.hex()[:6]}.{data.hex()[6:22]}"
-    return rng.choice([data.hex(), f"A{encoded}", base64.b32encode(data).decode(), bootstrap_token])
+    return rng.choice([data.hex(), encoded, base64.b32encode(data).decode(), bootstrap_token])
 
 
 def generate_config(rng, templates):
@@ -101,6 +102,10 @@ def test_no_result_or_traceback_has_a_secret_even_before_redaction(templates):
     for seed in range(400):
         text, secret = generate_config(random.Random(seed), templates)
         assert not find_fragments(secret, describe_outcome(text)), text
+
+
+def test_a_secret_that_is_a_valid_label_is_not_kept():
+    assert "CANARY" not in describe_outcome("node-label:\n  - CANARYwJalrXUtnFEMI=")
 
 
 @pytest.mark.parametrize("kind", [KeyError, KeyboardInterrupt])

@@ -39,6 +39,9 @@ def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
     if not startup.unit.program:
         observed = f"{unit} is missing or masked, or has no ExecStart"
         yield Finding(observed, hint=Diagnose(f"systemctl cat {unit}"))
+    elif not startup.unit.binary and startup.unit.program.endswith("bin/rke2"):
+        observed = f"the ExecStart of {unit} has neither `server` nor `agent`"
+        yield Finding(observed, hint=Diagnose(f"systemctl cat {unit}"))
     elif not startup.unit.binary:
         observed = f"{unit} starts RKE2 through a script, whose flags are not checked"
         yield Finding(observed, level=Level.WARN)

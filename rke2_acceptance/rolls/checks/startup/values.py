@@ -10,6 +10,7 @@ from rke2_acceptance.components.nodes.setting_keys import (
     BOOLEANS,
     FORMS,
     Form,
+    find_intended_key,
     get_component_flags,
     get_items,
     get_value,
@@ -57,6 +58,10 @@ def check_values(startup: StartupSettings, proven: ConfigValues) -> Iterator[Fin
     yield from _check_forms(startup, proven)
     yield from _check_labels(startup)
     yield from _check_combinations(startup)
+    # RKE2 skips an unknown key in a file, but not an unknown flag.
+    for flag in sorted(startup.unit.flags.keys() - proven.keys()):
+        if intended := find_intended_key(flag):
+            yield _refuse(startup, flag, "is a flag that RKE2 refuses", f"use --{intended}")
 
 
 def _refuse(startup: StartupSettings, key: str, observed: str, advice: str) -> Finding:

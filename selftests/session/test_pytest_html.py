@@ -258,3 +258,14 @@ def test_a_missing_style_sheet_is_a_usage_error(tmp_path):
 
     assert result.status == 4
     assert "--css=missing.css: cannot be read" in result.text
+
+
+@pytest.mark.thorough
+def test_a_plain_assertion_shows_both_values_in_its_row(tmp_path):
+    check = tmp_path / "test_mine.py"
+    check.write_text("def test_count(cluster):\n    assert len(cluster.control_planes) == 5\n")
+    suite("--lab", f"--reports={tmp_path}", check.name, cwd=tmp_path)
+
+    ((row,),) = read_report(find_report(tmp_path)).tests.values()
+    (observed,) = (cell for cell in row["resultsTableRow"] if "col-observed" in cell)
+    assert "3 == 5" in observed

@@ -9,6 +9,7 @@ from rke2_acceptance import gates
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.legacy_text import get_finding_codes
 from rke2_acceptance.applylog.state.gate_status import CriterionState, list_gate_statuses
+from rke2_acceptance.applylog.state.history import LoggedRun
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.health_checks import CHECKS
 from rke2_acceptance.inventory.ownership import NETWORK_CHECK
@@ -43,6 +44,8 @@ if TYPE_CHECKING:
 VERDICT_ORDER: Final = tuple(
     map(Verdict, ("FAIL", "UNKNOWN", "BLOCKED", "UNAUTHORIZED", "PASS", "ATTESTED", "DEFERRED"))
 )
+NOT_DUE: Final = "NOT DUE"
+"""Shown in place of a verdict for a drill that is already done."""
 _HEALTH_SELECTION: Final = "health"
 
 
@@ -126,8 +129,11 @@ def build_run_cards(
         if roll_run
         else _build_failure_cards(records, log)
     )
-    missed = max(0, selected_count - len({record.key for record in records}))
-    if abort_reason or missed or not (records or roll_run):
+    run = LoggedRun(run_id, [line for line in log.lines if line.run == run_id])
+    missed = max(0, selected_count - len(run.not_due) - len({record.key for record in records}))
+    if run.not_due and not (records or abort_reason or missed):
+        cards.append(_build_nothing_measured_card(list(run.not_due), log))
+    elif abort_reason or missed or not (records or roll_run):
         reasons = [abort_reason, missed and f"{format_count(missed, 'gate')} not reached"]
         cards.append(
             Card(
@@ -142,7 +148,7 @@ def build_run_cards(
             _format_pass_summary(records, verdicts, "gate", roll_run.started) if records else ""
         )
         return [roll_cards.build_roll_success_card(roll_run, log, summary)]
-    return cards or [_build_success_card(records, log)]
+    return cards or [_build_success_card(records, log, run)]
 
 
 def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[Card]:
@@ -154,7 +160,17 @@ def _build_failure_cards(records: Sequence[GateRecord], log: LogState) -> list[C
     return sorted(cards, key=lambda card: card.status in {CardStatus.UNKNOWN, CardStatus.BLOCKED})
 
 
-def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
+def _build_nothing_measured_card(drill_ids: Sequence[str], log: LogState) -> Card:
+    """Return the card of a run that selected only drills, none of which was due."""
+    command = advice.make_command_formatter(log)(
+        f"--gate={','.join(drill_ids)}", "--authorize=NAME"
+    )
+    step = advice.Advice(command, ["only if you want to repeat these drills:"])
+    headline = "nothing was measured, because none of the selected drills is due"
+    return Card(CardStatus.INCOMPLETE, "", headline, build_advice_rows(step))
+
+
+def _build_success_card(records: Sequence[GateRecord], log: LogState, run: LoggedRun) -> Card:
     """Return the card of a run in which nothing failed, although drills may be unauthorized."""
     skipped = {record.gate: record for record in records if record.verdict is Verdict.UNAUTHORIZED}
     verdicts = {record.key: record.verdict for record in records if record.gate not in skipped}
@@ -182,11 +198,20 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
         card.gate_names = format_gate_names(record for record in records if record.key in verdicts)
     if warning_count := sum(len(as_list(record.facts.get("remarks"))) for record in records):
         card.headline += f" {format_count(warning_count, 'warning')}."
+    if run.not_due:
+        card.headline += f" Not due: {', '.join(run.not_due)}."
+    if phases and run.end and run.end.fields.get("status"):
+        # The cause is `--fail-on=warning` or an error that only pytest reports.
+        card.status = CardStatus.WARN if warning_count else CardStatus.INCOMPLETE
     step = advice.get_advice(statuses, log) if phases else None
     if skipped:
         drills = _list_due_drills(skipped, statuses, log)
-        not_run = f"{format_count(len(skipped), 'drill')} not run."
-        card.headline += f" {_format_due_drills(drills, graph) if drills else not_run}"
+        not_run = f"{format_count(len(skipped), 'drill')} not run without --authorize=NAME."
+        card.status = CardStatus.UNAUTHORIZED
+        card.gate_names = ", ".join(skipped)
+        card.headline = (
+            f"{_format_due_drills(drills, graph) if drills else not_run} {card.headline}"
+        )
         if drills and not (
             advice.list_open_problems(statuses, log) or advice.get_drill_advice(log)
         ):
@@ -195,7 +220,7 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState) -> Card:
             )
         first = next(iter(skipped.values()))
         if not verdicts:
-            card = Card(CardStatus.UNAUTHORIZED, ", ".join(skipped), to_single_line(first.summary))
+            card.headline = to_single_line(first.summary)
         elif FindingCode.NOT_AUTHORIZED not in get_finding_codes(first):
             card.rows["why"] = [to_single_line(first.summary)]
     card.rows |= build_advice_rows(step)

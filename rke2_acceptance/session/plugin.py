@@ -17,7 +17,7 @@ from rke2_acceptance.session.health import selection as health_selection
 from rke2_acceptance.session.interrupt_hooks import get_run
 from rke2_acceptance.session.interrupts import SignalHandler
 from rke2_acceptance.session.marks import get_gate, get_gate_key, get_gate_or_check, get_node
-from rke2_acceptance.session.order import adopting, attesting, selection
+from rke2_acceptance.session.order import adopting, attesting, dependencies, selection
 from rke2_acceptance.session.outcomes import GateAttempt, NotRunError, compute_exit_status
 from rke2_acceptance.session.output import html_report, terminal
 from rke2_acceptance.session.rolls import plugin as roll_plugin
@@ -103,6 +103,8 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         selection.add_missing_prerequisites(session)
     if option.adopt and CLUSTER in config.stash and not (option.plan or option.collectonly):
         adopting.exclude_measured_gates(session, target.read_log(config))
+    if ROLL_REQUEST not in config.stash:
+        selection.add_prerequisites_stale_after_restore(session)
     graph = build_graph(target.load_cluster(config) if any(map(get_gate, session.items)) else None)
     if CLUSTER in config.stash and any(map(get_gate, session.items)):
         selection.fit_selection_to_cluster(session, graph)
@@ -119,11 +121,8 @@ def pytest_collection_finish(session: pytest.Session) -> None:
     cluster, ids = config.stash.get(CLUSTER, None), {gate.id for gate in gates.values()}
     attesting.require_statements_usable(attesting.parse_attest_options(option.attest), ids, cluster)
     if cluster:
-        waits_for = {task.key: task.waits_for for task in graph.tasks}
         for item in gates:
-            key = get_gate_key(item)
-            depends = list(waits_for.get(key, ()))
-            item.add_marker(pytest.mark.dependency(name=key, depends=depends, scope="session"))
+            dependencies.mark_gate(item, dependencies.list_prerequisite_keys(item, graph))
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -159,6 +158,10 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     with signal_handler.defer_signals("opening the log, stopping after it"):
         config.stash[RUN] = run = startup.start_run(config, gates, signal_handler)
         run.live = live
+        if selection.REPEATS_AFTER_RESTORE in config.stash:
+            run.add_note(
+                "prerequisites that last passed before the restore are checked again first"
+            )
         terminal.start_screen(session, run)
     if signal_handler.received_signal:
         raise session.Interrupted(f"interrupted by {signal_handler.received_signal}")
@@ -244,7 +247,7 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
     with signal_handler.defer_signals("writing the end of the run"):
         if run.current is not None:
             run.finish_gate(run.current)
-        verdicts = [run.verdicts.get(key) for _, _, key in run.selected]
+        verdicts = [run.verdicts.get(key) for _, _, key in run.selected if key not in run.not_due]
         if ROLL_REQUEST in session.config.stash:
             # Passing its gates is not enough for a step, whose decision must be recorded too.
             verdicts = [Verdict.FAIL if session.config.stash[COMMAND_FAILED] else Verdict.PASS]
@@ -253,6 +256,8 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
         )
         # A test that is neither gate nor check may also have failed.
         status = status or int(bool(session.testsfailed))
+        if not status and ROLL_REQUEST not in session.config.stash:
+            status = int(run.is_stopped_by_open_undo())
         if not status and session.config.option.rke2_fail_on == "warning":
             status = _apply_fail_on_warning(run)
         run.recorder.flush_if_incomplete()

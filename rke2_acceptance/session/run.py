@@ -7,12 +7,15 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rke2_acceptance.applylog.describe import ATTESTATION_FACT
+from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.liveness import RunLock
 from rke2_acceptance.applylog.record import GateRecord, LineKind
 from rke2_acceptance.applylog.state import history
+from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.report.drill_advice import list_due_undos
 from rke2_acceptance.session.batch import prefetch_phase
 from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
 from rke2_acceptance.session.order import attesting
@@ -21,6 +24,7 @@ from rke2_acceptance.session.records import Recorder, build_undo_record
 from rke2_acceptance.session.run_state import RunState
 
 if TYPE_CHECKING:
+    from rke2_acceptance.applylog.state.log_state import LogState
     from rke2_acceptance.drills.recovery import UndoFailedError
     from rke2_acceptance.gates import Gate
     from rke2_acceptance.inventory.attestations import Attestation
@@ -162,12 +166,14 @@ class Run(RunState):
             return gate.adoptable
         if not gate.attestable_retroactively or self.drills.is_in_scope(gate):
             return False
+        if gate.drill:
+            return gate.id in self.statements
         if not (
             gate.id in self.statements
             or attesting.get_recorded_statement(self._earlier_records.get(gate.id))
         ):
             return False
-        return gate.drill or all(
+        return all(
             self.effective_verdicts.get(gate_id) is Verdict.ATTESTED for gate_id in gate.depends_on
         )
 
@@ -190,6 +196,21 @@ class Run(RunState):
         self.write_log(LineKind.GATE, identity=self.identity, **record.to_fields())
         return record
 
+    def is_stopped_by_open_undo(self) -> bool:
+        """Return whether this run has gates, and a drill's change may still be in effect."""
+        if all(gate.is_custom for gate, _, _ in self.selected):
+            return False
+        try:
+            return bool(list_due_undos(self.read_log_with_running_drills()))
+        except LedgerError:
+            return True
+
+    def read_log_with_running_drills(self) -> LogState:
+        """Return the log's state, in which other runs' live drills do not look like killed ones."""
+        log = self.ledger.read()
+        log.undo_tracker.running_drills = find_running_drills(self.ledger.folder, self.ledger.run)
+        return log
+
     def close_log(self, status: int) -> None:
         """Record how the run ended."""
         self.status = status
@@ -203,6 +224,7 @@ class Run(RunState):
             ]
         counts = Counter(map(str, self.verdicts.values()))
         totals = {verdict.value: counts[verdict] for verdict in Verdict if counts[verdict]}
-        self.recorder.write_end(status=status, verdicts=totals)
+        optional_fields = {"not_due": self.not_due} if self.not_due else {}
+        self.recorder.write_end(status=status, verdicts=totals, **optional_fields)
         if self.phase is not None or self.identity:
             self.send_log_anchor()

@@ -83,7 +83,8 @@ def test_a_cordon_without_an_undo_timer_is_reported_but_not_removed(tmp_path):
         assert lab.eventually(lab.unhealthy) == []
         lab.inside(lambda: cordon(lab.world, "rke-platform01", wanted=True))
         next_run = runners.run(READ_ONLY)
-        assert next_run.status == 0
+        assert next_run.status == 1
+        assert "UNDO NOT CONFIRMED" in next_run.text
         assert lab.inside(lab.unhealthy) == ["rke-platform01 is cordoned"]
         inspection = runners.told_of(dead_run)
         assert inspection["state"] == "failed"

@@ -106,7 +106,7 @@ def test_an_attested_drill_is_not_run(tmp_path):
     assert kinds == ["gate", "gate"]
 
     rerun = suite(*target, "--gate=C.5")
-    assert rerun.status == 0, rerun.text
+    assert (rerun.status, verdicts(tmp_path)["C.5"]) == (1, "UNAUTHORIZED"), rerun.text
     both = suite(
         *target, "--gate=C.5", "--authorize=Ada", "--operator=Ada", f"--attest=C.5={ATTESTATION}"
     )

@@ -41,7 +41,8 @@ def test_a_passed_phase_lists_the_drills_that_are_due(tmp_path):
     assert lines[0] == "lab (rehearsal) | phase C, 8 read-only gates | operator ops"
     assert lines[4] == "  PASS  C.3  keepalived runs on 3 of 3, VIP on rke-cp01 only"
     assert re.fullmatch(
-        r"PHASE C: 8 of 8 .* PASS in \d+ s. 2 drills are still due before F6.", lines[-3]
+        r"UNAUTHORIZED  C.5, C.6  2 drills are still due before F6. 8 of 8 .* PASS in \d+ s.",
+        lines[-3],
     )
     assert lines[-2].startswith("  next    pytest --gate=C.5,C.6 --authorize=NAME --lab")
 
@@ -132,12 +133,13 @@ def test_a_partial_health_run_is_not_reported_as_healthy(tmp_path):
 
 
 @pytest.mark.thorough
-def test_a_frozen_restore_is_fifteen_lines_in_all(tmp_path):
+def test_a_frozen_restore_fits_a_screen(tmp_path):
     args = ("-m", "destructive", "--authorize=ops")
     damaged = "restore/reset-finds-a-damaged-file"
     lines = run(tmp_path, damaged, *args, phase=Phase.F6).screen.splitlines()
-    assert len(lines) <= 15
-    assert lines[-6].startswith("FROZEN  F6-3  Touch nothing on rke-cp01, rke-cp02, rke-cp03.")
+    assert len(lines) <= 25
+    headline = "FROZEN  F6-3  Touch nothing on rke-cp01, rke-cp02, rke-cp03."
+    assert any(line.startswith(headline) for line in lines)
     assert "RESET  etcd on rke-cp01" in "".join(lines)
 
 

@@ -1,7 +1,7 @@
 """The status of each gate, and the Definition of Done that follows from it.
 
 Whether later gates may depend on a gate and whether it counts as done differ after a restore. Its
-reset invalidates all earlier results, so nothing may depend on them, but the procedure may still
+reset invalidates what was read before, so nothing may depend on that, but the procedure may still
 count as done the gates that it does not repeat afterwards.
 """
 
@@ -118,7 +118,8 @@ class StatusEvaluator:
                 gate, node, latest, self._explain_ignored_record(latest) if latest else None
             )
         satisfied = record.verdict.satisfies_dependents
-        if invalid_reason := self._find_invalid_reason(gate, record):
+        unfinished = self._explain_unfinished_attempt(gate)
+        if invalid_reason := unfinished or self._find_invalid_reason(gate, record):
             return GateStatus(gate, node, record, invalid_reason)
         if key not in self._current.records:
             counts_as_done = self._rules.stays_done_after_restore(gate)
@@ -137,6 +138,14 @@ class StatusEvaluator:
             "not done" if is_not_done else self._rules.find_adoption_caveat(gate, record.adopted)
         )
         return GateStatus(gate, node, record, None, satisfied and not caveat, caveat=caveat)
+
+    def needs_repeat_after_restore(self, key: str) -> bool:
+        """Return whether a read-only gate passed, and only the restore drill has made it stale."""
+        record = self._historical.records.get(key)
+        if record is None or record.verdict is not Verdict.PASS or key in self._current.records:
+            return False
+        gate = self._graph.get_gate(key)
+        return not (gate.needs_authorization or gate.creates or gate.one_time)
 
     def list_coverage_gaps(self, gate: Gate) -> list[GateStatus]:
         """Return the gate's transitive prerequisites that must cover every node but do not."""
@@ -248,6 +257,12 @@ class StatusEvaluator:
                 f"does not count: attested for plan {attested_plan[:12]}, {plan_gate} checked "
                 f"{checked_plan[:12]}"
             )
+        return None
+
+    def _explain_unfinished_attempt(self, gate: Gate) -> str | None:
+        """Return a reason if the drill was started again, and was killed or is still running."""
+        if gate.drill and (attempt := self._current.find_unfinished_attempt(gate.id)):
+            return f"does not count: the attempt of {_format_line_time(attempt)} has not finished"
         return None
 
     def _get_later_facts(self, record: GateRecord, gate_id: str) -> Mapping[str, object]:

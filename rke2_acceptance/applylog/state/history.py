@@ -4,10 +4,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rke2_acceptance import gates
+from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.record import (
     GateRecord,
     LineKind,
     LogLine,
+    dict_or_empty,
     list_or_empty,
     parse_name_set,
 )
@@ -31,6 +33,12 @@ class LoggedRun:
     def end(self) -> LogLine | None:
         """Return the run's `run-end` line, or None if it was killed or is still running."""
         return next((line for line in self.lines if line.kind is LineKind.RUN_END), None)
+
+    @property
+    def not_due(self) -> dict[str, str]:
+        """Return the earlier verdict and its date for each selected drill that was not due."""
+        logged = dict_or_empty(self.end.fields.get("not_due")) if self.end else {}
+        return {to_single_line(gate): to_single_line(str(text)) for gate, text in logged.items()}
 
     @property
     def records(self) -> list[GateRecord]:

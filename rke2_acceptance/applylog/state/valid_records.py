@@ -24,6 +24,7 @@ from rke2_acceptance.applylog.record import (
 )
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
+from rke2_acceptance.queries.milestones import LOCKING
 
 
 class ValidRecords:
@@ -50,6 +51,8 @@ class ValidRecords:
         self.has_workers = False  # whether workers were registered at the last check
         self.restore_line: LogLine | None = None  # the reset of the last restore
         self.manual_restore_line: LogLine | None = None  # where the last manual one was detected
+        # By drill and run, the first step of each attempt that has no verdict.
+        self._open_attempts: dict[str, dict[str | None, LogLine]] = {}
         self._members: Mapping[str, JSON] = {}
         self._revisions: Mapping[str, JSON] = {}
 
@@ -66,6 +69,10 @@ class ValidRecords:
             key: record for key, record in self.records.items() if _is_cluster_independent(record)
         }
 
+    def find_unfinished_attempt(self, gate_id: str) -> LogLine | None:
+        """Return where the drill was started after its latest verdict without getting a new one."""
+        return next(reversed(self._open_attempts.get(gate_id, {}).values()), None)
+
     def add_line(self, line: LogLine, record: GateRecord | None) -> None:
         """Update the state with the next line and its gate record, if it has one."""
         if line.kind is LineKind.IDENTITY:
@@ -74,7 +81,10 @@ class ValidRecords:
             # This is a restore's reset, after which the cluster is rebuilt.
             self.restore_line, self._members, self._revisions = line, {}, {}
             if not self.across_restores:
-                self._invalidate_records(_is_cluster_independent)
+                self._invalidate_records(_survives_restore_drill)
+        elif line.kind is LineKind.STEP and line.fields.get("step") == LOCKING:
+            attempts = self._open_attempts.setdefault(str(line.fields.get("gate")), {})
+            attempts.setdefault(line.run, line)
         elif line.kind is LineKind.LATCH and line.fields.get("voids") is True:
             # The gate has just found a problem. If the run is killed, its verdict is never logged.
             gate, identity = line.fields.get("gate"), line.fields.get("identity")
@@ -144,6 +154,7 @@ class ValidRecords:
 
     def _add_record(self, record: GateRecord) -> None:
         """Store a gate result as the current one, unless it does not count for this cluster."""
+        self._open_attempts.get(record.gate, {}).pop(record.run, None)
         if not record.verdict.supersedes_earlier or record.identity not in {None, self.identity}:
             return
         # A record from an unidentified cluster may fail a gate, but may not satisfy one.
@@ -154,6 +165,7 @@ class ValidRecords:
             return
         if _is_retroactive_attestation(record) and was_measured(self.records.get(record.key)):
             return
+        self._open_attempts.pop(record.gate, None)
         self.invalidated.pop(record.key, None)
         self.records[record.key] = record
         self.applied_servers |= parse_name_set(record.facts.get("applied"))
@@ -177,6 +189,14 @@ def get_line_identity(line: LogLine) -> str | None:
 def _is_cluster_independent(record: GateRecord) -> bool:
     """Return whether the result is for a gate that does not examine the cluster itself."""
     return not gates.is_about_cluster(record.gate)
+
+
+def _survives_restore_drill(record: GateRecord) -> bool:
+    """Return whether the record stays valid, as those of the drills before the restore do."""
+    gate = gates.find_gate(record.gate)
+    if gate and gate.drill:
+        return gates.get_rules(gate.id).stays_done_after_restore(gate)
+    return _is_cluster_independent(record)
 
 
 def _is_retroactive_attestation(record: GateRecord) -> bool:

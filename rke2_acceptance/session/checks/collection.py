@@ -23,7 +23,7 @@ from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import skips, with_suite
 from rke2_acceptance.session.marks import CUSTOM_CHECK, get_gate, get_host_name
-from rke2_acceptance.session.order import selection
+from rke2_acceptance.session.order import dependencies, selection
 from rke2_acceptance.session.state import CLUSTER
 
 if TYPE_CHECKING:
@@ -272,14 +272,21 @@ def register_custom_checks(session: pytest.Session) -> list[pytest.Item]:
     """Mark the selected tests that are custom checks, and return them.
 
     If the command line names a cluster, every test is one. Otherwise only those that use the
-    suite's fixtures are.
+    suite's fixtures or depend on a gate are.
     """
     checks, all_are_checks = [], _treats_all_tests_as_checks(session.config)
     for item in session.items:
-        if not get_gate(item) and (all_are_checks or invocation.uses_cluster(item)):
+        if not get_gate(item) and (all_are_checks or _needs_cluster(item)):
             register_custom_check(item)
             checks.append(item)
     return checks
+
+
+def _needs_cluster(item: pytest.Item) -> bool:
+    """Return whether the test uses the suite's fixtures, or waits for a gate of a known cluster."""
+    if invocation.uses_cluster(item):
+        return True
+    return bool(dependencies.list_named_gates(item) and target.load_cluster(item.config))
 
 
 def register_custom_check(item: pytest.Item) -> None:

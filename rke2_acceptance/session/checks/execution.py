@@ -31,6 +31,8 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
 
     A check that is marked as a drill needs the same authorization and lock as a built-in drill.
     """
+    from rke2_acceptance.session.order import admission
+
     config, check = item.config, attempt.gate
     attempt.host = get_host_name(item)
     # Discovery has just read the complete cluster, and its results and connections are reused.
@@ -44,6 +46,7 @@ def admit_custom_check(item: pytest.Item, run: Run, attempt: GateAttempt) -> Non
         raise InconclusiveError(
             Finding("pytest never runs an `async def`", hint=Fix("make it a plain `def`"))
         )
+    admission.require_gates_passed(item, run)
     if check.needs_authorization:
         run.drills.require_no_latch()
         if run.drills.is_in_scope(check) and run.identity is None:

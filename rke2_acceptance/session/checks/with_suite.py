@@ -101,10 +101,21 @@ def create_suite_collector(path: Path, parent: pytest.Collector) -> pytest.Modul
 def import_gate_test(config: pytest.Config, gate_id: str) -> Callable[..., None]:
     """Return the test function of a gate, and import its file if pytest has not collected it."""
     if gate_id not in GATE_TESTS:
-        files = _SUITE_TESTS_DIR.rglob("test_*.py")
-        path = next(file for file in files if f'@gate("{gate_id}")' in file.read_text("utf-8"))
-        _import_suite_file(path, config)
+        _import_suite_file(_find_gate_file(gate_id), config)
     return GATE_TESTS[gate_id]
+
+
+def collect_gate_file(session: pytest.Session, gate_id: str) -> list[pytest.Item]:
+    """Return the tests in the file of a gate that pytest has not collected."""
+    path = _find_gate_file(gate_id)
+    module = SuiteModule.from_parent(session, path=path, nodeid=os.path.relpath(path, SUITE_DIR))
+    return list(session.genitems(module))
+
+
+def _find_gate_file(gate_id: str) -> Path:
+    """Return the built-in test file that implements the gate."""
+    files = _SUITE_TESTS_DIR.rglob("test_*.py")
+    return next(file for file in files if f'@gate("{gate_id}")' in file.read_text("utf-8"))
 
 
 def list_custom_checks(config: pytest.Config, items: list[pytest.Item]) -> list[pytest.Item]:

@@ -5,19 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 import pytest
-from pytest_dependency import DependencyItemStatus, DependencyManager
 
 from rke2_acceptance.components.nodes.identity import Identity
 from rke2_acceptance.gates import is_about_cluster, is_verdict_reusable
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.procedure.gate import Step
 from rke2_acceptance.queries.finding_codes import FindingCode
-from rke2_acceptance.queries.findings import Finding
+from rke2_acceptance.queries.findings import Finding, Fix
 from rke2_acceptance.report import advice
 from rke2_acceptance.report.advice import find_step_to_adopt, list_adoption_steps
 from rke2_acceptance.session.checks.with_suite import import_gate_test
 from rke2_acceptance.session.marks import ADMIT, explain_unplannable, get_gate
-from rke2_acceptance.session.order import adopting
+from rke2_acceptance.session.order import adopting, dependencies, not_due
 from rke2_acceptance.session.order.prerequisites import (
     describe_unsatisfied,
     find_unsatisfied,
@@ -55,6 +54,10 @@ def find_blocking_reason(
         return (
             f"{frozen[0].summary}; do NOT retry: drills are locked until the cluster has recovered"
         )
+    restore_gate = run.graph.rules.restore_gate or ""
+    follows_restore = restore_gate in gate.depends_on and not attest_only
+    if follows_restore and run.effective_verdicts.get(restore_gate) is Verdict.DEFERRED:
+        return f"there is no restore to check: {restore_gate} was adopted as not done"
     required_keys = _list_required_keys(run, gate, node, attest_only=attest_only)
     if not (
         explanation := _explain_unsatisfied(run, gate, node, required_keys)
@@ -110,7 +113,7 @@ def _explain_unsatisfied(
     summary = summarize_unsatisfied(describe_unsatisfied(unsatisfied, verdicts, restored))
     if run.identity_error and any(lookup_gate_by_key(key).about_cluster for key in unsatisfied):
         return _waiting_for(f"{summary}; earlier verdicts do not count: {run.identity_error}"), []
-    options = suggest_unblocking_options(
+    options = _suggest_with_prerequisites(run, gate, node) or suggest_unblocking_options(
         gate, node, run.graph, verdicts, cluster_running=log.current.has_workers
     )
     has_failure = any(
@@ -160,6 +163,49 @@ def _explain_stale(run: Run, gate: Gate, required_keys: list[str]) -> _ReasonAnd
     return None
 
 
+def _find_missing_gates(
+    gate: Gate,
+    node: Node | None,
+    graph: TaskGraph,
+    verdicts: Mapping[str, Verdict],
+    *,
+    has_workers: bool,
+) -> dict[str, Gate]:
+    """Return the gate's unsatisfied prerequisites by id, including the ones that block those."""
+    missing: dict[str, Gate] = {}
+    queue = [(gate, node.name if node else None)]
+    while queue:
+        for key in find_unsatisfied(graph.list_prerequisite_keys(*queue.pop()), verdicts):
+            prerequisite = graph.get_gate(key)
+            if prerequisite.id not in missing and graph.rules.can_block(
+                prerequisite.phase, has_workers=has_workers
+            ):
+                missing[prerequisite.id] = prerequisite
+                queue.append((prerequisite, None))
+    return missing
+
+
+def _suggest_with_prerequisites(run: Run, gate: Gate, node: Node | None) -> list[str]:
+    """Return options that catch up on several phases in one run, unless that needs a person."""
+    has_workers = run.ledger.read().current.has_workers
+    missing = _find_missing_gates(
+        gate, node, run.graph, run.effective_verdicts, has_workers=has_workers
+    ).values()
+    if len({other.phase for other in missing}) < 2:
+        return []
+    if any(
+        other.needs_authorization or other.attested or other.one_time for other in (gate, *missing)
+    ):
+        return []
+    selected_ids = {gate.id, *(other.id for other, _, _ in run.selected)}
+    phase_gates = run.graph.list_step_gates(gate.phase)
+    selected = [other for other in phase_gates if other.id in selected_ids and not other.one_time]
+    options = advice.build_selection_options(
+        run.graph, selected, entire_phase=len(selected) == len(phase_gates)
+    )
+    return [*options, "--with-prerequisites"]
+
+
 def suggest_unblocking_options(
     gate: Gate,
     node: Node | None,
@@ -173,16 +219,7 @@ def suggest_unblocking_options(
     Prerequisites can be blocked themselves, so the earliest phase with a missing gate comes first.
     The list is empty if a drill did not pass, because repeating it is for a person to decide.
     """
-    missing: dict[str, Gate] = {}
-    queue = [(gate, node.name if node else None)]
-    while queue:
-        for key in find_unsatisfied(graph.list_prerequisite_keys(*queue.pop()), verdicts):
-            prerequisite = graph.get_gate(key)
-            if prerequisite.id not in missing and graph.rules.can_block(
-                prerequisite.phase, has_workers=cluster_running
-            ):
-                missing[prerequisite.id] = prerequisite
-                queue.append((prerequisite, None))
+    missing = _find_missing_gates(gate, node, graph, verdicts, has_workers=cluster_running)
     phase = min(
         (candidate.phase for candidate in missing.values()),
         key=lambda candidate: candidate.position,
@@ -269,10 +306,19 @@ def admit_gate(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
         config.hook.rke2_phase_starting(config=config, phase=applied.value.lower())
         run.begin_phase(phase)
         config.stash[terminal.SCREEN].print_new_notes()
+    not_due.skip_if_not_due(item, run, gate)
     if gate.needs_authorization:
         run.drills.require_no_latch()
     attest_only = run.is_attested_instead_of_run(gate)
-    if reason := find_blocking_reason(run, gate, attempt.node, attest_only=attest_only):
+    # Which prerequisites an adoption waives is known only now that the cluster is identified.
+    required_keys = _list_required_keys(run, gate, attempt.node, attest_only=attest_only)
+    dependencies.mark_gate(item, required_keys)
+    skip_reason = _ask_pytest_dependency(item, run, required_keys)
+    # The suite's own reason is preferred, because it comes with advice.
+    if (
+        reason := find_blocking_reason(run, gate, attempt.node, attest_only=attest_only)
+        or skip_reason
+    ):
         raise NotRunError(Verdict.BLOCKED, reason)
     if attest_only:
         adopting.attest_instead_of_running(item, run, gate)
@@ -281,9 +327,39 @@ def admit_gate(item: pytest.Item, run: Run, attempt: GateAttempt) -> None:
             raise NotRunError(Verdict.UNAUTHORIZED, reason)
         run.drills.require_authorized(gate)
         attempt.drill_admitted = True
-    # pytest-dependency knows nothing of earlier runs, and must not skip an admitted gate.
-    manager = DependencyManager.getManager(item, "session")
-    for marker in item.iter_markers("dependency"):
-        for key in marker.kwargs["depends"]:
-            status = manager.results[key] = DependencyItemStatus()
-            status.results = dict.fromkeys(status.Phases, "passed")
+
+
+def require_gates_passed(item: pytest.Item, run: Run) -> None:
+    """Raise `NotRunError` unless the gates that a custom check depends on have passed."""
+    if not (keys := dependencies.list_prerequisite_keys(item, run.graph)):
+        return
+    task_keys = {task.key for task in run.graph.tasks}
+    for key in keys:
+        if key not in task_keys:
+            problem = run.graph.left_out.get(lookup_gate_by_key(key).id, "it has no such node")
+            hint = Fix("correct `depends` in the test's dependency marker")
+            raise NotRunError(Verdict.BLOCKED, Finding(f"{key} never runs: {problem}", hint=hint))
+    if run.identity is None and run.identity_error is None:
+        run.identify_cluster()
+    reason = _ask_pytest_dependency(item, run, keys)
+    statuses = map(run.gate_statuses.get_status, keys)
+    unsatisfied = [status for status in statuses if not status.is_satisfied]
+    if unsatisfied and unsatisfied[0].invalid_reason:
+        reason = _waiting_for(f"{unsatisfied[0].key} ({unsatisfied[0].invalid_reason})")
+    if not reason:
+        return
+    # Whether to run a drill is for a person to decide.
+    gate_ids = {status.gate.id for status in unsatisfied if not status.gate.needs_authorization}
+    options = [f"--gate={','.join(sorted(gate_ids))}", "--with-prerequisites"] if gate_ids else []
+    steps = _format_command_advice(run, options)
+    raise NotRunError(Verdict.BLOCKED, Finding(reason, hint="\n".join(steps)))
+
+
+def _ask_pytest_dependency(item: pytest.Item, run: Run, keys: list[str]) -> Finding | None:
+    """Return which of these prerequisites make pytest-dependency skip the test, or else None."""
+    dependencies.load_logged_verdicts(item, run)
+    if not (unmet := dependencies.list_unmet(item, keys)):
+        return None
+    verdicts = run.effective_verdicts | run.verdicts
+    descriptions = (f"{key} ({verdicts.get(key, 'not run yet')})" for key in unmet)
+    return _waiting_for(summarize_unsatisfied(descriptions))

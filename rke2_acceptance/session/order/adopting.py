@@ -77,6 +77,9 @@ def attest_instead_of_running(item: pytest.Item, run: Run, gate: Gate) -> None:
                 f"{record.key} is {record.verdict} in this log; an attestation cannot override that"
             )
             raise NotRunError(Verdict.BLOCKED, reason)
+    if gate.drill and log.current.find_unfinished_attempt(gate.id):
+        reason = f"an attempt at {gate.id} has not finished; an attestation cannot override that"
+        raise NotRunError(Verdict.BLOCKED, reason)
     statement = run.require_statement()
     if adopted and adopted.details["result"] == NOT_DONE:
         reason = (

@@ -17,10 +17,10 @@ from rke2_acceptance.report.left_out import describe_left_out, describe_left_out
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
-from rke2_acceptance.session.checks.with_suite import list_custom_checks
-from rke2_acceptance.session.health.settings import selects_network
+from rke2_acceptance.session.checks.with_suite import collect_gate_file, list_custom_checks
+from rke2_acceptance.session.health.settings import selects_health, selects_network
 from rke2_acceptance.session.marks import GATE, get_gate, get_gate_key
-from rke2_acceptance.session.order import attesting
+from rke2_acceptance.session.order import attesting, dependencies
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes, lookup_gate_by_key
 from rke2_acceptance.session.state import CLUSTER, COLLECTED_ITEMS, LEFT_OUT_GATES, SUITE_ACTIVE
 
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 _PHASE_MARKEXPR: Final = re.compile(r"gate_\w+( or gate_\w+)*( and not \w+)*")
 REQUESTED_PATHS: pytest.StashKey[list[str]] = pytest.StashKey()
+REPEATS_AFTER_RESTORE: pytest.StashKey[bool] = pytest.StashKey()
 
 _ADOPTION_NOT_NEEDED: Final = (
     "--adopt: {} was not brought up with the built-in runbook, so there is nothing to adopt. "
@@ -158,16 +159,13 @@ def add_missing_prerequisites(session: pytest.Session) -> None:
 
     config, items = session.config, session.items
     items[:] = [item for item in items if _is_requested(item, config.stash[REQUESTED_PATHS])]
-    collected = {
-        get_gate_key(item): item for item in config.stash.get(COLLECTED_ITEMS, ()) if get_gate(item)
-    }
+    collected = _index_gates(config.stash.get(COLLECTED_ITEMS, ()))
     graph = build_graph(config.stash[CLUSTER])
     statuses = StatusEvaluator(target.read_log(config), graph)
-    waits_for = {task.key: task.waits_for for task in graph.tasks}
     selected = {get_gate_key(item) for item in items if get_gate(item)}
     # The list grows during the loop, so the prerequisites of added gates are added too.
     for item in items:
-        required_keys = waits_for.get(get_gate_key(item), ()) if get_gate(item) else ()
+        required_keys = dependencies.list_prerequisite_keys(item, graph)
         for status in map(statuses.get_status, required_keys):
             if (status.is_satisfied and status.gate.verdict_reusable) or not statuses.can_block(
                 status.gate
@@ -187,11 +185,50 @@ def add_missing_prerequisites(session: pytest.Session) -> None:
                 continue
             if prerequisite.drill:
                 command = f"{COMMAND.gates} --gate={prerequisite.id} --authorize=NAME"
-                raise pytest.UsageError(
-                    f"{get_gate_key(item)} waits for the drill {key}. First: {command}"
-                )
+                name = get_gate_key(item) if get_gate(item) else item.name
+                raise pytest.UsageError(f"{name} waits for the drill {key}. First: {command}")
             selected.add(key)
             items.append(collected[key])
+
+
+def add_prerequisites_stale_after_restore(session: pytest.Session) -> None:
+    """Add the read-only prerequisites that passed before the restore drill, but not since."""
+    from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
+
+    config = session.config
+    selected = _index_gates(session.items)
+    # A health run stays one, even if a custom check in it waits for a gate.
+    if not selected and selects_health(config):
+        return
+    waiting = [
+        item for item in session.items if get_gate(item) or dependencies.list_named_gates(item)
+    ]
+    if not waiting or config.option.collectonly or not (cluster := target.load_cluster(config)):
+        return
+    graph = build_graph(cluster)
+    if graph.rules.restore_gate is None:
+        return
+    log = target.read_log(config)
+    if log.current.restore_line is None or log.undo_tracker.frozen:
+        return
+    statuses = StatusEvaluator(log, graph)
+    collected = _index_gates(config.stash.get(COLLECTED_ITEMS, ()))
+    while waiting:
+        for key in dependencies.list_prerequisite_keys(waiting.pop(), graph):
+            if key in selected or not statuses.needs_repeat_after_restore(key):
+                continue
+            if key not in collected:
+                collected |= _index_gates(collect_gate_file(session, graph.get_gate(key).id))
+            if item := collected.get(key):
+                selected[key] = item
+                waiting.append(item)
+                session.items.append(item)
+                config.stash[REPEATS_AFTER_RESTORE] = True
+
+
+def _index_gates(items: Iterable[pytest.Item]) -> dict[str, pytest.Item]:
+    """Return the gates among the tests by their keys."""
+    return {get_gate_key(item): item for item in items if get_gate(item)}
 
 
 def _is_requested(item: pytest.Item, requested_paths: list[str]) -> bool:

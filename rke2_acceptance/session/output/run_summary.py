@@ -9,7 +9,6 @@ import pytest
 
 from rke2_acceptance.applylog.errors import LedgerError
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.applylog.state.drills import find_running_drills
 from rke2_acceptance.applylog.state.log_state import LogState
 from rke2_acceptance.report import run_summary
 from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
@@ -17,6 +16,7 @@ from rke2_acceptance.session.state import RUN, SIGNAL_HANDLER
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.report.cards import Card
+    from rke2_acceptance.session.run import Run
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,22 +37,25 @@ def redact_record(record: GateRecord) -> GateRecord:
     return replace(record, summary=summary, title=title, facts=REDACTOR.redact_fields(record.facts))
 
 
+def _explain_exit_status(run: Run) -> str:
+    """Return a reason if the run failed although nothing that the suite checks did."""
+    is_explained = (
+        not run.status
+        or run.failed_on_warnings
+        or not all(verdict.satisfies_dependents for verdict in run.verdicts.values())
+        or (run.not_due and not run.verdicts)
+        or run.is_stopped_by_open_undo()
+    )
+    return "" if is_explained else "pytest reports an error above"
+
+
 def get_run_summary(config: pytest.Config) -> RunSummary:
     """Return the summary of the run that has just ended, computing it on the first call."""
     if _RUN_SUMMARY not in config.stash:
         run, signal = config.stash[RUN], config.stash[SIGNAL_HANDLER].received_signal
-        abort_reason = (
-            f"interrupted by {signal}"
-            if signal
-            else "pytest reports an error above"
-            if run.status
-            and not run.failed_on_warnings
-            and all(verdict.satisfies_dependents for verdict in run.verdicts.values())
-            else ""
-        )
+        abort_reason = f"interrupted by {signal}" if signal else _explain_exit_status(run)
         try:
-            log = run.ledger.read()
-            log.undo_tracker.running_drills = find_running_drills(run.ledger.folder, run.ledger.run)
+            log = run.read_log_with_running_drills()
         except LedgerError as error:
             log, abort_reason = LogState(), str(error)
         if run.log_error:

@@ -28,6 +28,7 @@ from rke2_acceptance.report.cards import CardStatus, format_gate_names
 from rke2_acceptance.report.findings import as_list, format_finding_headline, get_record_findings
 from rke2_acceptance.report.left_out import format_left_out_lines
 from rke2_acceptance.report.run_summary import (
+    NOT_DUE,
     VERDICT_ORDER,
     describe_selection,
     format_api_outage,
@@ -51,7 +52,8 @@ _MAX_BUFFERED_ROWS: Final = 32
 _DISRUPTIVE_MARKS: Final = frozenset({"STOP", "RESET"})
 
 _NOT_RUN: Final = {Verdict.BLOCKED, Verdict.UNAUTHORIZED}
-_MAX_LINES, _MAX_LINES_WITH_DRILL, _MAX_LINES_WHEN_FROZEN = 25, 40, 15
+_MAX_LINES: Final = 25
+_MAX_LINES_WITH_DRILL: Final = 40
 
 
 class RowBuffer:
@@ -342,7 +344,7 @@ class Screen:
         )
         after += [f"  {worst.footer}"] if worst.footer else []
         max_lines = (
-            (_MAX_LINES_WHEN_FROZEN if worst.status is CardStatus.FROZEN else self._max_lines)
+            (_MAX_LINES if worst.status is CardStatus.FROZEN else self._max_lines)
             - run.live.printed_line_count
             - len(before + after)
         )
@@ -359,6 +361,8 @@ class Screen:
     def _format_summary_preamble(self, summary: run_summary.RunSummary) -> Iterator[str]:
         """Yield the lines between the rows and the result, such as the blocked gates."""
         run, worst = self._run, summary.cards[0]
+        for gate_id, earlier in run.not_due.items() if self._verbose >= 0 else ():
+            yield from layout.wrap_text(f"  {NOT_DUE}  {gate_id}  ", earlier)
         blocked = [record for record in summary.records if record.verdict is Verdict.BLOCKED]
         if (
             blocked

@@ -1,0 +1,91 @@
+"""Connects gates and custom checks to pytest-dependency.
+
+The plugin records the results of this run by itself, but knows nothing of earlier runs. This module
+loads the log's verdicts for the other gates. No other module uses the plugin's manager.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from pytest_dependency import DependencyItemStatus, DependencyManager
+
+from rke2_acceptance.gates import find_gate
+from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.session.marks import get_gate, get_gate_key, get_node
+from rke2_acceptance.session.order.prerequisites import find_unsatisfied
+
+if TYPE_CHECKING:
+    from rke2_acceptance.procedure.procedure import TaskGraph
+    from rke2_acceptance.session.run_state import RunState
+
+
+def mark_gate(item: pytest.Item, prerequisite_keys: list[str]) -> None:
+    """Give a gate's test its `dependency` marker, which takes precedence over an earlier one."""
+    marker = pytest.mark.dependency(
+        name=get_gate_key(item), depends=prerequisite_keys, scope="session"
+    )
+    item.add_marker(marker, append=False)
+
+
+def list_named_gates(item: pytest.Item) -> list[str]:
+    """Return the gates that the test's `dependency` marker names, such as `C.3` or `C.3[cp01]`."""
+    marker = item.get_closest_marker("dependency")
+    if marker is None or marker.kwargs.get("scope") != "session":
+        return []
+    names = map(str, marker.kwargs.get("depends") or ())
+    return [name for name in names if find_gate(name.partition("[")[0])]
+
+
+def list_prerequisite_keys(item: pytest.Item, graph: TaskGraph) -> list[str]:
+    """Return the keys of the gates for which a gate or a custom check waits."""
+    if gate := get_gate(item):
+        if gate.id in graph.left_out:
+            return []
+        node = get_node(item)
+        return graph.list_prerequisite_keys(graph.get_gate(gate.id), node.name if node else None)
+    return [key for name in list_named_gates(item) for key in _expand_to_nodes(name, graph)]
+
+
+def _expand_to_nodes(name: str, graph: TaskGraph) -> list[str]:
+    """Return a key for each node if the name is the id of a per-node gate, or else the name."""
+    if "[" in name:
+        return [name]
+    return graph.list_keys(graph.get_gate(name)) or [name]
+
+
+def load_logged_verdicts(item: pytest.Item, run: RunState) -> None:
+    """Give the plugin a result for each of the test's prerequisites that has none from this run."""
+    results = DependencyManager.getManager(item, "session").results
+    verdicts = run.effective_verdicts
+    for name in list_named_gates(item):
+        keys = _expand_to_nodes(name, run.graph)
+        for key in keys:
+            # A deferred gate is a skip to pytest, but the runbook continues after it.
+            if run.verdicts.get(key) in {None, Verdict.DEFERRED}:
+                results[key] = _build_result(passed=not find_unsatisfied([key], verdicts))
+        if name not in keys:
+            results[name] = _build_result(passed=all(results[key].isSuccess() for key in keys))
+
+
+def _build_result(*, passed: bool) -> DependencyItemStatus:
+    """Return the plugin's record of a test that passed or failed."""
+    status = DependencyItemStatus()
+    status.results = dict.fromkeys(status.Phases, "passed" if passed else "failed")
+    return status
+
+
+def list_unmet(item: pytest.Item, keys: list[str]) -> list[str]:
+    """Return those of the prerequisites for which the plugin skips the test.
+
+    The plugin's own hook would ask too late: by then a drill has logged its authorization.
+    """
+    manager = DependencyManager.getManager(item, "session")
+    unmet = []
+    for key in keys:
+        try:
+            manager.checkDepend([key], item)
+        except pytest.skip.Exception:
+            unmet.append(key)
+    return unmet

@@ -1,0 +1,73 @@
+"""Skips the drills that are already done when their phase is checked again."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+import pytest
+
+from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX
+from rke2_acceptance.applylog.state.gate_status import GateEvidence
+from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
+from rke2_acceptance.report.run_summary import NOT_DUE
+from rke2_acceptance.session.output.sanitize import sanitize_output
+
+if TYPE_CHECKING:
+    from rke2_acceptance.applylog.record import GateRecord
+    from rke2_acceptance.gates import Gate
+    from rke2_acceptance.session.run import Run
+
+
+def skip_if_not_due(item: pytest.Item, run: Run, gate: Gate) -> None:
+    """Skip a drill that is done and was selected only as part of its phase. It gets no verdict.
+
+    The gates that examine the drill's outcome are skipped with it, as they have nothing new to see.
+    """
+    follows_skipped_drill = gate.one_time and not run.not_due.keys().isdisjoint(gate.depends_on)
+    if not (gate.drill or follows_skipped_drill) or _is_requested(item, run, gate):
+        return
+    record = _find_valid_record(run, gate)
+    if record is None or _may_be_latched(run):
+        return
+    summary = sanitize_output(f"{record.verdict} on {GateEvidence(gate.id, record).date_text}")
+    run.not_due[gate.id] = summary
+    run.current = None
+    properties = {"gate": gate.id, "node": "", "verdict": NOT_DUE, "summary": summary}
+    item.user_properties.extend(properties.items())
+    pytest.skip(f"{NOT_DUE}: {summary}")
+
+
+def _is_requested(item: pytest.Item, run: Run, gate: Gate) -> bool:
+    """Return whether the operator asked for this drill itself, and not merely for its phase."""
+    option = item.config.option
+    if option.gate or run.drills.is_in_scope(gate) or gate.id in run.statements:
+        return True
+    markers = set(re.findall(r"(?<!not )\b\w+", option.markexpr))
+    if any(item.get_closest_marker(name) for name in markers & {"drill", "destructive"}):
+        return True
+    is_named = bool(option.keyword) or item.session.isinitpath(item.path)
+    return is_named and gate.phase.marker not in markers
+
+
+def _find_valid_record(run: Run, gate: Gate) -> GateRecord | None:
+    """Return the latest record if it shows that the drill is done and undone on this cluster."""
+    if run.identity is None:
+        return None
+    if run.effective_verdicts.get(gate.id) not in {Verdict.PASS, Verdict.ATTESTED}:
+        return None
+    if any(undo.gate == gate.id + UNDO_SUFFIX for undo in run.ledger.read().open_undos):
+        return None
+    status = run.gate_statuses.get_status(gate.id)
+    return status.record if status.is_satisfied else None
+
+
+def _may_be_latched(run: Run) -> bool:
+    """Return whether the latch is set or cannot be read. A run with another log may have set it."""
+    try:
+        return "latch" in run.drills.locks.list_flags()
+    except InconclusiveError:
+        return True
+    finally:
+        # Otherwise the listing would become evidence of the next gate.
+        run.client.pop_evidence()

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import runpy
 from functools import cache
+from importlib import import_module
 from typing import Final
 
-from rke2_acceptance.inventory.installation import ROLL_TESTS
+from rke2_acceptance.inventory.installation import PACKAGE_DIR, ROLL_TESTS
 from rke2_acceptance.procedure.gate import Step
 from rke2_acceptance.procedure.repeatable import RepeatableProcedure, RepeatableStep
 
@@ -35,6 +35,8 @@ ROLL: Final = RepeatableProcedure([before, next_node, node, after])
 @cache
 def load_procedure() -> RepeatableProcedure:
     """Return the procedure with all of its gates, for use where pytest has not collected them."""
+    # This is `tests.roll` in a checkout, and `rke2_acceptance.suite.tests.roll` in the wheel.
+    package = ".".join(ROLL_TESTS.relative_to(PACKAGE_DIR.parent).parts)
     for path in sorted(ROLL_TESTS.glob("test_*.py")):
-        runpy.run_path(str(path), run_name=path.stem)
+        import_module(f"{package}.{path.stem}")
     return ROLL

@@ -48,6 +48,7 @@ class ReleaseRange:
     last: Rke2Version
     etcd: EtcdVersion
     source: str
+    prime_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +82,13 @@ class RemovedSetting(Change):
     only_value: str = ""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetiredWorkload(Change):
+    """A workload that RKE2 no longer bundles, named as `Deployment namespace/name`."""
+
+    workload: str
+
+
 @dataclass(frozen=True, slots=True)
 class Releases:
     """The content of the data file."""
@@ -88,6 +96,7 @@ class Releases:
     releases: tuple[ReleaseRange, ...]
     etcd_upgrades: tuple[EtcdUpgrade, ...]
     removed_settings: tuple[RemovedSetting, ...]
+    retired_workloads: tuple[RetiredWorkload, ...]
     cgroup_v1_refused: Change
 
     @property
@@ -95,9 +104,27 @@ class Releases:
         """Return the newest release that is known."""
         return self.releases[-1].last
 
+    @property
+    def public(self) -> list[ReleaseRange]:
+        """Return the releases that anyone can download."""
+        return [row for row in self.releases if not row.prime_only]
+
     def find_latest(self, minor: int) -> Rke2Version | None:
-        """Return the newest known release of a minor version, if any is known."""
-        return max((row.last for row in self.releases if row.last.minor == minor), default=None)
+        """Return the newest public release of a minor version, if any is known."""
+        return max((row.last for row in self.public if row.last.minor == minor), default=None)
+
+    def is_prime_only(self, version: Rke2Version) -> bool:
+        """Return whether the release is known to be only for customers of Rancher Prime."""
+        return any(row.prime_only and row.first <= version <= row.last for row in self.releases)
+
+    def is_retired(self, workload: str, version: Rke2Version) -> bool:
+        """Return whether this release of RKE2 uninstalls the workload."""
+        rows = [
+            row
+            for row in self.retired_workloads
+            if row.workload == workload and row.since.minor <= version.minor
+        ]
+        return bool(rows) and all(row.applies_to(version) for row in rows)
 
     def get_etcd(self, version: Rke2Version) -> EtcdVersion:
         """Return the etcd of a release. An unknown release is taken to have its neighbour's."""
@@ -150,7 +177,7 @@ class Releases:
             return None
         steps = [
             row.last
-            for row in self.releases
+            for row in self.public
             if current < row.last < target and upgrade.requires <= row.etcd < upgrade.to
         ]
         # A patch release of the running minor version changes the least.
@@ -165,6 +192,7 @@ def load_releases() -> Releases:
         tuple(ReleaseRange(**_parse_row(row)) for row in document["releases"]),
         tuple(EtcdUpgrade(**_parse_row(row)) for row in document["etcd_upgrades"]),
         tuple(RemovedSetting(**_parse_row(row)) for row in document["removed_settings"]),
+        tuple(RetiredWorkload(**_parse_row(row)) for row in document["retired_workloads"]),
         Change(**_parse_row(document["cgroup_v1_refused"])),
     )
 

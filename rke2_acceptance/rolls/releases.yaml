@@ -2,24 +2,29 @@
 # To add a release, extend the last row of its minor version, or add a row if its etcd differs.
 
 # Consecutive releases of one minor version, oldest first, and the etcd that they come with.
+# After a minor version's end of life, its releases are `prime_only`: they have a tag, but only
+# customers of Rancher Prime can download them. The suite never advises those.
 releases:
   - {first: v1.30.0+rke2r1, last: v1.30.1+rke2r1, etcd: 3.5.9, source: &tags "scripts/version.sh at these tags of https://github.com/rancher/rke2"}
   - {first: v1.30.2+rke2r1, last: v1.30.6+rke2r1, etcd: 3.5.13, source: *tags}
   - {first: v1.30.7+rke2r1, last: v1.30.9+rke2r1, etcd: 3.5.16, source: *tags}
   - {first: v1.30.10+rke2r1, last: v1.30.10+rke2r1, etcd: 3.5.18, source: *tags}
   - {first: v1.30.11+rke2r1, last: v1.30.11+rke2r1, etcd: 3.5.19, source: *tags}
-  - {first: v1.30.12+rke2r1, last: v1.30.14+rke2r4, etcd: 3.5.21, source: *tags}
+  - {first: v1.30.12+rke2r1, last: v1.30.14+rke2r2, etcd: 3.5.21, source: *tags}
+  - {first: v1.30.14+rke2r3, last: v1.30.14+rke2r4, etcd: 3.5.21, prime_only: true, source: &prime "scripts/version.sh and .github/workflows/release.yml at the last of these tags of https://github.com/rancher/rke2"}
   - {first: v1.31.0+rke2r1, last: v1.31.2+rke2r1, etcd: 3.5.13, source: *tags}
   - {first: v1.31.3+rke2r1, last: v1.31.5+rke2r1, etcd: 3.5.16, source: *tags}
   - {first: v1.31.6+rke2r1, last: v1.31.6+rke2r1, etcd: 3.5.18, source: *tags}
   - {first: v1.31.7+rke2r1, last: v1.31.7+rke2r1, etcd: 3.5.19, source: *tags}
-  - {first: v1.31.8+rke2r1, last: v1.31.14+rke2r2, etcd: 3.5.21, source: *tags}
+  - {first: v1.31.8+rke2r1, last: v1.31.14+rke2r1, etcd: 3.5.21, source: *tags}
+  - {first: v1.31.14+rke2r2, last: v1.31.14+rke2r2, etcd: 3.5.21, prime_only: true, source: *prime}
   - {first: v1.32.0+rke2r1, last: v1.32.1+rke2r1, etcd: 3.5.16, source: *tags}
   - {first: v1.32.2+rke2r1, last: v1.32.2+rke2r1, etcd: 3.5.18, source: *tags}
   - {first: v1.32.3+rke2r1, last: v1.32.3+rke2r1, etcd: 3.5.19, source: *tags}
   - {first: v1.32.4+rke2r1, last: v1.32.10+rke2r1, etcd: 3.5.21, source: *tags}
   - {first: v1.32.11+rke2r1, last: v1.32.11+rke2r1, etcd: 3.5.25, source: *tags}
-  - {first: v1.32.11+rke2r2, last: v1.32.13+rke2r2, etcd: 3.5.26, source: *tags}
+  - {first: v1.32.11+rke2r2, last: v1.32.13+rke2r1, etcd: 3.5.26, source: *tags}
+  - {first: v1.32.13+rke2r2, last: v1.32.13+rke2r2, etcd: 3.5.26, prime_only: true, source: *prime}
   - {first: v1.33.0+rke2r1, last: v1.33.6+rke2r1, etcd: 3.5.21, source: *tags}
   - {first: v1.33.7+rke2r1, last: v1.33.7+rke2r1, etcd: 3.5.25, source: *tags}
   - {first: v1.33.7+rke2r2, last: v1.33.10+rke2r3, etcd: 3.5.26, source: *tags}
@@ -83,6 +88,14 @@ removed_settings:
       set it to `traefik`, to `[traefik, ingress-nginx]` while you migrate
       (https://docs.rke2.io/reference/ingress_migration), or to `none` if you use neither
     source: https://github.com/rancher/rke2/pull/11156
+
+# Workloads that RKE2 itself uninstalls, with a row for each minor version in which that began.
+retired_workloads:
+  - since: v1.30.9+rke2r1
+    workload: &webhook Deployment kube-system/rke2-snapshot-validation-webhook
+    source: &charts charts/chart_versions.yaml at this tag of https://github.com/rancher/rke2
+  - {since: v1.31.5+rke2r1, workload: *webhook, source: *charts}
+  - {since: v1.32.1+rke2r1, workload: *webhook, source: *charts}
 
 # From this release on, the kubelet does not start on cgroup v1 unless it is told to.
 cgroup_v1_refused:

@@ -95,7 +95,7 @@ def _check_target(
         # A roll to the next minor would be refused as a downgrade of the newer nodes.
         needs_manual_step = newest.minor > oldest.minor + 1
         scope = "these nodes by hand" if needs_manual_step else "the cluster"
-        advice = f"first upgrade {scope} to the latest {step} release"
+        advice = f"first upgrade {scope} to the latest public {step} release"
         if len(path) > 1 and not needs_manual_step:
             advice = format_path_advice(path)
         yield Finding(
@@ -135,6 +135,9 @@ def check_release_known(roll: RollContext) -> Iterator[Finding]:
             f"the suite knows RKE2 only up to {newest}, so it cannot tell what {target} requires",
             hint=Fix("update rke2-acceptance, or read the release notes of RKE2 and of Kubernetes"),
         )
+    elif releases.is_prime_only(target):
+        observed = f"only customers of Rancher Prime can download {target}"
+        yield Finding(f"{observed}; the last public release is {latest}", level=Level.WARN)
     elif latest and target > latest:
         observed = f"{target} is newer than {latest}, the last release of it that the suite knows"
         yield Finding(f"{observed}; read its release notes", level=Level.WARN)

@@ -19,7 +19,7 @@ def test_the_rows_are_in_order_and_have_sources():
     assert all(row.first.minor == row.last.minor for row in RELEASES.releases)
     assert all(a.last < b.first for a, b in pairwise(RELEASES.releases))
     rules = (*RELEASES.etcd_upgrades, *RELEASES.removed_settings, RELEASES.cgroup_v1_refused)
-    assert all(row.source for row in (*RELEASES.releases, *rules))
+    assert all(row.source for row in (*RELEASES.releases, *RELEASES.retired_workloads, *rules))
 
 
 @pytest.mark.parametrize(
@@ -46,11 +46,11 @@ def test_the_etcd_of_a_release(release, etcd):
         ("33.5", "33.13", ["33.10+rke2r3"]),
         ("33.5", "34.5", ["33.10+rke2r3"]),
         ("33.7+rke2r2", "34.5", []),
-        ("32.5", "33.11", ["32.13+rke2r2"]),
+        ("32.5", "33.11", ["32.13"]),
         ("32.5", "33.10", []),
         ("36.1", "37.1", ["36.4"]),
         ("36.2", "37.1", []),
-        ("31.4", "35.7", ["32.13+rke2r2", "33.13+rke2r2", "34.10"]),
+        ("31.4", "35.7", ["32.13", "33.13+rke2r2", "34.10"]),
     ],
 )
 def test_the_path_to_a_target(current, target, steps):
@@ -66,8 +66,20 @@ def test_every_step_of_every_path_is_allowed():
         path = RELEASES.plan_path(start, target, RELEASES.get_etcd(start))
         for old, new in pairwise([start, *map(Rke2Version.parse, path)]):
             assert old < new
+            assert new == target or not RELEASES.is_prime_only(new)
             assert new.minor - old.minor <= 1
             assert not RELEASES.find_unmet_upgrade(RELEASES.get_etcd(old), new)
+
+
+@pytest.mark.parametrize(
+    ("public", "prime"),
+    [("30.14+rke2r2", "30.14+rke2r4"), ("31.14", "31.14+rke2r2"), ("32.13", "32.13+rke2r2")],
+)
+def test_only_public_releases_are_advised(public, prime):
+    assert RELEASES.is_prime_only(version(prime))
+    assert not RELEASES.is_prime_only(version(public))
+    assert str(version(public)) in RELEASES.plan_path(version("29.1"), version("34.5"), None)
+    assert RELEASES.plan_path(version("29.1"), version(prime), None)[-1] == str(version(prime))
 
 
 def test_an_external_datastore_needs_no_step_for_etcd():

@@ -2,6 +2,7 @@
 
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.parts import Part
+from rke2_acceptance.rolls.checks.batch import check_with_absent_nodes
 from rke2_acceptance.rolls.checks.charts import check_charts_before_node
 from rke2_acceptance.rolls.checks.context import RollContext
 from rke2_acceptance.rolls.checks.next_node import (
@@ -126,6 +127,17 @@ def test_workloads(roll: RollContext) -> None:
 def test_volumes(roll: RollContext) -> None:
     """No volume is lost or degraded."""
     wait_until(roll, "the volumes are healthy", *VOLUME_CHECKS)
+
+
+@next_node.gate(
+    "redundancy",
+    stop="Another node is already down. Bring it back, or move its replicas to other nodes.",
+    depends_on=["next.workloads", "next.volumes"],
+    acceptable=True,
+)
+def test_redundancy(roll: RollContext) -> None:
+    """Workloads can spare this node beside any that are down."""
+    wait_until(roll, f"the workloads can spare {roll.node.name}", check_with_absent_nodes)
 
 
 @next_node.gate(

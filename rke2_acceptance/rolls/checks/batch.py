@@ -1,14 +1,15 @@
 """Checks that the cluster survives with all agents of a batch down at once.
 
 The checks count what would be left on the other nodes. So they give the same answer whether a
-reserved agent is still untouched, is being drained or is down.
+reserved agent is still untouched, is being drained or is down. A node that goes while others are
+absent, for example because they are dead and skipped, forms a batch with those.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.inventory.text import format_count, format_first_names, sanitize
@@ -24,7 +25,7 @@ from rke2_acceptance.rolls.checks import preflight
 from rke2_acceptance.rolls.checks.baseline import query_workloads, read_list, read_nodes, read_pods
 from rke2_acceptance.rolls.checks.context import find_acceptance
 from rke2_acceptance.rolls.events import RollSetting
-from rke2_acceptance.rolls.rules import list_batch_mates
+from rke2_acceptance.rolls.rules import list_batch_mates, list_nodes_in_transition
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -213,6 +214,57 @@ def explain_misfit(roll: RollContext, placement: Placement, name: str) -> Findin
     return ()
 
 
+def check_with_absent_nodes(roll: RollContext) -> Query[Findings]:
+    """Return what would break if the step's node went down beside the nodes that are absent."""
+    name = roll.node.name
+    changing = list_nodes_in_transition(roll.state)
+    # Nothing may prevent the repair of a node that has begun.
+    if name in changing:
+        return ()
+    nodes = yield from read_nodes(roll)
+    others = {*roll.state.skipped, *(node.name for node in roll.cluster.nodes)} - {name, *changing}
+    down = {other for other in others if other not in nodes or not nodes[other].is_ready}
+    drained = {other for other in roll.state.skipped.keys() - down if nodes[other].unschedulable}
+    if not down and not drained:
+        return ()
+    placement = _select_weakened((yield from read_placement(roll)), name, down)
+    names = [name, *changing, *sorted(down | drained)]
+    batch = _Batch(roll, placement, names, counts_unscheduled=True)
+    return (*batch.check_replicas(), *batch.check_budgets(), *batch.check_volumes())
+
+
+def _select_weakened(placement: Placement, name: str, down: Collection[str]) -> Placement:
+    """Return the workloads, budgets and volumes that rely on a node, and already lack a replica.
+
+    The others lose no more than they would if the node went alone in a complete cluster.
+    """
+
+    def select(pods: Iterable[PodObject]) -> list[PodObject]:
+        current = [pod for pod in pods if not _is_replaced(pod)]
+        relies_on_node = any(pod.spec.node_name == name and _is_ready(pod) for pod in current)
+        lacks_pod = any(not pod.spec.node_name or pod.spec.node_name in down for pod in current)
+        return current if relies_on_node and lacks_pod else []
+
+    return replace(
+        placement,
+        groups={
+            key: replace(group, pods=select(group.pods)) for key, group in placement.groups.items()
+        },
+        budgets={budget: select(pods) for budget, pods in placement.budgets.items()},
+        volumes={
+            volume: by_node
+            for volume, by_node in placement.volumes.items()
+            if name in by_node and not by_node.keys().isdisjoint(down)
+        },
+    )
+
+
+def _is_replaced(pod: PodObject) -> bool:
+    """Return whether the pod is being deleted, and its owner does not wait for it to be gone."""
+    owner = _get_owner(pod)
+    return pod.deleting and owner is not None and owner.kind in _STATELESS_KINDS
+
+
 def check_no_custom_checks(roll: RollContext) -> Findings:
     """Return a finding, for the operator to accept, if a roll with batches has custom checks."""
     if not roll.state.settings.get(RollSetting.CHECKS):
@@ -227,10 +279,22 @@ def check_no_custom_checks(roll: RollContext) -> Findings:
 
 
 class _Batch:
-    """The reserved agents together with the one that is to join them."""
+    """The nodes that would be down at once.
 
-    def __init__(self, roll: RollContext, placement: Placement, names: Sequence[str]) -> None:
+    With `counts_unscheduled`, a pod without a node is taken to be lost with them, because nobody
+    has recorded what ran on a node that died.
+    """
+
+    def __init__(
+        self,
+        roll: RollContext,
+        placement: Placement,
+        names: Sequence[str],
+        *,
+        counts_unscheduled: bool = False,
+    ) -> None:
         self._roll = roll
+        self._counts_unscheduled = counts_unscheduled
         self._placement = placement
         self._names = frozenset(names)
         unready = {name for name, node in placement.nodes.items() if not node.is_ready}
@@ -238,7 +302,7 @@ class _Batch:
         self._all_down = f"with {format_first_names(names, _MAX_LISTED)} down at once"
         self._saved_pods: dict[str, Mapping[str, int]] = {}
         for name in names:
-            if reservation := roll.state.nodes[name].reservation:
+            if (progress := roll.state.nodes.get(name)) and (reservation := progress.reservation):
                 saved = reservation.data.get("facts", {}).get(_SAVED_PODS)
                 self._saved_pods[name] = self._count_unscheduled_pods() if saved is None else saved
 
@@ -350,8 +414,13 @@ class _Batch:
             yield Finding(observed, details=problems[:_MAX_LISTED])
 
     def _list_inside(self, pods: Iterable[PodObject]) -> list[PodObject]:
-        """Return those of the pods that are on the agents of the batch."""
-        return [pod for pod in pods if pod.spec.node_name in self._names]
+        """Return those of the pods that are on the nodes of the batch."""
+        return [
+            pod
+            for pod in pods
+            if pod.spec.node_name in self._names
+            or (self._counts_unscheduled and not pod.spec.node_name)
+        ]
 
     def _count_survivors(self, pods: Iterable[PodObject]) -> int:
         """Return how many of the pods are Ready on other nodes that are Ready themselves."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain, groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
@@ -13,7 +13,7 @@ from rke2_acceptance.procedure.gate import Gate
 from rke2_acceptance.procedure.procedure import Task, explain_missing_parts
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Container, Iterable, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.procedure.gate import Step
@@ -197,6 +197,15 @@ class StepTasks:
 
     tasks: list[tuple[Task, DeclaredGate]] = field(default_factory=list)
     left_out: dict[str, str] = field(default_factory=dict)
+
+    def select(self, gate_ids: Container[str]) -> list[tuple[Task, DeclaredGate]]:
+        """Return the tasks of these gates, which then wait only for each other."""
+        keys = {task.key for task, _ in self.tasks if task.gate.id in gate_ids}
+        return [
+            (replace(task, waits_for=tuple(key for key in task.waits_for if key in keys)), declared)
+            for task, declared in self.tasks
+            if task.key in keys
+        ]
 
 
 @dataclass(frozen=True, eq=False)

@@ -6,13 +6,14 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.query import or_unknown, run_query
 from rke2_acceptance.queries.results import Unknown
 from rke2_acceptance.rolls.checks.changes import check_node_changed
-from rke2_acceptance.rolls.events import EventType, RollKind
+from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind, RollSetting
 from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.transport.errors import (
     ChannelRefusedError,
@@ -21,7 +22,7 @@ from rke2_acceptance.transport.errors import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Mapping, Sequence
+    from collections.abc import Container, Iterable, Mapping, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.queries.findings import Findings
@@ -137,6 +138,38 @@ class ProgressTracker:
 def list_remaining(state: Roll) -> list[str]:
     """Return the nodes that have not passed, in the roll's order."""
     return state.list_nodes(NodeStatus.PENDING, NodeStatus.RESERVED, NodeStatus.FAILED)
+
+
+def query_changing_nodes(roll: RollContext) -> Query[list[str]]:
+    """Return the remaining nodes that are down, or have been cordoned during the roll."""
+    nodes = yield roll.query(Nodes).via_api.subquery()
+    remaining = set(list_remaining(roll.state))
+    were_cordoned = roll.state.facts.get("cordoned", ())
+    return [
+        node.name
+        for node in nodes.nodes
+        if node.name in remaining
+        if not node.is_ready or (node.unschedulable and node.name not in were_cordoned)
+    ]
+
+
+def assume_passed(roll: Roll, name: str, changing: Iterable[str] = ()) -> Roll:
+    """Return a copy of the roll in which this node has passed and the changing ones are reserved.
+
+    That is what the gates of `next` would see if the roll's performer called every step.
+    """
+    assumed = replace(
+        roll,
+        nodes={other: replace(progress) for other, progress in roll.nodes.items()},
+        events=list(roll.events),
+        # Health excuses several reserved nodes only in a roll that has this setting.
+        settings={**roll.settings, RollSetting.PARALLEL: roll.parallel},
+    )
+    now = datetime.now(UTC)
+    for reserved in (*changing, name):
+        assumed.apply(RollEvent(EventType.RESERVED, roll.id, now, "", "", reserved, {}))
+    assumed.apply(RollEvent(EventType.NODE_PASSED, roll.id, now, "", "", name, {}))
+    return assumed
 
 
 class ServerMonitor:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.components.nodes.identity import Identity
@@ -38,6 +38,9 @@ if TYPE_CHECKING:
     from rke2_acceptance.rolls.checks.context import RollContext
     from rke2_acceptance.rolls.state import Roll
     from rke2_acceptance.session.rolls.runner import RollRunner
+
+FurtherGates: TypeAlias = "Callable[[RollContext], list[GateRecord]]"
+"""Runs more gates once those of a step have passed, and returns the ones that did not pass."""
 
 
 def list_witnesses(cluster: Cluster, roll: Roll, node: str | None) -> list[Node]:
@@ -189,7 +192,9 @@ def report_nothing_left(runner: RollRunner) -> bool:
     return runner.run_check("next.state", "Every node has passed", "", check)
 
 
-def run_node(runner: RollRunner, name: str) -> StepResult:
+def run_node(
+    runner: RollRunner, name: str, further_gates: FurtherGates | None = None
+) -> StepResult:
     """Wait until the node has been changed and has recovered, and record whether it has."""
 
     def record_failure(reason: str) -> None:
@@ -200,7 +205,7 @@ def run_node(runner: RollRunner, name: str) -> StepResult:
         if rules.should_record_failure(current, name):
             runner.record(EventType.NODE_FAILED, name, reason=reason)
 
-    step = _Step(runner, procedure.node, runner.roll, name)
+    step = _Step(runner, procedure.node, runner.roll, name, further_gates=further_gates)
     refusal = None
     # `watch` records a node that goes out of turn as a violation.
     if runner.request.action != "watch":
@@ -240,6 +245,7 @@ class _Step:
     roll: Roll
     node: str | None = None
     resume: bool = False
+    further_gates: FurtherGates | None = None
 
     def __post_init__(self) -> None:
         cluster = self.runner.run.cluster
@@ -262,6 +268,8 @@ class _Step:
             return StepResult(Outcome.REFUSED, _summarize(runner.run.records[-1:]))
         self._report_left_out()
         failures = runner.run_gates(self.expanded.tasks, self.context)
+        if self.further_gates and not failures:
+            failures = self.further_gates(self.context)
         if runner.is_cancelled:
             return StepResult(Outcome.CANCELLED)
         if failures:

@@ -6,7 +6,7 @@ import time
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.drills.availability.continuous import ContinuousSampler
@@ -15,18 +15,21 @@ from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.inventory.verdicts import CheckFailedError, InconclusiveError, Verdict
 from rke2_acceptance.queries.findings import Finding, Findings, format_findings
 from rke2_acceptance.queries.polling import Deadline
+from rke2_acceptance.queries.query import run_query
 from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks import snapshots
 from rke2_acceptance.rolls.checks.watch import (
     PollingClient,
     ProgressTracker,
     ServerMonitor,
+    assume_passed,
     list_remaining,
+    query_changing_nodes,
 )
 from rke2_acceptance.rolls.events import EventType
 from rke2_acceptance.rolls.state import NodeStatus
 from rke2_acceptance.rolls.store import RollStore
-from rke2_acceptance.session.rolls import steps
+from rke2_acceptance.session.rolls import procedure, steps
 from rke2_acceptance.session.rolls.pacer import Pacer, plan_pacing
 from rke2_acceptance.session.rolls.runner import StepCancelledError
 from rke2_acceptance.session.rolls.waits import WaitDisplay
@@ -34,6 +37,7 @@ from rke2_acceptance.session.rolls.waits import WaitDisplay
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rke2_acceptance.applylog.record import GateRecord
     from rke2_acceptance.drills.plan import PlanningClient
     from rke2_acceptance.inventory.cluster import Cluster
     from rke2_acceptance.rolls.checks.context import RollContext
@@ -42,6 +46,8 @@ if TYPE_CHECKING:
 
 _ORDER_TITLE: Final = "Servers went one at a time, and before any agent"
 _MAX_LISTED_NODES: Final = 5
+_CLUSTER_GATES: Final = ("next.addons", "next.workloads", "next.volumes", "next.health")
+"""The gates that find what a node's change has done to the rest of the cluster."""
 
 
 def run_watch(runner: RollRunner) -> bool:
@@ -65,6 +71,8 @@ def plan_watch(cluster: Cluster, client: PlanningClient, roll: Roll, *, authoriz
     )
     if authorized:
         plan_pacing(cluster, client, roll)
+    else:
+        client.add_note(f"before a node passes: also run {', '.join(_CLUSTER_GATES)}")
 
 
 def _describe_progress(roll: Roll) -> str:
@@ -87,6 +95,7 @@ class Watch:
         self._next_poll = Deadline.after(0)
         self._is_violation_recorded = False
         self._retried: set[str] = set()
+        self._baseline: dict[str, Any] = {}
         self.servers = ServerMonitor(run.cluster, run.client.bastion)
         self.sampler = ContinuousSampler(
             run.client, partial(run.write_log, LineKind.SAMPLE, gate="watch")
@@ -98,6 +107,8 @@ class Watch:
         pacer = Pacer(runner, self._poll) if runner.run.drills.authorized_by else None
         if pacer and not pacer.start():
             return False
+        if not pacer:
+            self._baseline.update(runner.state.store.read_baseline(runner.roll))
         self.servers.start()
         while (roll := self._read_roll()).is_open:
             self._poll(roll)
@@ -157,8 +168,33 @@ class Watch:
             return True
         name = find_node() or expected
         runner.on_wait = partial(self._poll_during_step, name)
-        result = steps.run_node(runner, name)
+        result = steps.run_node(runner, name, self._check_cluster)
         return bool(result) or result.outcome is steps.Outcome.CANCELLED
+
+    def _check_cluster(self, node_context: RollContext) -> list[GateRecord]:
+        """Run the cluster's gates for a node that has recovered, and return their failures.
+
+        Whoever performs the roll may never call `next`, and may go on as soon as the node passes.
+        """
+        runner = self._runner
+        roll = node_context.state
+        name = node_context.node.name
+        context = runner.create_context(assume_passed(roll, name), name)
+        context = replace(context, baseline=self._baseline, saved=node_context.saved)
+
+        def excuse_changing_nodes() -> None:
+            with suppress(InconclusiveError):
+                changing = run_query(self._client, query_changing_nodes(self._create_context(roll)))
+                context.state.nodes = assume_passed(roll, name, changing).nodes
+
+        def on_wait() -> None:
+            self._poll_during_step(name)
+            excuse_changing_nodes()
+
+        excuse_changing_nodes()
+        runner.on_wait = on_wait
+        expanded = procedure.next_node.expand(roll, runner.run.cluster, context.node)
+        return runner.run_gates(expanded.select(_CLUSTER_GATES), context)
 
     def _wait_for_snapshot(self) -> None:
         """Wait until the snapshot that `after` needs exists, or until the roll moves on."""

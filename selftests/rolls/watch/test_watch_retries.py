@@ -28,6 +28,7 @@ def test_after_is_repeated_once_if_it_was_only_inconclusive(monkeypatch, attempt
     roll = Roll("r1", RollKind.RESTART, None, {"a": NodeProgress(NodeStatus.PASSED)})
     runner, remaining = Mock(roll=roll), list(attempts)
     runner.run.cluster, runner.run.drills.authorized_by = load_example("edge"), None
+    runner.state.store.read_baseline.return_value = {}
 
     def finish(_self):
         verdicts = remaining.pop(0)

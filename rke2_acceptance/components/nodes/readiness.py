@@ -52,7 +52,7 @@ from rke2_acceptance.queries.requests import KubeGet
 from rke2_acceptance.queries.results import ReadInterval, Unknown, excerpt, get_read_interval
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Container, Iterable, Iterator, Sequence
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
     from rke2_acceptance.inventory.limits import Limits
@@ -123,26 +123,52 @@ class NodeHeartbeat(Observer):
     @query
     def for_all_nodes(self) -> Query[ClusterHeartbeats]:
         """Return the heartbeat of every node in the inventory."""
+        return self.with_clocks_of.subquery({node.name for node in self.cluster.nodes})
+
+    @query
+    def with_clocks_of(self, hosts: Container[str]) -> Query[ClusterHeartbeats]:
+        """Return the heartbeat of every node in the inventory, with logins to only these hosts.
+
+        The other nodes are taken to have the time of one of those. Such a node's own clock is read
+        only if its Lease would otherwise be stale, or be from the future.
+        """
         items, leases, skews = yield (
             build_node_list_request(self.cluster),
             objects.build_list_request(self.cluster, NodeLease.path),
-            {node.name: or_unknown(self._query_clock_skew(node)) for node in self.cluster.nodes},
+            {
+                node.name: or_unknown(self._query_clock_skew(node))
+                for node in self.cluster.nodes
+                if node.name in hosts
+            },
         )
-        nodes, renewed = (
-            objects.parse_response(items, parse_nodes),
-            objects.parse_response(leases, parse_lease_renew_times),
-        )
+        nodes = objects.parse_response(items, parse_nodes)
+        renewed = objects.parse_response(leases, parse_lease_renew_times)
+        reference = next((skew for skew in skews.values() if not isinstance(skew, Unknown)), None)
+        limits = self.cluster.limits
+
+        def looks_fresh(name: str) -> bool:
+            if reference is None or (renewed_at := renewed.get(name)) is None:
+                return False
+            least, most = compute_elapsed_bounds(renewed_at, get_read_interval(leases), reference)
+            return least <= limits.lease_age and most >= -limits.clock_skew
+
+        if doubtful := {
+            node.name: or_unknown(self._query_clock_skew(node))
+            for node in self.cluster.nodes
+            if node.name not in skews and not looks_fresh(node.name)
+        }:
+            skews |= yield doubtful
         heartbeats = (
             Heartbeat(
-                name,
-                nodes.find_node(name),
+                node.name,
+                nodes.find_node(node.name),
                 get_read_interval(items),
-                renewed.get(name),
+                renewed.get(node.name),
                 get_read_interval(leases),
-                clock,
+                skews.get(node.name, reference),
                 self.cluster.has(Part.CILIUM),
             )
-            for name, clock in skews.items()
+            for node in self.cluster.nodes
         )
         return ClusterHeartbeats(tuple(heartbeats), nodes.names)
 

@@ -7,6 +7,7 @@ The baseline has these keys, and contains no annotation and no Secret:
 - `workload_records`: what else tells a workload's damage from its owner's changes.
 - `charts`: for each of RKE2's charts, its revision and the time of its Job.
 - `claims`: for each bound PersistentVolumeClaim, the name of its volume.
+- `claim_uids`: the UID of each of those claims. Earlier releases did not record it.
 """
 
 from __future__ import annotations
@@ -164,6 +165,7 @@ def record_baseline(roll: RollContext) -> Query[Findings]:
         for name, claim in claims.items()
         if claim.status.phase == "Bound"
     }
+    roll.baseline["claim_uids"] = {name: claims[name].uid for name in roll.baseline["claims"]}
     # The `node` step does not load the baseline, so what it needs is saved with the roll.
     roll.saved["cordoned"] = [node.name for node in nodes.nodes if node.unschedulable]
     unready_nodes = sum(node.ready_status != "True" for node in nodes.nodes)

@@ -12,7 +12,14 @@ from rke2_acceptance.components.nodes.readiness import NodeHeartbeat, check_node
 from rke2_acceptance.components.nodes.units import check_unit_running
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Fix, combine_findings
+from rke2_acceptance.queries.findings import (
+    Diagnose,
+    Finding,
+    Findings,
+    Fix,
+    Level,
+    combine_findings,
+)
 from rke2_acceptance.queries.host.units import Units, format_unit_hint
 from rke2_acceptance.queries.kube import objects
 from rke2_acceptance.queries.kube.custom_resources import LonghornVolume
@@ -34,7 +41,7 @@ from rke2_acceptance.rolls.checks.waiting import (
     find_first_cause,
     with_acceptances_of,
 )
-from rke2_acceptance.rolls.events import RollKind, RollSetting
+from rke2_acceptance.rolls.events import EventType, RollKind, RollSetting
 from rke2_acceptance.rolls.rules import format_skip_option, list_nodes_in_transition
 from rke2_acceptance.rolls.state import NodeStatus
 
@@ -68,6 +75,20 @@ def list_nodes_that_may_be_down(roll: RollContext) -> list[str]:
     own = [roll.node.name] if roll.current_node else []
     others = [name for name in list_nodes_in_transition(roll.state) if name not in own]
     return [*others, *own] if may_be_broken(roll) else others
+
+
+def list_hosts_to_check(roll: RollContext) -> set[str]:
+    """Return the servers, the next node, and the nodes that have passed since the last release.
+
+    The other agents are checked at their own turn, so that a roll's cost stays linear.
+    """
+    hosts = {roll.node.name, *(node.name for node in roll.cluster.control_planes)}
+    for event in reversed(roll.state.events):
+        if event.type is EventType.RESERVED:
+            break
+        if event.type is EventType.NODE_PASSED and event.node:
+            hosts.add(event.node)
+    return hosts.difference(list_nodes_that_may_be_down(roll))
 
 
 def explain_outage(cluster: Cluster, node: Node) -> str | None:
@@ -158,17 +179,25 @@ def check_other_vip_holder(roll: RollContext) -> Query[Findings]:
 def check_claims(roll: RollContext) -> Query[Findings]:
     """Return a finding for each claim that still exists, but has lost the volume that it had."""
     claims = yield query_claims(roll.cluster)
-    return tuple(
-        Finding(
-            sanitize(f"claim {name} is {claim.status.phase} ({claim.spec.volume_name})", 700),
+    uids = roll.baseline.get("claim_uids", {})
+    findings = []
+    for name, volume in roll.baseline["claims"].items():
+        claim = claims.get(name)
+        if claim is None or (claim.phase, claim.volume) == ("Bound", volume):
+            continue
+        observed = f"claim {name} is {claim.phase} ({claim.volume or 'no volume'})"
+        finding = Finding(
+            sanitize(observed, 700),
             where=name,
             expected=f"but was Bound to {sanitize(volume, 253)} before the roll",
             hint=Diagnose(format_kubectl("describe", "pvc", name)),
         )
-        for name, volume in roll.baseline["claims"].items()
-        if (claim := claims.get(name))
-        if (claim.status.phase, claim.spec.volume_name) != ("Bound", volume)
-    )
+        # A Bound claim can only become Lost, so this also holds for a baseline without UIDs.
+        if claim.phase != "Lost" and claim.uid != uids.get(name):
+            reason = "because it was deleted and created again during the roll"
+            finding = finding.copy_with(expected=reason, level=Level.WARN)
+        findings.append(finding)
+    return tuple(findings)
 
 
 def check_longhorn_volumes(roll: RollContext) -> Query[Findings]:
@@ -206,18 +235,18 @@ def check_no_node_in_transition(roll: RollContext) -> Query[Findings]:
     """Return a finding for each node that is down, restarting, cordoned or partly upgraded.
 
     The servers that have passed must still pass. The step's own node may be cordoned already.
+    `next` judges most agents through the API, whereas `after` logs in to every node.
     """
     passed = roll.state.list_nodes(NodeStatus.PASSED)
     nodes = tuple(node for node in roll.cluster.nodes if not _is_excused(roll, node))
-    heartbeats, running = yield (
-        NodeHeartbeat(replace(roll.cluster, nodes=nodes), roll.client).for_all_nodes.subquery(),
-        query_versions(roll),
-    )
+    hosts = list_hosts_to_check(roll) if roll.current_node else {node.name for node in nodes}
+    observer = NodeHeartbeat(replace(roll.cluster, nodes=nodes), roll.client)
+    heartbeats, running = yield observer.with_clocks_of.subquery(hosts), query_versions(roll)
     by_name = {heartbeat.name: heartbeat for heartbeat in heartbeats.heartbeats}
 
     def check_node(context: RollContext) -> Query[Findings]:
         node = context.node
-        checks: tuple[RollCheck, ...] = (recovery.check_service,)
+        checks: tuple[RollCheck, ...] = (recovery.check_service,) if node.name in hosts else ()
         if node.role is Role.CONTROL_PLANE:
             checks += CORE_CHECKS if node.name in passed else (recovery.check_api_ready,)
         # The API still knows that a node is down when SSH can only time out.

@@ -1,7 +1,7 @@
 """Reads how many pods each workload has, and keeps the records with which a roll compares that.
 
-`before` stores the records in the baseline. Each `next` stores those that have changed in its
-event, so that a workload which becomes available during the roll must stay available too.
+`before` stores the records in the baseline. `next` and `watch` store those that have changed in
+their events, so that a workload which becomes available during the roll must stay available too.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import msgspec
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.queries.kube.lists import get_objects, get_pods, request_list
 from rke2_acceptance.queries.kube.pod_model import PodObject
-from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, Deployment, Workload
+from rke2_acceptance.queries.kube.workloads import WORKLOAD_KINDS, Deployment, ReplicaSet, Workload
 from rke2_acceptance.rolls.events import EventType
 
 if TYPE_CHECKING:
@@ -62,6 +62,7 @@ class WorkloadState:
     """A Deployment, StatefulSet or DaemonSet, or else the pods that have some other owner.
 
     Attributes:
+        replica_sets: Its ReplicaSets, if they have no Deployment, like those of an Argo Rollout.
         ready_nodes: The node of each Ready pod.
         unready_nodes: The node of each other pod, which is empty if it is not scheduled.
         unready_pod: The name of one of those pods.
@@ -69,6 +70,7 @@ class WorkloadState:
     """
 
     controller: Workload | None = None
+    replica_sets: list[ReplicaSet] = field(default_factory=list)
     ready_nodes: list[str] = field(default_factory=list)
     unready_nodes: list[str] = field(default_factory=list)
     unready_pod: str = ""
@@ -85,9 +87,11 @@ class WorkloadState:
 
     @property
     def desired(self) -> int:
-        """Return how many pods it should have. For a group, that is as many as exist."""
+        """Return how many pods it should have. For an operator, that is as many as exist."""
         if self.controller:
             return self.controller.desired
+        if self.replica_sets:
+            return sum(replica_set.desired for replica_set in self.replica_sets)
         return len(self.ready_nodes) + len(self.unready_nodes) - self.terminating
 
     @property
@@ -125,7 +129,9 @@ class WorkloadState:
     @property
     def revision(self) -> str:
         """Return a digest that changes with the pod template, or "" if nothing describes that."""
-        if (controller := self.controller) is None:
+        active = [replica_set for replica_set in self.replica_sets if replica_set.desired]
+        newest = max(active, key=lambda item: item.metadata.exists_since, default=None)
+        if (controller := self.controller or newest) is None:
             return ""
         annotations = controller.metadata.annotations
         parts = [annotations.get(name, "") for name in _REVISION_ANNOTATIONS]
@@ -149,7 +155,7 @@ class WorkloadState:
     def was_changed_since(self, record: WorkloadRecord) -> bool:
         """Return whether its owner has changed its pod template since. Scaling is no change."""
         if (controller := self.controller) is None:
-            return False
+            return bool(record.revision) and self.revision != record.revision
         is_stuck = controller.status.find("Progressing", "False") is not None
         if isinstance(controller, Deployment) and controller.has_old_pods and not is_stuck:
             return True
@@ -165,7 +171,13 @@ class WorkloadState:
         available = min(self.available, self.desired)
         if self.controller is None:
             nodes = sorted(node for node in self.ready_nodes if node not in passed_nodes)
-            return WorkloadRecord(self.desired, available, is_pod_group=True, nodes=tuple(nodes))
+            return WorkloadRecord(
+                self.desired,
+                available,
+                revision=self.revision,
+                is_pod_group=True,
+                nodes=tuple(nodes),
+            )
         generation = self.controller.metadata.generation
         return WorkloadRecord(self.desired, available, generation, self.revision, self.programs)
 
@@ -201,6 +213,16 @@ def query_workload_states(roll: RollContext) -> Query[dict[str, WorkloadState]]:
         elif pod.owner not in {"Job", "Node"} and not pod.runs_to_completion:
             key = sanitize(f"{pod.owner or 'Pod'} {pod.workload}", _MAX_KEY_LENGTH)
             states.setdefault(key, WorkloadState()).add(pod)
+    # The list of ReplicaSets is long, and most clusters have only those of their Deployments.
+    if any(key.startswith("ReplicaSet ") for key in (*states, *roll.baseline.get("workloads", ()))):
+        yield request_list(roll.cluster, ReplicaSet.path)
+        for replica_set in get_objects(roll, ReplicaSet):
+            # Its pods are grouped by its name without the hash of their template.
+            stem = replica_set.name.rpartition("-")[0] or replica_set.name
+            name = f"{replica_set.namespace}/{stem}"
+            if ("ReplicaSet", name) not in by_owner and not replica_set.deleting:
+                key = sanitize(f"ReplicaSet {name}", _MAX_KEY_LENGTH)
+                states.setdefault(key, WorkloadState()).replica_sets.append(replica_set)
     return states
 
 
@@ -233,6 +255,6 @@ def load_records(roll: RollContext) -> dict[str, WorkloadRecord]:
     }
     stored |= roll.baseline.get(_RECORDS, {})
     for event in roll.state.events:
-        if event.type is EventType.RESERVED:
+        if event.type in {EventType.RESERVED, EventType.NODE_PASSED}:
             stored |= event.data.get("facts", {}).get(_RECORDS, {})
     return msgspec.convert(stored, dict[str, WorkloadRecord])

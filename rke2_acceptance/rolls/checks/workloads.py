@@ -24,7 +24,9 @@ from rke2_acceptance.rolls.checks.workload_states import (
     query_workload_states,
     save_records,
 )
+from rke2_acceptance.rolls.releases import load_releases
 from rke2_acceptance.rolls.state import NodeStatus
+from rke2_acceptance.rolls.version import Rke2Version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -176,6 +178,9 @@ class _Comparison:
             # A new chart must work, but a user's new workload has nothing to lose.
             had = state.desired if _is_system_workload(key) else 0
             wanted = state.desired
+        elif state.replica_sets:
+            had = record.available
+            wanted = state.desired
         else:
             had = record.available
             # An operator does not say how many pods it wants. One that went away with its node
@@ -211,8 +216,11 @@ class _Comparison:
         # A removal that was accepted before a node need not be accepted again in `after`.
         by_name = {entry: why for entry, why in self.roll.state.accepted.items() if "=" in entry}
         gate_ids = ["next.addons", "next.workloads"]
+        target = self.roll.state.target
         if reason := find_acceptance(by_name, gate_ids, [key.partition(" ")[2]]):
             yield Finding(f"accepted ({reason}): {observed}", level=Level.WARN)
+        elif target and load_releases().is_retired(key, Rke2Version.parse(target)):
+            yield Finding(observed, expected=f"because {target} has retired it", level=Level.WARN)
         elif available:
             expected = f"and {available[0]} has taken its role"
             yield Finding(observed, expected=expected, level=Level.WARN)
@@ -266,4 +274,7 @@ class _Comparison:
         command = format_kubectl("describe", kind, name)
         if state.controller is None and state.unready_pod:
             command = format_kubectl("describe", "pod", state.unready_pod)
+        elif state.replica_sets:
+            largest = max(state.replica_sets, key=lambda replica_set: replica_set.desired)
+            command = format_kubectl("describe", kind, str(largest))
         return Finding(observed, where=name, hint=Diagnose(command), remaining=state.remaining_work)

@@ -14,6 +14,7 @@ NODE = "--node=rke-cp01"
 CAUSES = {
     "config-changed": "kubelet-arg",
     "dead-first-server": "kubectl delete node",
+    "encryption-not-declared": "does not have `secrets-encryption: true`",
     "first-server-without-server": "would found a new cluster",
     "key-not-rotated": "no server has a new encryption key",
     "member-left-over": "etcd still has its old member",

@@ -46,6 +46,18 @@ def test_rotation_possible(roll: RollContext) -> None:
 
 
 @before.gate(
+    "encryption-setting",
+    stop="The runbook allows a key rotation only once encryption is configured explicitly.",
+    kinds=[RollKind.ENCRYPTION_KEY],
+    requires=[Part.RUNBOOK_SITE],
+    only_if=(lambda roll, _: not roll.events, "a rotation that may have begun must be finished"),
+)
+def test_encryption_declared(roll: RollContext) -> None:
+    """Every server has `secrets-encryption: true`."""
+    roll.require(encryption_key.check_encryption_declared)
+
+
+@before.gate(
     "other-members",
     stop="Repair the other etcd members before you remove one.",
     kinds=[RollKind.REPLACE],

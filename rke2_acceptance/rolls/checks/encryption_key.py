@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from rke2_acceptance.components.nodes.installation import Installation
 from rke2_acceptance.components.secrets.encryption import (
     STABLE_ROTATION_STAGES,
     Encryption,
     EncryptionStatus,
 )
 from rke2_acceptance.inventory.verdicts import InconclusiveError
-from rke2_acceptance.queries.commands import RKE2
+from rke2_acceptance.queries.commands import RKE2, RKE2_CONFIG
 from rke2_acceptance.queries.findings import Finding, Findings, Fix, PermanentFinding
 from rke2_acceptance.queries.host.units import format_unit_hint
 from rke2_acceptance.queries.results import (
@@ -81,6 +82,28 @@ def check_rotation_possible(roll: RollContext) -> Query[Findings]:
         )
         for node, status in statuses.items()
         if not status.enabled or status.stage not in STABLE_ROTATION_STAGES
+    )
+
+
+def check_encryption_declared(roll: RollContext) -> Query[Findings]:
+    """Return a finding for each API server whose configuration leaves encryption to the default."""
+    settings = yield {
+        node.name: roll.query(Installation).settings.subquery(node)
+        for node in roll.cluster.api_servers
+    }
+    return tuple(
+        Finding(
+            "RKE2's configuration does not have `secrets-encryption: true`",
+            where=name,
+            expected="which item 0.8 of the runbook requires before a key rotation",
+            hint=Fix(
+                f"merge that line into the rke2-server role's {RKE2_CONFIG}/config.yaml\n"
+                "apply it, and restart the servers one at a time in a roll of the kind `restart`"
+            ),
+            cause="secrets-encryption is not declared",
+        )
+        for name, values in settings.items()
+        if values.get("secrets-encryption", "").lower() != "true"
     )
 
 

@@ -7,7 +7,13 @@ from rke2_acceptance.rolls.checks.maintenance import adapt_cluster
 from rke2_acceptance.rolls.events import EventType, RollKind
 from selftests.rolls.harness import serve_roll
 
-_BEFORE_GATES = "before.baseline", "before.node-states", "before.encryption", "before.other-members"
+_BEFORE_GATES = (
+    "before.baseline",
+    "before.node-states",
+    "before.encryption",
+    "before.encryption-setting",
+    "before.other-members",
+)
 _WAITING = {"roll_node": 5.0, "roll_recovery": 5.0}
 
 

@@ -88,6 +88,15 @@ async def remove_and_rebuild(world: World, host: Host) -> None:
     await operator.wait_until_settled(world)
 
 
+@step_hook("before")
+async def _declare_encryption(world: World, roll: Roll, _request: StepRequest) -> None:
+    """Add the setting that the runbook requires before a key rotation, unless a server has one."""
+    if roll.kind is RollKind.ENCRYPTION_KEY and world.maintenance.declares_encryption:
+        for host in world.control_planes:
+            if b"secrets-encryption:" not in host.files.read(replacement.CONFIG_PATH):
+                replacement.set_setting(host, "secrets-encryption", "true")
+
+
 @step_hook("next")
 async def _prepare_for_next(world: World, roll: Roll, _request: StepRequest) -> None:
     """Do what comes between `before` and the first `next`."""

@@ -77,6 +77,8 @@ class MaintenanceState:
     # The server on which the operator rotates the key. None means that the operator forgets it.
     rotating_server: str | None = ""
     reencryption_hangs: bool = False
+    # Whether the operator adds `secrets-encryption: true` before a key rotation.
+    declares_encryption: bool = True
 
 
 @dataclass(slots=True)

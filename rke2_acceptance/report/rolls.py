@@ -35,7 +35,7 @@ from rke2_acceptance.report.cards import (
 )
 from rke2_acceptance.report.findings import format_finding_headline, get_record_findings
 from rke2_acceptance.rolls.events import EventType, RollKind
-from rke2_acceptance.rolls.rules import list_nodes_in_transition
+from rke2_acceptance.rolls.rules import is_back_on_old_versions, list_nodes_in_transition
 from rke2_acceptance.rolls.state import RELEASE_LABEL, STATUS_AFTER_EVENT, NodeStatus
 
 if TYPE_CHECKING:
@@ -50,6 +50,10 @@ if TYPE_CHECKING:
 
 _MAX_NAMES: Final = 8
 _TAKE_SNAPSHOT: Final = "take a new etcd snapshot, now that the last node has passed"
+_BACK_ON_OLD_VERSIONS: Final = (
+    "Every node reports the version that it had before this roll. To give up the upgrade, make "
+    "sure that no node still has the new binary on disk, and close the roll."
+)
 _NODE_CHANGES: Final = {
     RollKind.UPGRADE: "install the new version on {} and restart RKE2",
     RollKind.RESTART: "restart RKE2 on {}",
@@ -167,6 +171,10 @@ def format_roll_lines(
     if advice := get_roll_advice(roll, target_options):
         yield from (f"first: {line}" for line in advice.preparation)
         yield f"next: {advice.step}"
+    if versions and is_back_on_old_versions(roll, versions):
+        yield from layout.wrap_text("", _BACK_ON_OLD_VERSIONS)
+        arguments = ["upgrade", "abandon", "--reason=rolled back", *target_options]
+        yield to_single_line(f"or: {shlex.join([COMMAND_NAME, *arguments])}")
 
 
 def _format_version_lines(roll: Roll | None, versions: Mapping[str, str] | None) -> Iterator[str]:

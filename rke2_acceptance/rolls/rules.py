@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rke2_acceptance.inventory.text import format_first_names, sanitize
 from rke2_acceptance.queries.findings import Finding
-from rke2_acceptance.rolls.events import EventType, RollSetting
+from rke2_acceptance.rolls.events import EventType, RollKind, RollSetting
 from rke2_acceptance.rolls.state import STATUS_AFTER_EVENT, NodeStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
     from datetime import datetime
 
     from rke2_acceptance.inventory.cluster import Cluster, Node
@@ -177,6 +177,19 @@ def should_record_failure(roll: Roll, name: str) -> bool:
     A node that was never released stays pending, so that asking about it too early blocks nothing.
     """
     return name in roll.nodes and roll.nodes[name].status is not NodeStatus.PENDING
+
+
+def is_back_on_old_versions(roll: Roll, versions: Mapping[str, str]) -> bool:
+    """Return whether an open upgrade has tried a node, and yet no node has a new version."""
+    if not roll.is_open or roll.kind is not RollKind.UPGRADE:
+        return False
+    old = roll.facts.get("versions", {})
+    has_tried = any(
+        progress.needs_repair or progress.status is NodeStatus.PASSED
+        for name, progress in roll.nodes.items()
+        if old.get(name) != roll.target
+    )
+    return has_tried and all(name in old and versions.get(name) == old[name] for name in roll.nodes)
 
 
 def describe_skipped(roll: Roll, name: str, format_command: FormatCommand) -> Finding:

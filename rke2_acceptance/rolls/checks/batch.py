@@ -90,7 +90,9 @@ def read_placement(roll: RollContext) -> Query[Placement]:
         _read_volumes(roll),
         preflight.read_persistent_volumes(roll),
     )
-    return build_placement(nodes, pods, workloads, budgets, volumes, persistent_volumes)
+    return build_placement(
+        nodes, pods, workloads, budgets, volumes, persistent_volumes=persistent_volumes
+    )
 
 
 def build_placement(
@@ -99,6 +101,7 @@ def build_placement(
     workloads: Mapping[str, Workload],
     budgets: Iterable[Budget],
     volumes: Mapping[str, Mapping[str, bool]],
+    *,
     persistent_volumes: Iterable[PersistentVolume] = (),
 ) -> Placement:
     """Return the placement of these objects, with the pods sorted by owner and by budget."""

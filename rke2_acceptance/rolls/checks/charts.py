@@ -12,7 +12,7 @@ from rke2_acceptance.components.control_plane.charts import (
     list_pending_charts,
 )
 from rke2_acceptance.inventory.text import sanitize
-from rke2_acceptance.queries.findings import Diagnose, Finding, Findings
+from rke2_acceptance.queries.findings import Diagnose, Finding, Findings, Level
 from rke2_acceptance.queries.kube.custom_resources import HelmChart
 from rke2_acceptance.queries.kube.lists import get_nodes, get_objects, request_list
 from rke2_acceptance.queries.kube.model import LONG_AGO
@@ -24,6 +24,8 @@ from rke2_acceptance.rolls.rules import list_nodes_in_transition
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rke2_acceptance.queries.query import Query
     from rke2_acceptance.rolls.checks.context import RollContext
 
@@ -65,7 +67,18 @@ def check_charts(roll: RollContext) -> Query[Findings]:
                 findings.append(_describe_pending(problem))
         elif is_changed and name in jobs and _is_from_before(jobs[name], record):
             findings.append(_describe_old_job(chart, jobs[name]))
+    if findings and roll.state.kind is RollKind.REPLACE:
+        versions = {name: node.kubelet for name, node in get_nodes(roll).items()}
+        if are_servers_mixed(roll, versions):
+            reason = "and cannot be until all servers have been upgraded"
+            return tuple(item.copy_with(expected=reason, level=Level.WARN) for item in findings)
     return tuple(findings)
+
+
+def are_servers_mixed(roll: RollContext, versions: Mapping[str, str]) -> bool:
+    """Return whether the servers differ in these versions, so that no chart can be installed."""
+    servers = [node.name for node in roll.cluster.control_planes]
+    return len({versions[name] for name in servers if name in versions}) > 1
 
 
 def check_charts_before_node(roll: RollContext) -> Query[Findings]:

@@ -1,4 +1,4 @@
-"""Decides which hosts health checks during a roll, and which of its failures stop the roll."""
+"""Decides which of health's failures stop a roll."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from rke2_acceptance.queries.findings import Finding, Level
 from rke2_acceptance.queries.kube.lists import get_objects, get_pods
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.queries.kube.storage import Claim
+from rke2_acceptance.rolls.checks.charts import are_servers_mixed
 from rke2_acceptance.rolls.checks.context import find_acceptance
 from rke2_acceptance.rolls.checks.maintenance import is_repaired
-from rke2_acceptance.rolls.checks.next_node import list_nodes_that_may_be_down
 from rke2_acceptance.rolls.checks.workload_states import has_pod_records, is_system_namespace
-from rke2_acceptance.rolls.events import EventType, RollKind
+from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.rolls.state import NodeStatus
 
 if TYPE_CHECKING:
@@ -30,38 +30,33 @@ if TYPE_CHECKING:
 _COUNTERS: Final = "health_counters"
 
 
-def list_hosts_to_check(roll: RollContext) -> set[str]:
-    """Return the servers, the next node, and the nodes that have passed since the last release.
-
-    The other agents are checked at their own turn, so that a roll's cost stays linear.
-    """
-    hosts = {roll.node.name, *(node.name for node in roll.cluster.control_planes)}
-    for event in reversed(roll.state.events):
-        if event.type is EventType.RESERVED:
-            break
-        if event.type is EventType.NODE_PASSED and event.node:
-            hosts.add(event.node)
-    return hosts.difference(list_nodes_that_may_be_down(roll))
-
-
 def is_ended_by_upgrade(finding: Finding, roll: RollContext) -> bool:
-    """Return whether the roll is an upgrade, and the finding comes from mixed versions."""
-    if roll.state.kind is not RollKind.UPGRADE:
+    """Return whether the finding comes from mixed versions, and the roll may run on those.
+
+    An upgrade may, and so may the replacement of a node at which an upgrade has stopped.
+    """
+    state = roll.state
+    if state.kind not in {RollKind.UPGRADE, RollKind.REPLACE}:
         return False
+    current: Mapping[str, str] = {}
+    with suppress(InconclusiveError):
+        current = {node.name: node.kubelet for node in roll.query(Nodes).via_api().nodes}
+    at_opening = state.facts.get("versions", current)
     may_be_chart = has_policy(finding.code, Policy.ENDED_BY_CHART_UPGRADE)
     if may_be_chart and is_about_chart_installer(finding, roll):
-        # RKE2's charts cannot be installed for as long as a server has the old version.
-        with suppress(InconclusiveError):
-            nodes = roll.query(Nodes).via_api().nodes
-            servers = {node.name for node in roll.cluster.control_planes}
-            return len({node.kubelet for node in nodes if node.name in servers}) > 1
+        # The new charts stay when the Node of the only upgraded server is deleted.
+        is_replacing = state.kind is RollKind.REPLACE and not state.list_nodes(NodeStatus.PASSED)
+        return are_servers_mixed(roll, at_opening if is_replacing else current)
+    if state.kind is RollKind.REPLACE and len(set(at_opening.values())) <= 1:
+        return False
     return has_policy(finding.code, Policy.ENDED_BY_UPGRADE)
 
 
 def is_yet_to_be_repaired(finding: Finding, roll: RollContext) -> bool:
-    """Return whether the finding will end with the changes that the roll has yet to make."""
+    """Return whether the finding will end with the changes that have yet to be made."""
     if roll.current_node is None:
-        return False
+        # After a replacement, it takes another roll to finish the upgrade.
+        return roll.state.kind is RollKind.REPLACE and is_ended_by_upgrade(finding, roll)
     is_node_step = roll.check.startswith("node.")
     if is_node_step or finding.where in roll.state.list_nodes(NodeStatus.PASSED):
         # Until the last server has the new key, even those that have it report a mismatch.

@@ -36,9 +36,8 @@ from rke2_acceptance.rolls.checks.new_failures import (
     is_ended_by_upgrade,
     is_left_to_workload_gates,
     is_yet_to_be_repaired,
-    list_hosts_to_check,
 )
-from rke2_acceptance.rolls.checks.next_node import may_be_broken
+from rke2_acceptance.rolls.checks.next_node import list_hosts_to_check, may_be_broken
 from rke2_acceptance.rolls.rules import format_skip_option
 
 if TYPE_CHECKING:

@@ -30,7 +30,7 @@ def rebuild(lab, objects):
 
 def app(*agents, name="web", owner=None, pod_spec=None, operator=None):
     """Return the objects of an application with a pod on each of these agents, such as `2`."""
-    pods = [f"agent-{agent}" for agent in agents]
+    pods = [f"agent-{agent}" if agent else "=Unschedulable" for agent in agents]
     items = list(build_app(f"shop/{name}", want=len(pods), pods=pods, owner=owner))
     for item in items:
         if item["kind"] == "Pod":
@@ -145,6 +145,65 @@ def test_an_agent_fits(lab, objects):
 def test_an_agent_does_not_fit(lab, objects, expected):
     reserve_agent_2(lab, objects)
     assert expected in ask_for_agent_3(lab)
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [app(3, 4, "5=CrashLoopBackOff") + budget(3, 2), app(3, 4, 5) + budget(2, 2)],
+    ids=["only the pods forbid it", "only the status forbids it"],
+)
+def test_both_the_pods_and_the_status_of_a_budget_must_allow_the_batch(lab, objects):
+    reserve_agent_2(lab, objects)
+    assert "PodDisruptionBudget shop/web" in ask_for_agent_3(lab)
+
+
+def evict_last_pod(objects):
+    pods = [item for item in objects if item["kind"] == "Pod"]
+    pods[-1]["merge"]["metadata"]["deletionTimestamp"] = "now-1h"
+    return objects
+
+
+DOWN = "5=NodeLost"
+BESIDE_A_DEAD_AGENT = {
+    "a quorum": (app(3, 4, DOWN, owner="StatefulSet"), "would lose 2 pods"),
+    "a member fits nowhere": (app(3, 4, None, owner="Cluster"), "would lose 2 pods"),
+    "the last instance": (app(3, DOWN), "no Ready pod"),
+    "a budget": (app(3, 4, DOWN) + budget(2, 2), "PodDisruptionBudget shop/web"),
+    "a volume": (volume(3, 5), "no healthy replica"),
+    "an instance is left": (app(3, 4, DOWN), ""),
+    "the pod was replaced": (evict_last_pod(app(3, DOWN)), ""),
+    "nothing on the dead agent": (app(3, 3) + budget(2, 2), ""),
+    "nothing on the next agent": (app(4, DOWN, DOWN, owner="StatefulSet"), ""),
+}
+
+
+def ask_beside_agent_5(lab, objects, *, is_dead=True, **fields):
+    rebuild(lab, objects)
+    if is_dead:
+        lab.apply({"faults": [{"node-dead": {"node": "agent-5"}}]})
+    lab.create_roll(**fields)
+    lab.roll.skip_nodes({"agent-5": "away for repair"})
+    return "".join(lab.run_step("next", "agent-3", gates=["next.redundancy"]).failures.values())
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("objects", "expected"), BESIDE_A_DEAD_AGENT.values(), ids=BESIDE_A_DEAD_AGENT
+)
+def test_a_node_is_judged_together_with_a_skipped_one_that_is_down(lab, objects, expected):
+    failure = ask_beside_agent_5(lab, objects)
+    assert expected in failure if expected else failure == ""
+
+
+def test_a_skipped_node_that_works_still_provides_its_replica(lab):
+    assert ask_beside_agent_5(lab, app(3, 5), is_dead=False) == ""
+
+
+def test_the_loss_of_one_workload_can_be_accepted(lab):
+    objects = app(3, DOWN) + app(3, DOWN, name="other")
+    failure = ask_beside_agent_5(lab, objects, accepted={"next.redundancy=shop/web": "announced"})
+    assert "shop/other" in failure
+    assert "shop/web" not in failure
 
 
 def test_a_replica_on_a_node_that_is_down_is_no_survivor(lab):

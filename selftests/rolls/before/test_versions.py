@@ -56,7 +56,11 @@ def test_the_version_is_read_from_an_image_tag():
         ("36.3+rke2r1", "36.3-rc4+rke2r1", ["downgrade"]),
         ("36.3+rke2r1 36.5+rke2r1", "36.4+rke2r1", ["downgrade"]),
         ("36.3+rke2r1", "38.0+rke2r1", ["skips the minor version v1.37"]),
-        ("35.3+rke2r1 36.3+rke2r1", "37.0+rke2r1", ["upgrade the cluster to the latest v1.36"]),
+        (
+            "35.3+rke2r1 36.3+rke2r1",
+            "37.0+rke2r1",
+            ["upgrade the cluster to the latest public v1.36"],
+        ),
         ("34.3+rke2r1 36.3+rke2r1", "36.4+rke2r1", ["these nodes by hand"]),
     ],
 )

@@ -1,6 +1,8 @@
 """`next` measures the cluster again before each node."""
 
+import json
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 
@@ -52,6 +54,76 @@ def test_an_agent_waits_for_what_the_servers_really_run(lab):
     lab.open_roll()
     pass_nodes(lab, FIRST, SECOND)
     assert_stopped(lab.run_step("next", AGENT), "next.order", THIRD)
+
+
+def list_contacted_agents(lab, step, node=None, **options):
+    """Run a step, which must pass, and return the agents on which it ran a command."""
+    log = lab.lab.run_directory / "commands.jsonl"
+    earlier = len(log.read_text().splitlines())
+    assert_passed(lab.run_step(step, node, **options))
+    hosts = {json.loads(line)["host"] for line in log.read_text().splitlines()[earlier:]}
+    return hosts & {agent.name for agent in lab.cluster.workers}
+
+
+def test_only_after_logs_in_to_untouched_agents(lab):
+    lab.open_roll()
+    assert list_contacted_agents(lab, "next", FIRST) == set()
+    pass_nodes(lab, AGENT)
+    assert list_contacted_agents(lab, "next", FIRST, gates=["next.nodes"]) == {AGENT}
+    assert len(list_contacted_agents(lab, "after", gates=["after.nodes"])) == 2
+
+
+def test_an_untouched_agents_lease_is_judged_by_its_own_clock_if_it_looks_stale(lab):
+    lab.open_roll()
+    lab.apply(fault("clock-skew", host=AGENT, seconds=-600))
+    assert list_contacted_agents(lab, "next", FIRST, gates=["next.nodes"]) == {AGENT}
+
+
+def test_an_untouched_agent_with_a_stale_lease_stops_the_roll(lab):
+    lab.open_roll()
+    lab.apply(fault("lease-stale", node=AGENT))
+    result = lab.run_step("next", FIRST, gates=["next.nodes"])
+    assert_stopped(result, "next.nodes", f"{AGENT} has not renewed its Lease")
+
+
+def claim(uid, phase, volume):
+    """Return the change that puts this claim in the place of any with its name."""
+    created = f"{datetime.now(UTC):%FT%TZ}"
+    metadata = {"namespace": "default", "name": "data", "uid": uid, "creationTimestamp": created}
+    item = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": metadata,
+        "spec": {"volumeName": volume},
+        "status": {"phase": phase},
+    }
+    return lambda world: world.objects.put(item)
+
+
+@pytest.mark.parametrize(
+    ("change", "verdict"),
+    [
+        (claim("new", "Bound", "pv-2"), "PASS"),
+        (claim("new", "Pending", ""), "PASS"),
+        (claim("new", "Lost", "pv-2"), "FAIL"),
+        (claim("old", "Lost", "pv-1"), "FAIL"),
+        (claim("old", "Bound", "pv-2"), "FAIL"),
+    ],
+)
+def test_a_claim_may_be_created_again_but_not_lose_its_volume(lab, change, verdict):
+    lab.apply(claim("old", "Bound", "pv-1"))
+    lab.open_roll()
+    lab.apply(change)
+    assert lab.run_step("next", FIRST, gates=["next.volumes"]).verdicts == {"next.volumes": verdict}
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(("phase", "verdict"), [("Pending", "PASS"), ("Lost", "FAIL")])
+def test_health_lets_a_new_claim_be_pending(lab, phase, verdict):
+    lab.open_roll()
+    lab.apply(claim("new", phase, ""))
+    result = lab.run_step("next", FIRST, gates=["next.health"])
+    assert result.verdicts == {"next.health": verdict}, result.failures
 
 
 def test_another_api_server_must_be_ready(lab):
@@ -113,5 +185,5 @@ def test_an_accepted_node_hides_no_other_problem(lab):
     lab.record(EventType.BEFORE_PASSED, accepted={f"next.nodes={AGENT}": "its disk is broken"})
     lab.apply(fault("node-not-ready", node=AGENT))
     assert_passed(lab.run_step("next", FIRST, gates=["next.nodes", "next.recheck"]))
-    lab.apply(reply("rke-platform02", "systemctl show", rc=1))
+    lab.apply(reply(SECOND, "systemctl show", rc=1))
     assert lab.run_step("next", FIRST, gates=["next.nodes"]).verdicts == {"next.nodes": "UNKNOWN"}

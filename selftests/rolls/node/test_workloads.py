@@ -9,6 +9,7 @@ import pytest
 
 from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.rolls.checks.context import RollContext
+from rke2_acceptance.rolls.checks.watch import assume_passed
 from rke2_acceptance.rolls.checks.workload_states import query_workload_states, store_in_baseline
 from rke2_acceptance.rolls.checks.workloads import check_add_ons, check_workloads
 from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
@@ -93,7 +94,18 @@ def database(*pods):
     return app("db/orders", pods=pods, owner="Cluster")
 
 
+def rollout(want, *pods, template="7f9c"):
+    """Return a ReplicaSet that has no Deployment, like that of an Argo Rollout, and its pods."""
+    name = f"cart-{template}"
+    metadata = {"namespace": "shop", "name": name, "uid": template}
+    spec = {"replicas": want, "template": {"spec": {"containers": [{"image": "cart"}]}}}
+    replica_set = {"kind": "ReplicaSet", "metadata": metadata, "spec": spec}
+    return [replica_set, *app(f"shop/{name}", pods=pods, owner="ReplicaSet")]
+
+
 DAMAGE = {
+    "a Rollout's pod crashes": (rollout(2, A, B), rollout(2, CRASHING, B), "has 1 of 2"),
+    "a Rollout cannot create its only pod": (rollout(1, A), rollout(1), "has 0 of 1"),
     "a pod crashes": (app(), app(pods=(CRASHING, B)), "has 1 of 2"),
     "the status is stale": (
         app(),
@@ -150,6 +162,12 @@ DAMAGE = {
     },
 }
 ACTIVITY = {
+    "a Rollout scales down": (rollout(2, A, B), rollout(1, B)),
+    "a Rollout scales to zero": (rollout(2, A, B), rollout(0)),
+    "a Rollout deploys a broken version": (
+        rollout(2, A, B),
+        rollout(0) + rollout(2, CRASHING, B, template="8a1d"),
+    ),
     "scaled down": (app(), app(pods=(A,), generation=2)),
     "scaled to zero": (app(), app(pods=(), generation=2)),
     "scaled up without room": (app(), app(pods=(A, B, PENDING), generation=2)),
@@ -215,6 +233,27 @@ def test_a_deleted_workload_of_a_platform_namespace_needs_an_acceptance():
     assert "shop/web no longer exists" in steps.check([])
     steps.roll.accepted["next.workloads=shop/web"] = "it was retired"
     assert steps.check([]) == ""
+
+
+@pytest.mark.parametrize(
+    ("target", "is_retired"),
+    [("1.30.8", False), ("1.30.9", True), ("1.31.4", False), ("1.31.5", True), ("1.33.0", True)],
+)
+def test_only_a_release_that_retires_an_add_on_may_remove_it(target, is_retired):
+    steps = Steps(app("kube-system/rke2-snapshot-validation-webhook") + app("kube-system/metrics"))
+    steps.roll.target = f"v{target}+rke2r1"
+    failures = steps.check([])
+    assert "metrics no longer exists" in failures
+    assert ("webhook" not in failures) is is_retired
+
+
+def test_watch_excuses_the_node_that_is_changing_but_not_the_one_that_it_checks():
+    steps = Steps(app())
+    stored = steps.roll
+    steps.roll = assume_passed(stored, B, [A, B])
+    assert steps.check(app(pods=(CRASHING, B))) == ""
+    assert "has 1 of 2" in steps.check(app(pods=(A, f"{B}=CrashLoopBackOff")))
+    assert not stored.has_started
 
 
 def test_only_the_pods_of_a_reserved_node_are_excused():

@@ -75,6 +75,18 @@ def test_a_performer_that_does_not_wait_for_the_gates_raises_no_alarm(open_roll)
 
 
 @pytest.mark.thorough
+def test_the_node_that_breaks_dns_does_not_pass(two_nodes):
+    lab = two_nodes
+    lab.set_limits(roll_recovery=1)
+    lab.apply(fault("charts-break-dns"))
+    lab.upgrade(lab.names[0])
+    ended = lab.run("upgrade_watch")
+    failed = [line["gate"] for line in lab.read_log("gate") if line["verdict"] == "FAIL"]
+    assert (ended.status, failed) == (1, ["next.addons"]), ended.screen
+    assert lab.list_passed() == []
+
+
+@pytest.mark.thorough
 def test_reboots_are_followed_even_if_the_host_that_keeps_the_roll_is_rebooted(open_roll):
     cluster = load_example("single-server")
     lab = open_roll("--accept=next.outage: announced", example=cluster, kind="reboot")

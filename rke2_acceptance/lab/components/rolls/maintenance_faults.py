@@ -66,6 +66,12 @@ def inject_rotating_server(world: World, node: str) -> None:
     world.maintenance.rotating_server = node
 
 
+@fault("encryption-not-declared", "the operator does not add `secrets-encryption: true`")
+def inject_undeclared_encryption(world: World) -> None:
+    """Leave encryption to RKE2's default before a key rotation."""
+    world.maintenance.declares_encryption = False
+
+
 @fault("key-not-rotated", "the operator forgets to run `rotate-keys`")
 def inject_forgotten_rotation(world: World) -> None:
     """Keep the operator from rotating the key."""

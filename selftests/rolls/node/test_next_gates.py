@@ -109,6 +109,7 @@ def claim(uid, phase, volume):
         (claim("old", "Lost", "pv-1"), "FAIL"),
         (claim("old", "Bound", "pv-2"), "FAIL"),
     ],
+    ids=["recreated", "recreated and pending", "recreated and lost", "lost", "another volume"],
 )
 def test_a_claim_may_be_created_again_but_not_lose_its_volume(lab, change, verdict):
     lab.apply(claim("old", "Bound", "pv-1"))

@@ -2,11 +2,13 @@
 
 import inspect
 import json
+import subprocess
+import sys
 from dataclasses import replace
 
 import pytest
 
-from rke2_acceptance.gates import get_gate
+from rke2_acceptance.gates import Phase, get_gate
 from rke2_acceptance.inventory.access import Rke2Paths
 from rke2_acceptance.queries.kube.nodes import Nodes
 from rke2_acceptance.transport import lazy_kubernetes
@@ -24,7 +26,8 @@ from selftests.components.joined import (
     not_found_response,
     pod_object,
 )
-from selftests.components.world import Reply
+from selftests.components.world import ROOT, Reply
+from selftests.passed import pass_all_before
 
 WORKER = WORKERS[0]
 world = pytest.fixture(build_joined_world, name="world")
@@ -34,6 +37,17 @@ def test_exactly_the_gates_that_read_directly_describe_their_reads():
     for gate_id, test in load_gate_functions().items():
         fixtures = inspect.signature(test).parameters.keys() & {"host", "get_host", "kube"}
         assert bool(fixtures) == bool(get_gate(gate_id).reads), gate_id
+
+
+@pytest.mark.thorough
+def test_phases_b_and_c_do_not_import_the_kubernetes_client(tmp_path):
+    reports = pass_all_before(tmp_path, Phase.C)
+    script = (
+        "import sys, pytest\n"
+        f"assert pytest.main(['--lab', '--reports={reports}', '--gate=B.2,C.3']) == 0\n"
+        "assert 'kubernetes' not in sys.modules\n"
+    )
+    subprocess.run([sys.executable, "-c", script], cwd=ROOT, check=True, timeout=120)
 
 
 def test_the_kubeconfig_takes_two_commands_in_the_nodes_own_data_directory(world):

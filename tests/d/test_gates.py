@@ -103,12 +103,10 @@ def test_exactly_the_workers_carry_the_platform_label(
         for name in sorted(workers):
             with softly(name, Diagnose("kubectl get nodes -o wide")):
                 assert name in values, f"{name} is not registered under that name"
-                with softly(
-                    name, Diagnose(f"on {name}: sudo grep -rl {label.key} /etc/rancher/rke2")
-                ):
-                    assert values[name] == label.value, (
-                        f"{label.key} is {values[name]!r}, expected {label.value!r}"
-                    )
+        for name in sorted(workers & values.keys()):
+            value = values[name]
+            with softly(name, Diagnose(f"on {name}: sudo grep -rl {label.key} /etc/rancher/rke2")):
+                assert value == label.value, f"{label.key} is {value!r}, expected {label.value!r}"
         for name in sorted(labelled):
             with softly(name, "find out who labelled it, before workloads are scheduled there"):
                 assert name in workers, f"{label.key} is {label.value!r}, expected only on workers"
@@ -136,8 +134,9 @@ def test_the_control_planes_have_their_taint(
         for name in servers:
             with softly(name, Diagnose("kubectl get nodes -o wide")):
                 assert name in taints, f"{name} is not registered under that name"
-                with softly(name, fix):
-                    assert taint in taints[name], f"its taints are {taints[name]}, expected {taint}"
+        for name, observed in taints.items():
+            with softly(name, fix):
+                assert taint in observed, f"its taints are {observed}, expected {taint}"
 
 
 @gate("D.4")
@@ -191,7 +190,9 @@ def test_no_taint_is_left_on_a_worker(
 
     @explain_failure(node.name, Diagnose(f"kubectl describe node {node.name}"))
     def check() -> None:
-        taints = [format_taint(taint) for taint in core.read_node(node.name).spec.taints or []]
+        with explain_failure(hint=Diagnose("kubectl get nodes -o wide")):
+            spec = core.read_node(node.name).spec
+        taints = [format_taint(taint) for taint in spec.taints or []]
         record("taints", taints)
         assert not taints, f"{node.name} has the taint {', '.join(taints)}, expected none"
 

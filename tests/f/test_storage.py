@@ -141,6 +141,7 @@ def test_the_csi_driver_runs(
     selector = "app=ceph-csi-rbd"
     policy = csi_start_policy(cluster.limits)
     hint = "helm -n kube-system status ceph-csi-rbd"
+    plugin_hint = "kubectl -n kube-system describe daemonset ceph-csi-rbd-nodeplugin"
 
     @explain_failure(hint=Diagnose(hint))
     def check() -> None:
@@ -158,9 +159,7 @@ def test_the_csi_driver_runs(
                 assert_pods_ready(plugins, "CSI node plugin")
             with softly():
                 assert "provisioner" in components, "no CSI pod has the label component=provisioner"
-            with softly(
-                hint=Diagnose("kubectl -n kube-system describe ds ceph-csi-rbd-nodeplugin")
-            ):
+            with softly(hint=Diagnose(plugin_hint)):
                 assert_one_ready_pod_per_node(plugins, "CSI node plugin", cluster.workers)
             assert_pods_on_inventory_nodes(plugins, "CSI node plugin", cluster)
 

@@ -95,11 +95,10 @@ def _measure_seconds(action: Callable[[], object]) -> float:
 
 def _get_peak_memory_mib() -> float:
     """Return the peak memory of this process plus that of its largest child, in MiB."""
-    peaks = (resource.getrusage(target).ru_maxrss for target in _RUSAGE_TARGETS)
-    return sum(peaks) / _KIB_PER_MIB
-
-
-_RUSAGE_TARGETS = (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)
+    # For this process, `getrusage` would include the memory of the parent that started it.
+    status = Path("/proc/self/status").read_text("utf-8")
+    own_peak = int(status.partition("VmHWM:")[2].split()[0])
+    return (own_peak + resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss) / _KIB_PER_MIB
 
 
 if __name__ == "__main__":

@@ -51,7 +51,7 @@ _PATTERNS: Final = {
     Form.IMAGE: r"[a-z0-9./:_-]+:v[\w.+-]+(@sha256:[0-9a-f]{64})?",
     Form.SCHEDULE: (
         r"((CRON_)?TZ=[\w/+-]+ +)?"
-        r"(@[a-z]{5,8}( [0-9.hms]+)?|(([0-9*/,?-]|[A-Za-z]{3}\b)++\s*+){1,6})"
+        r"(@[a-z]{5,8}( [0-9.hms]+)?|((?>[0-9*/,?-]|[A-Za-z]{3}\b)++\s*+){1,6})"
     ),
 }
 _LIST_FORMS: Final = {Form.ADDRESSES, Form.HOSTS, Form.LABELS, Form.TAINTS, Form.URL, Form.WORDS}

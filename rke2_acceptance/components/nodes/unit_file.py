@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
 _DROP_IN_HEADER: Final = re.compile(rb"(?m)^# (/\S*service\.d/[^/\n]+\.conf)\n")
-_QUOTED: Final = r""""(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'"""
-_WORD: Final = re.compile(rf"""\s*+((?:{_QUOTED}|\\.|[^\s"'\\])++)""", re.DOTALL)
+_QUOTED: Final = r""""(?>[^"\\]|\\.)*+"|'(?>[^'\\]|\\.)*+'"""
+_WORD: Final = re.compile(rf"""\s*+((?>{_QUOTED}|\\.|[^\s"'\\])++)""", re.DOTALL)
 _ESCAPE: Final = r"\\(?:x[0-9a-fA-F]{2}|[0-3][0-7]{2}|.)"
 _ESCAPED_CHARACTERS: Final = dict(zip("abfnrstv\\\"' ;", "\a\b\f\n\r \t\v\\\"' ;", strict=True))
 _VARIABLE_NAME: Final = "[A-Za-z_][A-Za-z0-9_]*"
 # In an environment file, quotes count only at the start of a value, and may span lines.
-_QUOTED_VALUE: Final = r"""(?:'([^']*+)'?|"((?:[^"\\]|\\.)*+)"?)[ \t]*+"""
+_QUOTED_VALUE: Final = r"""(?:'([^']*+)'?|"((?>[^"\\]|\\.)*+)"?)[ \t]*+"""
 _ASSIGNMENT: Final = re.compile(
     r"(?ms)^[ \t]*+(?P<name>[^#;=\s][^=\n]*+)=[ \t]*+"
-    rf"(?P<quoted>(?:{_QUOTED_VALUE})*)(?P<plain>(?:[^\\\n]|\\.)*+)"
+    rf"(?P<quoted>(?:{_QUOTED_VALUE})*)(?P<plain>(?>[^\\\n]|\\.)*+)"
 )
 _MAX_COMMAND_LENGTH: Final = 2 * 1024 * 1024
 """Linux starts no longer command by default."""

@@ -23,6 +23,7 @@ from rke2_acceptance.queries.results import (
 )
 from rke2_acceptance.queries.secrets import without_traceback
 from rke2_acceptance.rolls.checks.startup.nodes import check_nodes_to_restart
+from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -41,7 +42,10 @@ _SCRYPT_MEMORY_BYTES: Final = 64 * 1024 * 1024
 
 def check_node_passwords(roll: RollContext) -> Query[Findings]:
     """Return a finding for each node whose name the servers would not give back to it."""
-    return check_nodes_to_restart(roll, partial(_check_node, roll))
+    # Once the key is rotated, a server cannot read Secrets until it has restarted.
+    if roll.state.kind is RollKind.ENCRYPTION_KEY and roll.state.events:
+        return ()
+    return (yield from check_nodes_to_restart(roll, partial(_check_node, roll)))
 
 
 def _check_node(roll: RollContext, node: Node) -> Generator[Any, Any, None]:

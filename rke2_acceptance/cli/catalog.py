@@ -319,12 +319,12 @@ def _describe_gate(gate: Gate, graph: TaskGraph) -> Iterator[tuple[str, str]]:
     yield "runbook", gate.section
     yield "STOP if", gate.stop
     yield "deviation", gate.deviation or ""
+    for rollback in group_by_rollback([gate.id], graph):
+        yield from _label_first_lines(rollback.rows)
     yield "plan", f"{COMMAND_NAME} plan {gate.id}"
     authorization = " --authorize=NAME" if gate.needs_authorization else ""
     attestation = f" --operator=NAME --attest='{gate.id}=TEXT'" if gate.attested else ""
     yield "run", f"{COMMAND_NAME} run {gate.id}{authorization}{attestation}"
-    for rollback in group_by_rollback([gate.id], graph):
-        yield from _label_first_lines(rollback.rows)
 
 
 def _format_rollbacks(phase: Step, graph: TaskGraph) -> Iterator[str]:

@@ -7,11 +7,12 @@ import pytest
 from rke2_acceptance.applylog.ledger import Ledger
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.applylog.state.gate_status import StatusEvaluator
-from rke2_acceptance.gates import Phase
+from rke2_acceptance.gates import Phase, get_gate
+from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.milestones import LOCKING
 from selftests.applylog.log_builder import OTHER_IDENTITY, LogBuilder, build_record
 from selftests.applylog.test_gate_status import get_status
-from selftests.passed import RUN, identity, pass_all_before
+from selftests.passed import RUN, identity, pass_all_before, write
 from selftests.session.suite import log_lines, verdicts
 from selftests.session.test_runs import lab
 from selftests.session.test_what_counts import record_failure, status
@@ -96,6 +97,17 @@ def test_the_drills_are_due_on_a_rebuilt_cluster(reports):
     Ledger.open(reports, "lab", run=RUN).append(LineKind.IDENTITY, identity=OTHER_IDENTITY)
     result = lab(pass_all_before(reports, Phase.C), "-m", "gate_c")
     assert (result.status, verdicts(reports)["C.5"]) == (1, "UNAUTHORIZED")
+
+
+@pytest.mark.thorough
+def test_the_deferred_drift_drill_is_due_only_once_something_can_drift(tmp_path):
+    ledger = Ledger.open(pass_all_before(tmp_path, Phase.G), "lab", run=RUN)
+    write(ledger, [get_gate("G.9")], verdict=Verdict.DEFERRED)
+    assert (lab(tmp_path, "-m", "gate_g").status, drills_not_due(tmp_path)) == (0, ["G.9"])
+    managed = build_record("G.6", facts={"application": {"resources": 1}}).to_fields()
+    ledger.append(LineKind.GATE, identity=identity(tmp_path), **managed)
+    result = lab(tmp_path, "-m", "gate_g", "-k", "G.8 or G.9")
+    assert (result.status, verdicts(tmp_path)["G.9"]) == (1, "UNAUTHORIZED")
 
 
 @pytest.mark.thorough

@@ -51,10 +51,15 @@ def _is_requested(item: pytest.Item, run: Run, gate: Gate) -> bool:
 
 
 def _find_valid_record(run: Run, gate: Gate) -> GateRecord | None:
-    """Return the latest record if it shows that the drill is done and undone on this cluster."""
-    if run.identity is None:
+    """Return the latest record if it shows that the drill is done and undone on this cluster.
+
+    A drill that the runbook defers is not due either, until the reason for that has ended.
+    """
+    verdict = run.effective_verdicts.get(gate.id)
+    if run.identity is None or verdict is None:
         return None
-    if run.effective_verdicts.get(gate.id) not in {Verdict.PASS, Verdict.ATTESTED}:
+    if verdict is Verdict.DEFERRED and not gate.deferrable:
+        # It was adopted as not done.
         return None
     if any(undo.gate == gate.id + UNDO_SUFFIX for undo in run.ledger.read().open_undos):
         return None

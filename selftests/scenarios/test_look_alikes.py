@@ -65,6 +65,7 @@ HALF_ROLLED_OUT = patch_objects(
 )
 WRONG_JUMP_HOST = "ansible_ssh_common_args: -o ProxyJump=root@192.0.2.9"
 DIRECT = "server: https://10.72.0.21:9345"
+DROP_IN = "/etc/rancher/rke2/config.yaml.d/server.yaml"
 DIRTY = fault("ops-checkout", how="changed")
 JOURNAL = "F6-3.journal"
 CASES = {
@@ -105,7 +106,7 @@ CASES = {
     "older RKE2": ("D.1", OLDER_KUBELET, "FAIL", "pins v1.36.3+rke2r1"),
     "joined without the VIP": (
         "D.1",
-        fault("config-line", node=WORKER, key="server", text=DIRECT),
+        fault("file-on-host", host=WORKER, path=DROP_IN, text=DIRECT),
         "FAIL",
         "has server",
     ),

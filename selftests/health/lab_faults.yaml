@@ -173,6 +173,7 @@ not_breaking:
       selftests/rolls/maintenance cover that.
     faults:
       [config-changed-after-restart, old-certificate-served, key-rotated-on, key-not-rotated,
+       encryption-not-declared,
        reencryption-hangs, secrets-unreadable, rebuilt-without-server, rebuilt-with-setting,
        rebuilt-with-new-host-key, member-left-over, node-password-left-over, founds-new-cluster]
   - reason: >-

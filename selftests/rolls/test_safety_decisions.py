@@ -7,9 +7,13 @@ import pytest
 from rke2_acceptance.drills.authorization import Authorization
 from rke2_acceptance.queries.context import VALUES
 from rke2_acceptance.report.rolls import format_roll_lines
+from rke2_acceptance.rolls import rules
 from rke2_acceptance.rolls.checks.context import _check_quorum
+from rke2_acceptance.rolls.checks.skips import check_failures_accepted
 from rke2_acceptance.rolls.events import EventType, RollEvent, RollKind
 from rke2_acceptance.rolls.state import NodeProgress, Roll
+from rke2_acceptance.session.rolls.shared_state import _still_stands
+from selftests.health.harness import load_example
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 OLD = "v1.36.3+rke2r1"
@@ -36,6 +40,48 @@ def test_half_of_the_members_are_no_quorum(with_leader, members, is_lost):
     row = {"name": "etcd_members_with_leader", "value": with_leader, "minimum": members}
     codes = [finding.code for finding in _check_quorum({VALUES: [row]})]
     assert codes == (["H10.quorum"] if is_lost else [])
+
+
+def test_a_server_that_is_changed_again_ends_the_batches():
+    cluster = load_example("load-balancer")
+    server = cluster.control_planes[0].name
+    first, second = (node.name for node in cluster.workers[:2])
+    roll = build_roll(
+        build_event(EventType.NODE_PASSED, server, settings={"parallel": 3}),
+        build_event(EventType.NODE_PASSED, first),
+        build_event(EventType.RESERVED, second),
+        names=(server, first, second),
+    )
+    assert rules.get_batch_size(roll, cluster) == 3
+    roll.apply(build_event(EventType.NODE_FAILED, server))
+    assert rules.get_batch_size(roll, cluster) == 1
+    assert rules.list_blocking_nodes(roll, second, cluster) == [server]
+
+
+@pytest.mark.parametrize(
+    ("decision", "meanwhile"),
+    [
+        (build_event(EventType.NODE_PASSED, "a"), build_event(EventType.ABANDONED)),
+        (
+            build_event(EventType.RESERVED, "a"),
+            build_event(EventType.BEFORE_PASSED, settings={"parallel": 1}),
+        ),
+        (
+            build_event(EventType.NODES_SKIPPED, skipped={"a": "away"}),
+            build_event(EventType.NODE_FAILED, "a"),
+        ),
+    ],
+    ids=["the roll is closed", "a setting has changed", "the node to skip has failed"],
+)
+def test_the_event_of_another_run_outdates_a_decision(decision, meanwhile):
+    assert _still_stands(decision, build_roll(), build_roll())
+    assert not _still_stands(decision, build_roll(), build_roll(meanwhile))
+
+
+def test_skipping_a_failed_node_needs_an_acceptance_with_its_own_name():
+    roll = build_roll(*(build_event(EventType.NODE_FAILED, name) for name in "ab"))
+    findings = check_failures_accepted(roll, ["a", "b"], {"skip=b": "its disk died"})
+    assert [finding.where for finding in findings] == ["a"]
 
 
 def test_an_authorization_covers_only_its_cluster_and_its_gates():

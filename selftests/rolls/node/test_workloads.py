@@ -103,7 +103,20 @@ def rollout(want, *pods, template="7f9c"):
     return [replica_set, *app(f"shop/{name}", pods=pods, owner="ReplicaSet")]
 
 
+def delete_first_pod(objects):
+    pod = next(item for item in objects if item["kind"] == "Pod")
+    pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    return objects
+
+
+STUCK = {"updatedReplicas": 1, "conditions": [{"type": "Progressing", "status": "False"}]}
 DAMAGE = {
+    "a Ready pod is being deleted": (app(), delete_first_pod(app()), "has 1 of 2"),
+    "a pod crashes in a rollout that was stuck already": (
+        app(status=STUCK),
+        app(pods=(CRASHING, B), status=STUCK),
+        "has 1 of 2",
+    ),
     "a Rollout's pod crashes": (rollout(2, A, B), rollout(2, CRASHING, B), "has 1 of 2"),
     "a Rollout cannot create its only pod": (rollout(1, A), rollout(1), "has 0 of 1"),
     "a pod crashes": (app(), app(pods=(CRASHING, B)), "has 1 of 2"),

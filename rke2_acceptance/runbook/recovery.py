@@ -50,7 +50,11 @@ _SERVERS: Final = _build_rollback(
     ),
 )
 _WORKERS: Final = _build_rollback(
-    danger="The wipe destroys the worker's pods and their local data. Never run it on a server.",
+    danger=(
+        "The wipe destroys the worker's pods and their local data, and the data of any volume "
+        "that is still mounted below `/var/lib/kubelet`. Stopping RKE2 unmounts nothing, so check "
+        "with `findmnt` first. Never run it on a server."
+    ),
     steps=(
         f"Wipe one worker at a time: run `sudo systemctl stop rke2-agent`, then {_WIPE}.",
         "Delete its Node with `kubectl delete node NAME`.",

@@ -21,6 +21,8 @@ def test_only_a_recent_copy_outside_the_servers_counts(lab, example, hours, expe
     def add_copy(world):
         taken = round(time.time() - 3600 * hours)
         line = f"regular file 651296 {taken} /copies/etcd-snapshot-a-{taken}\n"
-        world.replies.insert(0, CannedReply(re.compile("rke2-snapshots"), stdout=line.encode()))
+        world.replies.insert(
+            0, CannedReply(re.compile("rke2-snapshots"), host="*", stdout=line.encode())
+        )
 
     assert lab.run("H6", add_copy, example=example).levels == expected

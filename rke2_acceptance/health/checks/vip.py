@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -107,8 +108,10 @@ def _check_design(ctx: HealthContext) -> Iterator[Finding]:
 
     These are the checks of gates C.3 and B.7, evaluated on a single reading.
     """
-    cluster, vip = ctx.cluster, ctx.query(Vip)
-    vip_status, workers = vip.status(), vip.worker_addresses()
+    cluster = ctx.cluster
+    vip_status = ctx.query(Vip).status()
+    included = tuple(node for node in cluster.nodes if ctx.includes(node.name))
+    workers = Vip(replace(cluster, nodes=included), ctx.client).worker_addresses()
     ctx.record(Measurement("vip_holders", len(vip_status.holders), minimum=1, maximum=1))
     # keepalived gives up the VIP when it stops, and when the local API server is not ready.
     not_ready = (causes.ETCD_NOSPACE_CAUSE, causes.ETCD_QUORUM_CAUSE)

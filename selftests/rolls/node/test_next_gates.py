@@ -73,6 +73,12 @@ def test_only_after_logs_in_to_untouched_agents(lab):
     assert len(list_contacted_agents(lab, "after", gates=["after.nodes"])) == 2
 
 
+@pytest.mark.thorough
+def test_health_between_nodes_logs_in_to_no_untouched_agent(lab):
+    lab.open_roll()
+    assert list_contacted_agents(lab, "next", FIRST, gates=["next.health"]) == set()
+
+
 def test_an_untouched_agents_lease_is_judged_by_its_own_clock_if_it_looks_stale(lab):
     lab.open_roll()
     lab.apply(fault("clock-skew", host=AGENT, seconds=-600))

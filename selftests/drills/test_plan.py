@@ -90,7 +90,12 @@ def test_the_sent_commands_match_the_plan(tmp_path):
     )
     first_drill = next(number for number, block in enumerate(plan) if block.section == "C.5")
     plan.insert(first_drill, Block("B", repeated, "only if nodes have joined", -1))
-    assert differences([block.only(is_command) for block in plan], commands(reports)) == []
+    # B.2 and C.3 ask this through testinfra, so the plan describes it in words.
+    assert "the test reads on rke-cp01: whether keepalived is active" in planned.text
+    ran = [
+        line for line in commands(reports) if not line.endswith("$ systemctl is-active keepalived")
+    ]
+    assert differences([block.only(is_command) for block in plan], ran) == []
     names = {str(node.address): node.name for node in wetopi().nodes}
     for gate in ("C.5", "C.6", "F6-2", "F6-3", "F6-2R"):
         sent = [request for block in plan if block.section == gate for request in block.sent]

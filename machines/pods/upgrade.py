@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _TARGET: Final = topology.POD_LAB_UPGRADE_VERSION
 _CHECK_COMMAND: Final = ("upgrade", "check", f"--to={_TARGET}", "--drain")
 _SETTINGS_GATES: Final = ("configuration", "rejoin", "prerequisites", "target-settings")
-_SETTINGS_CHECK: Final = "H37"
+_SETTINGS_CODES: Final = ("H13.configuration", "H37.")
 
 
 def verify_readiness(directory: Path, step: Step) -> None:
@@ -63,7 +63,7 @@ def require_clean_settings(log_lines: Iterable[Mapping[str, Any]], roll_step: st
 def _verify_health(workstation: Workstation) -> None:
     """Require that health passes, and has no warning about settings."""
     warnings = health.require_health_passes(workstation.directory / "health")
-    if about_settings := [name for name in warnings if name.startswith(f"{_SETTINGS_CHECK}.")]:
+    if about_settings := [name for name in warnings if name.startswith(_SETTINGS_CODES)]:
         raise UnexpectedResultError(f"health warns about {about_settings}")
 
 

@@ -74,7 +74,7 @@ def test_only_the_last_drill_of_a_killed_run_is_reported(story):
 
 
 def test_undo_is_open_until_a_later_run_finds_the_cluster_healthy(killed):
-    assert "C.6.undo UNKNOWN" in format_done(killed).partition("\nNOT complete: 2 open")[2]
+    assert "C.6.undo UNKNOWN" in format_done(killed).partition("\nNOT complete: 1 open")[2]
     for arguments in (["failed"], ["unknown"], ["done", "another run"]):
         assert (
             list_open_undos(add_later_check(killed, *arguments)),
@@ -83,8 +83,8 @@ def test_undo_is_open_until_a_later_run_finds_the_cluster_healthy(killed):
     assert (
         list_open_undos(add_later_check(killed, "done")),
         list_unfinished_gates(killed),
-        list(get_unsatisfied(killed)),
-    ) == ([], [], ["C.6"])
+        get_unsatisfied(killed),
+    ) == ([], [], {})
 
 
 def test_status_starts_with_the_undo_and_gives_the_next_command(killed):

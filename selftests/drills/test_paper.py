@@ -8,7 +8,7 @@ from rke2_acceptance.components.control_plane.outage import (
     build_server_start_step,
     build_server_stop_steps,
 )
-from rke2_acceptance.components.nodes.rke2 import Rke2
+from rke2_acceptance.components.vip.keepalived import Keepalived
 from rke2_acceptance.components.workers.drain_drill import WorkerDrain
 from rke2_acceptance.components.workers.reboot_drill import WorkerReboot
 from rke2_acceptance.drills.dry_run import DryRunContext, DryRunMonitor
@@ -111,8 +111,8 @@ def test_queries_return_placeholders_and_checks_continue():
 
 def test_follow_up_requests_are_conditional():
     _, client = make_dry_run()
-    Rke2(CLUSTER, client).configuration()
-    unconditional, conditional, _ = entries(client)
+    Keepalived(CLUSTER, client).configuration()
+    unconditional, conditional, *_ = entries(client)
     assert unconditional.only_if is None
     assert conditional.only_if == "earlier results require it"
 

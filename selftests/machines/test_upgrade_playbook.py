@@ -13,7 +13,10 @@ import yaml
 from machines import dirs
 from machines.upgrade_playbook import PLAYBOOK
 
-PAGE = (dirs.PROJECT_ROOT / "docs" / "upgrade-reference.md").read_text("utf-8")
+PAGE = "".join(
+    (dirs.PROJECT_ROOT / "docs" / name).read_text("utf-8")
+    for name in ("upgrades.md", "upgrade-reference.md")
+)
 TEXT = PLAYBOOK.read_text("utf-8")
 
 

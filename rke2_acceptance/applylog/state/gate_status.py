@@ -118,8 +118,7 @@ class StatusEvaluator:
                 gate, node, latest, self._explain_ignored_record(latest) if latest else None
             )
         satisfied = record.verdict.satisfies_dependents
-        unfinished = self._explain_unfinished_attempt(gate)
-        if invalid_reason := unfinished or self._find_invalid_reason(gate, record):
+        if invalid_reason := self._find_invalid_reason(gate, record):
             return GateStatus(gate, node, record, invalid_reason)
         if key not in self._current.records:
             counts_as_done = self._rules.stays_done_after_restore(gate)
@@ -257,12 +256,6 @@ class StatusEvaluator:
                 f"does not count: attested for plan {attested_plan[:12]}, {plan_gate} checked "
                 f"{checked_plan[:12]}"
             )
-        return None
-
-    def _explain_unfinished_attempt(self, gate: Gate) -> str | None:
-        """Return a reason if the drill was started again, and was killed or is still running."""
-        if gate.drill and (attempt := self._current.find_unfinished_attempt(gate.id)):
-            return f"does not count: the attempt of {_format_line_time(attempt)} has not finished"
         return None
 
     def _get_later_facts(self, record: GateRecord, gate_id: str) -> Mapping[str, object]:

@@ -61,7 +61,10 @@ def _find_valid_record(run: Run, gate: Gate) -> GateRecord | None:
     if verdict is Verdict.DEFERRED and not gate.deferrable:
         # It was adopted as not done.
         return None
-    if any(undo.gate == gate.id + UNDO_SUFFIX for undo in run.ledger.read().open_undos):
+    log = run.ledger.read()
+    if log.current.find_unfinished_attempt(gate.id):
+        return None
+    if any(undo.gate == gate.id + UNDO_SUFFIX for undo in log.open_undos):
         return None
     status = run.gate_statuses.get_status(gate.id)
     return status.record if status.is_satisfied else None

@@ -159,7 +159,7 @@ def add_missing_prerequisites(session: pytest.Session) -> None:
 
     config, items = session.config, session.items
     items[:] = [item for item in items if _is_requested(item, config.stash[REQUESTED_PATHS])]
-    collected = _index_gates(config.stash.get(COLLECTED_ITEMS, ()))
+    collected = _index_gates(config.stash.get(COLLECTED_ITEMS, []))
     graph = build_graph(config.stash[CLUSTER])
     statuses = StatusEvaluator(target.read_log(config), graph)
     selected = {get_gate_key(item) for item in items if get_gate(item)}
@@ -212,7 +212,7 @@ def add_prerequisites_stale_after_restore(session: pytest.Session) -> None:
     if log.current.restore_line is None or log.undo_tracker.frozen:
         return
     statuses = StatusEvaluator(log, graph)
-    collected = _index_gates(config.stash.get(COLLECTED_ITEMS, ()))
+    collected = _index_gates(config.stash.get(COLLECTED_ITEMS, []))
     while waiting:
         for key in dependencies.list_prerequisite_keys(waiting.pop(), graph):
             if key in selected or not statuses.needs_repeat_after_restore(key):
@@ -264,7 +264,7 @@ def fit_selection_to_cluster(session: pytest.Session, graph: TaskGraph) -> None:
         config.hook.pytest_deselected(items=list(left_out))
         session.items[:] = [item for item in session.items if item not in left_out]
     needed = graph.list_checks_before_drills(set(selected.values()) - graph.left_out.keys())
-    for item in config.stash.get(COLLECTED_ITEMS, ()):
+    for item in config.stash.get(COLLECTED_ITEMS, []):
         if (gate := get_gate(item)) and gate.id in needed and item not in selected:
             session.items.append(item)
     for item in session.items:

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rke2_acceptance.applylog.redaction.redact import redact
 from rke2_acceptance.components.argocd.application import (
     check_last_sync_succeeded,
     check_root_application,
@@ -223,4 +224,6 @@ def test_a_long_error_never_shows_a_part_of_a_word(before, after):
     word = "https://user:made-up-password@git.example/repo.git"
     quoted = quote_error(f"{'a ' * before}{word}{' b' * after} the cause")
     assert quoted.endswith("the cause`")
-    assert word in quoted or not any(part in quoted for part in ("user", "made", "password"))
+    assert redact(word) in quoted or not any(
+        part in quoted for part in ("user", "made", "password")
+    )

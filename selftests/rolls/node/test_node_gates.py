@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from rke2_acceptance.applylog.redaction.redact import REDACTOR
+from rke2_acceptance.components.nodes.path_lookup import list_path_lookups
 from rke2_acceptance.inventory.verdicts import CheckFailedError
 from rke2_acceptance.lab.components.rolls.installer import install_rke2
 from rke2_acceptance.queries.requests import HostCommand, KubeGet
@@ -133,7 +134,9 @@ def test_a_ready_node_takes_one_round_and_no_list_of_the_cluster(lab, monkeypatc
     send = lab.client.send
     monkeypatch.setattr(lab.client, "send", lambda batch: rounds.append(batch) or send(batch))
     assert context.evaluate(recovery.check_node) == ()
-    (requests,) = filter(None, rounds)
+    # The inventory states no paths. In a step, its batch has already looked them up.
+    lookups, requests = filter(None, rounds)
+    assert lookups == list_path_lookups(context.cluster, requests)
     assert all(SECOND in request.path for request in requests if isinstance(request, KubeGet))
     hosts = {request.host for request in requests if isinstance(request, HostCommand)}
     assert hosts == {FIRST, SECOND}

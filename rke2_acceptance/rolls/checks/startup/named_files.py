@@ -141,7 +141,7 @@ def _check_document(file: PrivateFile, *, needs_type: bool) -> Iterator[Finding]
 @without_traceback
 def _list_registry_certificates(file: PrivateFile) -> list[str]:
     """Return the files that registries.yaml names, and have its credentials redacted."""
-    paths = []
+    paths: list[str] = []
     for mapping in parse_yaml_file(file).walk():
         for key in ("password", "auth", "identity_token"):
             register_secret(mapping.get_text(key))

@@ -371,7 +371,9 @@ def _check_pod_network(ctx: HealthContext) -> Iterator[Finding]:
     peers = {
         node: probe
         for node, probe in health.nodes.items()
-        if node != health.local_node and probe.address and _was_serving(agents.get(node), probe)
+        if node != health.local_node
+        and probe.address
+        and _was_serving(ctx, agents.get(node), probe)
     }
     failed = {node: probe for node, probe in peers.items() if probe.failed}
     ctx.record(Measurement("pod_network_unreachable_nodes", len(failed), maximum=0))
@@ -409,10 +411,13 @@ def _find_ready_agent(ctx: HealthContext) -> Reference | None:
     return next((pod for pod in agents if pod.ready and pod.node in ready_nodes), None)
 
 
-def _was_serving(agent: Pod | None, probe: EndpointProbe) -> bool:
+def _was_serving(ctx: HealthContext, agent: Pod | None, probe: EndpointProbe) -> bool:
     """Return whether the node's agent was Ready when it was probed. If not, that is the cause."""
     if agent is None:
         return True
+    # A roll must wait for a probe that succeeds, or it would go on before the next one has run.
+    if agent.node in ctx.changed:
+        return agent.healthy
     return agent.healthy and not (probe.probed_at and agent.since and probe.probed_at < agent.since)
 
 

@@ -24,7 +24,9 @@ from rke2_acceptance.queries.requests import HttpResponse
 from rke2_acceptance.rolls.checks import preflight
 from rke2_acceptance.rolls.checks.baseline import query_workloads, read_list, read_nodes, read_pods
 from rke2_acceptance.rolls.checks.context import find_acceptance
-from rke2_acceptance.rolls.events import RollSetting
+from rke2_acceptance.rolls.checks.plans import find_drained_nodes
+from rke2_acceptance.rolls.checks.workload_states import is_system_namespace
+from rke2_acceptance.rolls.events import RollKind, RollSetting
 from rke2_acceptance.rolls.rules import list_batch_mates, list_nodes_in_transition
 
 if TYPE_CHECKING:
@@ -233,7 +235,16 @@ def check_with_absent_nodes(roll: RollContext) -> Query[Findings]:
     placement = _select_weakened((yield from read_placement(roll)), name, down)
     names = [name, *changing, *sorted(down | drained)]
     batch = _Batch(roll, placement, names, counts_unscheduled=True)
-    return (*batch.check_replicas(), *batch.check_budgets(), *batch.check_volumes())
+    stops_host = roll.state.kind in {RollKind.REBOOT, RollKind.REPLACE}
+    stops_pods = stops_host or name in (yield from find_drained_nodes(roll))
+    findings = []
+    for finding in (*batch.check_replicas(), *batch.check_budgets()):
+        # RKE2's add-ons keep no data, and go on running while only RKE2 itself restarts.
+        if not stops_pods and is_system_namespace(finding.where.partition("/")[0]):
+            roll.warn(finding.observed)
+        else:
+            findings.append(finding)
+    return (*findings, *batch.check_volumes())
 
 
 def _select_weakened(placement: Placement, name: str, down: Collection[str]) -> Placement:

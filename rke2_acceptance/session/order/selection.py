@@ -226,7 +226,7 @@ def add_prerequisites_stale_after_restore(session: pytest.Session) -> None:
                 config.stash[REPEATS_AFTER_RESTORE] = True
 
 
-def _index_gates(items: Iterable[pytest.Item]) -> dict[str, pytest.Item]:
+def _index_gates(items: list[pytest.Item]) -> dict[str, pytest.Item]:
     """Return the gates among the tests by their keys."""
     return {get_gate_key(item): item for item in items if get_gate(item)}
 

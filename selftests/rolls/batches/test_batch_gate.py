@@ -195,6 +195,12 @@ def test_a_node_is_judged_together_with_a_skipped_one_that_is_down(lab, objects,
     assert expected in failure if expected else failure == ""
 
 
+@pytest.mark.parametrize("drains", [False, True])
+def test_the_last_pod_of_an_add_on_stops_only_a_roll_that_would_stop_it(lab, drains):
+    objects = list(build_app("kube-system/resolver", want=2, pods=["agent-3", f"agent-{DOWN}"]))
+    assert ("kube-system/resolver" in ask_beside_agent_5(lab, objects, drains=drains)) is drains
+
+
 def test_a_skipped_node_that_works_still_provides_its_replica(lab):
     assert ask_beside_agent_5(lab, app(3, 5), is_dead=False) == ""
 

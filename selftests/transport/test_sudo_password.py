@@ -96,7 +96,7 @@ def test_without_a_password_each_host_refuses_only_once(tmp_path, is_bundled):
     privileged = [
         HostCommand(host, f"sudo -n echo {number} 2>/dev/null; sudo -n id", 30)
         for host in SERVERS
-        for number in range(10)
+        for number in range(30)
     ]
     unprivileged = HostCommand(SERVERS[0], "id -un", 30)
     with serve_hardened_lab(tmp_path, "sudo-asks") as connect:

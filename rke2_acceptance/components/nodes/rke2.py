@@ -158,6 +158,10 @@ class Rke2(Observer):
             values[key] = tuple(describe_value(item) for item in items if item)
         return values
 
+    def query_config_values(self, node: str) -> Query[ConfigValues]:
+        """Query `config_values` for the node with this name, as a part of another query."""
+        return self.config_values.subquery(self.cluster.node(node))
+
     def _query_server_unit(self, node: str) -> Query[Unit]:
         """Query the state of the rke2-server systemd unit on a node."""
         return read_unit((yield build_server_unit_request(self.cluster, node)))
@@ -174,10 +178,7 @@ class Rke2(Observer):
     def _query_node_config(self, node: str) -> Query[Rke2NodeConfig]:
         """Query the permissions of a node's RKE2 configuration directory and its settings."""
         stat = self.command_on(node, f"sudo -n stat -c '%a %U %G %F' {RKE2_CONFIG}")
-        folder, values = yield (
-            stat,
-            or_unknown(self.config_values.subquery(self.cluster.node(node))),
-        )
+        folder, values = yield stat, or_unknown(self.query_config_values(node))
         return Rke2NodeConfig(node, value_or_unknown(lambda: files.read_file_stat(folder)), values)
 
 

@@ -28,7 +28,7 @@ from rke2_acceptance.lab.ssh.sshlib import asyncssh
 from rke2_acceptance.lab.tools.network import list_host_addresses
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Coroutine
+    from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 
     from asyncssh import SSHServerConnection, SSHServerProcess
 
@@ -178,11 +178,31 @@ async def _open_channel_pipe() -> tuple[_ChannelPipe, socket.socket]:
     ), far
 
 
+class _CountedSession(asyncssh.SSHServerProcess[bytes]):
+    """A session that stops counting against the limit when it is closed, even without a command."""
+
+    def __init__(
+        self,
+        handle: Callable[[SSHServerProcess[bytes]], Awaitable[None]],
+        open_sessions: set[SSHServerProcess[bytes]],
+    ) -> None:
+        super().__init__(handle, None, 3, False)
+        self._open_sessions = open_sessions
+        open_sessions.add(self)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Free the session's slot."""
+        self._open_sessions.discard(self)
+        super().connection_lost(exc)
+
+
 class _HostSshServer(asyncssh.SSHServer):
     """The server side of one SSH connection to one host."""
 
     def __init__(self, servers: SshServers, name: str) -> None:
-        self._servers, self._name, self._session_count = servers, name, 0
+        self._servers = servers
+        self._name = name
+        self._sessions: set[SSHServerProcess[bytes]] = set()
 
     def connection_made(self, conn: SSHServerConnection) -> None:
         """Register the new SSH connection under this host's name."""
@@ -206,10 +226,9 @@ class _HostSshServer(asyncssh.SSHServer):
 
     def session_requested(self) -> asyncssh.SSHServerProcess[bytes]:
         """Open an SSH session, or refuse it if the session limit has been reached."""
-        if self._session_count >= _MAX_SESSIONS:
+        if len(self._sessions) >= _MAX_SESSIONS:
             raise asyncssh.ChannelOpenError(_CHANNEL_OPEN_FAILED_CODE, "open failed")
-        self._session_count += 1
-        return asyncssh.SSHServerProcess(self._handle_session, None, 3, False)
+        return _CountedSession(self._handle_session, self._sessions)
 
     def connection_requested(
         self, dest_host: str, dest_port: int, *_origin: object
@@ -257,7 +276,7 @@ class _HostSshServer(asyncssh.SSHServer):
         try:
             await asyncio.wait({command_task, disconnect_task}, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            self._session_count -= 1
+            self._sessions.discard(process)
             for task in (command_task, disconnect_task):
                 task.cancel()
             await asyncio.gather(command_task, disconnect_task, return_exceptions=True)

@@ -64,6 +64,18 @@ def fill_placeholders(arguments):
     return [text for text in filled if not text.startswith(("--inventory=", "--attest=0.6="))]
 
 
+def prepare_arguments(command, tmp_path):
+    """Return the command's arguments, and create the custom checks that they may name."""
+    checks = tmp_path / "my-checks"
+    checks.mkdir()
+    example = (ROOT / "docs" / "custom-checks.md").read_text("utf-8").split("```")[1]
+    (checks / "test_example.py").write_text(example.removeprefix("python"))
+    return [
+        str(checks) if argument == "my-checks/" else argument
+        for argument in fill_placeholders(command.argv[1:])
+    ]
+
+
 def assert_pytest_accepts(arguments, reports):
     """Run pytest on the lab, with `--plan` where it applies, and require exit status 0."""
     extra = {"--lab", f"--reports={reports}"}
@@ -81,20 +93,13 @@ def assert_pytest_accepts(arguments, reports):
 @pytest.mark.sampled
 @pytest.mark.parametrize("command", list_commands("pytest"), ids=str)
 def test_pytest_command_is_accepted(command, tmp_path):
-    assert_pytest_accepts(fill_placeholders(command.argv[1:]), tmp_path)
+    assert_pytest_accepts(prepare_arguments(command, tmp_path), tmp_path / "reports")
 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("command", list_commands("rke2-acceptance", REFERENCE_PAGES), ids=str)
 def test_rke2_acceptance_command_is_accepted(command, tmp_path, monkeypatch):
-    checks = tmp_path / "my-checks"
-    checks.mkdir()
-    example = (ROOT / "docs" / "custom-checks.md").read_text("utf-8").split("```")[1]
-    (checks / "test_example.py").write_text(example.removeprefix("python"))
-    arguments = [
-        str(checks) if argument == "my-checks/" else argument
-        for argument in fill_placeholders(command.argv[1:])
-    ]
+    arguments = prepare_arguments(command, tmp_path)
     reports = tmp_path / "reports"
 
     def run_pytest(pytest_arguments):

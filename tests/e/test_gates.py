@@ -198,7 +198,8 @@ def test_an_agent_serves_each_control_plane(
     not_ready = "node.cilium.io/agent-not-ready"
 
     def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        pods = core.list_pod_for_all_namespaces(label_selector=selector).items
+        pods = [pod for pod in pods if pod.metadata.namespace == "kube-system"]
         taints = {
             node.metadata.name: [taint.key for taint in node.spec.taints or []]
             for node in core.list_node().items
@@ -233,7 +234,8 @@ def test_the_operator_runs(kube: ApiClient, cluster: Cluster, wait: Wait, record
 
     @explain_failure(hint=Diagnose(hint))
     def check() -> None:
-        pods = core.list_namespaced_pod("kube-system", label_selector=selector).items
+        pods = core.list_pod_for_all_namespaces(label_selector=selector).items
+        pods = [pod for pod in pods if pod.metadata.namespace == "kube-system"]
         record("operators", get_pod_nodes(pods))
         assert pods, f"Cilium operator: no pod in kube-system has the label {selector}"
         assert_pods_ready(pods, "Cilium operator")

@@ -177,11 +177,11 @@ BESIDE_A_DEAD_AGENT = {
 }
 
 
-def ask_beside_agent_5(lab, objects, *, is_dead=True, **fields):
+def ask_beside_agent_5(lab, objects, *, is_dead=True, drains=True, **fields):
     rebuild(lab, objects)
     if is_dead:
         lab.apply({"faults": [{"node-dead": {"node": "agent-5"}}]})
-    lab.create_roll(**fields)
+    lab.create_roll(drains=drains, **fields)
     lab.roll.skip_nodes({"agent-5": "away for repair"})
     return "".join(lab.run_step("next", "agent-3", gates=["next.redundancy"]).failures.values())
 

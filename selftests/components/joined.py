@@ -113,12 +113,12 @@ class JoinedWorld(World):
             return 200, {"kind": "DaemonSetList", "items": []}
         if path == LIST_PODS:
             return 200, {"kind": "PodList", "items": self.pods}
-        if path.startswith(SELECT_PODS):
-            key, value = unquote(path.removeprefix(SELECT_PODS)).split("=")
+        if path.startswith((SELECT_PODS, f"{LIST_PODS}?labelSelector=")):
+            key, value = unquote(path.partition("=")[2]).split("=")
             selected = [
                 pod
                 for pod in self.pods
-                if pod["metadata"]["namespace"] == "kube-system"
+                if (path.startswith(LIST_PODS) or pod["metadata"]["namespace"] == "kube-system")
                 and pod["metadata"]["labels"].get(key) == value
             ]
             return 200, build_pod_list(selected)

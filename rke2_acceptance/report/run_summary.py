@@ -250,7 +250,7 @@ def _list_due_drills(
         gate
         for gate in map(gates.find_gate, gate_ids)
         if gate
-        and gate.id not in done
+        and (gate.id not in done or log.current.find_unfinished_attempt(gate.id))
         and log.rules.can_still_run(gate, has_workers=log.current.has_workers)
     ]
 

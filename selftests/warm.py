@@ -33,7 +33,7 @@ class PreloadPlugin:
         package = import_module("rke2_acceptance")
         for module in walk_packages(package.__path__, "rke2_acceptance."):
             import_module(module.name)
-        for library in ("aiohttp.web", "jinja2"):
+        for library in ("aiohttp.web", "jinja2", "kubernetes.client.api.core_v1_api"):
             import_module(library)
 
 

@@ -76,6 +76,13 @@ def open_ledger(config: pytest.Config) -> Ledger:
     return config.stash[_LEDGER]
 
 
+def has_log(config: pytest.Config) -> bool:
+    """Return whether the cluster has an apply log. Unlike `read_log`, this creates none."""
+    from rke2_acceptance.applylog.chain import LOG_FILE
+
+    return os.path.lexists(Path(config.option.reports, config.stash[CLUSTER].name, LOG_FILE))
+
+
 def read_log(config: pytest.Config) -> LogState:
     """Return the state of the log. A run that only plans or lists opens it read-only."""
     from rke2_acceptance.applylog.state.log_state import LogReader

@@ -206,7 +206,7 @@ def add_prerequisites_stale_after_restore(session: pytest.Session) -> None:
     if not waiting or config.option.collectonly or not (cluster := target.load_cluster(config)):
         return
     graph = build_graph(cluster)
-    if graph.rules.restore_gate is None:
+    if graph.rules.restore_gate is None or not target.has_log(config):
         return
     log = target.read_log(config)
     if log.current.restore_line is None or log.undo_tracker.frozen:

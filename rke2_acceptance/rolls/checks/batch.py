@@ -237,14 +237,15 @@ def check_with_absent_nodes(roll: RollContext) -> Query[Findings]:
     batch = _Batch(roll, placement, names, counts_unscheduled=True)
     stops_host = roll.state.kind in {RollKind.REBOOT, RollKind.REPLACE}
     stops_pods = stops_host or name in (yield from find_drained_nodes(roll))
-    stateless = {
-        key.partition(" ")[2] for key, group in placement.groups.items() if not group.one_at_a_time
+    # A Deployment and a StatefulSet can have the same name, and then the stricter rule applies.
+    stateful = {
+        key.partition(" ")[2] for key, group in placement.groups.items() if group.one_at_a_time
     }
     findings = []
     replicas = tuple(batch.check_replicas())
     for finding in (*replicas, *batch.check_budgets()):
         is_add_on = is_system_namespace(finding.where.partition("/")[0])
-        is_stateless = finding in replicas and finding.where in stateless
+        is_stateless = finding in replicas and finding.where not in stateful
         # Pods keep running while only RKE2 restarts, so that risk is taken where no data is kept.
         if not stops_pods and (is_add_on or is_stateless):
             roll.warn(finding.observed)

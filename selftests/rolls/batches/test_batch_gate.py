@@ -201,6 +201,16 @@ def test_the_last_pod_of_an_add_on_stops_only_a_roll_that_would_stop_it(lab, dra
     assert ("kube-system/resolver" in ask_beside_agent_5(lab, objects, drains=drains)) is drains
 
 
+def test_a_deployment_does_not_excuse_the_stateful_set_of_the_same_name(lab):
+    deployment = app(3, DOWN)
+    for item in deployment:
+        if item["kind"] == "Pod":
+            item["name"] += "-proxy"
+    assert ask_beside_agent_5(lab, deployment, drains=False) == ""
+    objects = deployment + app(3, 4, DOWN, owner="StatefulSet")
+    assert "would lose 2 pods" in ask_beside_agent_5(lab, objects, drains=False)
+
+
 def test_a_skipped_node_that_works_still_provides_its_replica(lab):
     assert ask_beside_agent_5(lab, app(3, 5), is_dead=False) == ""
 

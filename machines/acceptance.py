@@ -356,14 +356,16 @@ def _compare_outage_durations(log_lines: Iterable[Mapping[str, Any]], probe_log:
         UnexpectedResultError: The two differ by more than the tolerance, or the bastion saw no
             outage.
     """
-    start, end, suite_seconds = outage_probe.get_drill_timing(log_lines, "C.5")
+    start, end, suite_seconds, unsampled = outage_probe.get_drill_timing(log_lines, "C.5")
     probe_seconds = outage_probe.measure_longest_outage(
         outage_probe.read_probe_samples(probe_log), start, end
     )
     message = (
         f"the suite measured {suite_seconds:.2f} s, the bastion measured {probe_seconds:.2f} s"
     )
-    if abs(suite_seconds - probe_seconds) > outage_probe.TOLERANCE_SECONDS or not probe_seconds:
+    # The suite reports the worst case, which includes the time that it could not sample.
+    difference = max(probe_seconds - suite_seconds, suite_seconds - unsampled - probe_seconds)
+    if difference > outage_probe.TOLERANCE_SECONDS or not probe_seconds:
         raise UnexpectedResultError(
             f"{message}: expected an outage, and a difference of at most "
             f"{outage_probe.TOLERANCE_SECONDS} s"

@@ -57,16 +57,20 @@ def create_cgroups(unit: str) -> tuple[Path, ...]:
     return groups
 
 
-def create_resource_cgroups(unit: str) -> tuple[Path, ...]:
-    """Create the cgroups in which a node's kubelet limits its pods, and return their paths.
+def create_resource_cgroups(unit: str, *, for_kubelet: bool) -> tuple[Path, ...]:
+    """Create a machine's resource cgroups, and return their paths.
+
+    Each machine gets an equal share of the CPUs, so that a busy one does not starve the others.
+    A kubelet also needs the other controllers to limit its pods.
 
     On a host with cgroup v1, each controller has a hierarchy of its own. The new groups are below
     those of this process, so that its limits also apply to the lab.
     """
+    wanted = _RESOURCE_CONTROLLERS if for_kubelet else ("cpu",)
     groups = []
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, current = line.split(":", 2)
-        if controllers.partition(",")[0] not in _RESOURCE_CONTROLLERS:
+        if controllers.partition(",")[0] not in wanted:
             continue
         lab_group = _CGROUP_MOUNT / controllers / current.lstrip("/") / _ROOT_CGROUP
         for group in (lab_group, lab_group / unit):
@@ -75,7 +79,7 @@ def create_resource_cgroups(unit: str) -> tuple[Path, ...]:
             for setting in (group / "cpuset.cpus", group / "cpuset.mems"):
                 if setting.exists():
                     setting.write_text((group.parent / setting.name).read_text())
-        if (lab_group / "cpu.shares").exists():
+        if for_kubelet and (lab_group / "cpu.shares").exists():
             (lab_group / "cpu.shares").write_text(f"{_CPU_SHARES}\n")
         groups.append(lab_group / unit)
     return tuple(groups)

@@ -109,8 +109,8 @@ def measure_longest_outage(samples: Sequence[ProbeSample], start: float, end: fl
 
 def get_drill_timing(
     log_lines: Iterable[Mapping[str, Any]], gate: str
-) -> tuple[float, float, float]:
-    """Return the start, the end and the longest outage of a drill, from the apply log.
+) -> tuple[float, float, float, float]:
+    """Return a drill's start, end, longest outage and unsampled time, from the apply log.
 
     Raises:
         LabError: The log has no complete drill for this gate.
@@ -124,4 +124,5 @@ def get_drill_timing(
     start, end = (
         datetime.fromisoformat(text).timestamp() for text in (start_times[-1], last["at"])
     )
-    return start, end, float(last["totals"]["combined"]["longest"])
+    totals = last["totals"]
+    return start, end, float(totals["combined"]["longest"]), float(totals["blind"]["total"])

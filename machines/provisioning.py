@@ -44,6 +44,10 @@ def write_boot_files(container: Container, host_key: SshKey) -> None:
     for directory, mode in ((home, 0o750), (home / ".ssh", 0o700)):
         directory.chmod(mode)
         shutil.chown(directory, 1000, 1000)
+    if machine in topology.CONTROL_PLANES:
+        # A real server has cores of its own. Here, a burst of kubectl processes would otherwise
+        # delay etcd and the API server for long enough that a drill measures an outage.
+        container.write_file("/etc/systemd/system/ssh.service.d/nice.conf", "[Service]\nNice=10\n")
     if machine == topology.BASTION:
         container.write_file(
             gateway.NFTABLES_CONF_PATH, render.render_bastion_firewall(), mode=0o755

@@ -49,7 +49,7 @@ def test_a_record_may_end_in_mid_line(tmp_path):
 
 
 def _drill(gate, begun, ended, longest):
-    totals = {"combined": {"longest": longest}}
+    totals = {"combined": {"longest": longest}, "blind": {"total": 0.25}}
     return [
         {"kind": "step", "gate": gate, "step": "begin", "at": f"2026-11-30T16:05:{begun}Z"},
         {"kind": "sample", "gate": gate, "at": "2026-11-30T16:05:30.000Z", "how": "ok"},
@@ -59,8 +59,8 @@ def _drill(gate, begun, ended, longest):
 
 def test_a_drill_is_read_from_the_apply_log():
     lines = [*_drill("C.5", "10.000", "40.500", 0.75), *_drill("C.6", "41.000", "50.000", 9.0)]
-    start, end, longest = outage_probe.get_drill_timing(lines, "C.5")
-    assert (end - start, longest) == (30.5, 0.75)
+    start, end, longest, unsampled = outage_probe.get_drill_timing(lines, "C.5")
+    assert (end - start, longest, unsampled) == (30.5, 0.75, 0.25)
     with pytest.raises(LabError, match=r"no complete drill of F6-2"):
         outage_probe.get_drill_timing(lines, "F6-2")
 

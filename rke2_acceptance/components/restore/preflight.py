@@ -6,7 +6,7 @@ any setting that the unit file or a drop-in adds.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -92,12 +92,15 @@ class ServerSetup:
         unit: The unit file and its drop-ins.
         variables: The names of RKE2's variables in its environment files.
         token_sha256: The SHA-256 of the secret part of its token in hex, or "" if it has none.
+        other_files: The names of RKE2's variables in each environment file that the unit reads
+            and the reset does not.
     """
 
     node: str
     unit: PrivateFile
     variables: frozenset[str]
     token_sha256: str
+    other_files: Mapping[str, frozenset[str]] = field(default_factory=dict)
 
 
 class ServerSetups(Observer):
@@ -112,17 +115,39 @@ class ServerSetups(Observer):
             read.subquery(node, ENVIRONMENT_FILES, are_defaults=True),
             self.observer_for(Tokens).stored.subquery(node, "token"),
         )
+        unit_file = PrivateFile(_UNIT, require_success(unit).stdout)
+        others = yield read.subquery(node, _list_other_environment_files(unit_file, node))
         return ServerSetup(
             node.name,
-            PrivateFile(_UNIT, require_success(unit).stdout),
-            frozenset(
-                name
-                for file in environment.values()
-                for name in parse_environment_file(file)
-                if name.startswith(_RKE2_VARIABLE_PREFIXES)
-            ),
+            unit_file,
+            _list_rke2_variables(environment.values()),
             token.password if token else "",
+            {
+                file.name: _list_rke2_variables([file])
+                for path, file in others.items()
+                if path not in environment
+            },
         )
+
+
+def _list_other_environment_files(unit: PrivateFile, node: Node) -> list[str]:
+    """Return the unit's environment files apart from the default ones."""
+    try:
+        service = parse_service(unit, _UNIT, node.name)
+    except ParseError:
+        # `_check_unit_file` reports this.
+        return []
+    return [path for path, _ in service.environment_files if path not in ENVIRONMENT_FILES]
+
+
+def _list_rke2_variables(files: Iterable[PrivateFile]) -> frozenset[str]:
+    """Return the names of the variables in the environment files that configure RKE2."""
+    return frozenset(
+        name
+        for file in files
+        for name in parse_environment_file(file)
+        if name.startswith(_RKE2_VARIABLE_PREFIXES)
+    )
 
 
 def _build_review_findings(host: str, problems: Iterable[str]) -> Findings:
@@ -188,9 +213,10 @@ def _check_unit_file(setup: ServerSetup) -> Iterator[str]:
         name for name in service.environment if name.startswith(_RKE2_VARIABLE_PREFIXES)
     ):
         yield f"its unit file sets {excerpt(', '.join(lost))}, which the reset would not get"
-    files = {path for path, _ in service.environment_files}
-    if others := sorted(files - set(ENVIRONMENT_FILES)):
-        yield f"its unit reads {excerpt(', '.join(others))}, which the reset would not"
+    for path, variables in setup.other_files.items():
+        if variables:
+            names = excerpt(", ".join(sorted(variables)))
+            yield f"its unit reads {excerpt(path)}, which the reset would not, and it sets {names}"
 
 
 def _describe_command(words: Sequence[str]) -> str:

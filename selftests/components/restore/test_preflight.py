@@ -11,6 +11,7 @@ from rke2_acceptance.components.nodes.private_files import PrivateFile
 from rke2_acceptance.components.nodes.rke2 import AppliedServers, Rke2ClusterConfig, Rke2NodeConfig
 from rke2_acceptance.components.restore.preflight import (
     ServerSetup,
+    ServerSetups,
     check_restore_path,
     check_setup_allows_reset,
     check_space_for_databases,
@@ -19,6 +20,7 @@ from rke2_acceptance.components.restore.preflight import (
 from rke2_acceptance.inventory.verdicts import InconclusiveError
 from rke2_acceptance.queries.results import Unknown
 from selftests.components.drill_world import node
+from selftests.components.real_shell import ShellClient
 from selftests.components.world import wetopi
 
 HOST = "rke-cp01"
@@ -88,7 +90,6 @@ def test_standard_unit_passes(unit):
         (UNIT.replace("rke2 server", "rke2 agent"), "expected only `rke2 server`"),
         (UNIT + "ExecStart=/usr/local/bin/rke2 server\n", "expected only `rke2 server`"),
         (UNIT + "Environment=RKE2_URL=https://x RKE2_TOKEN=t\n", "`RKE2_TOKEN, RKE2_URL`"),
-        (UNIT + "EnvironmentFile=/etc/other\n", "reads `/etc/other`"),
     ],
 )
 def test_unit_settings_that_the_reset_would_miss_fail(unit, expected_text):
@@ -182,3 +183,18 @@ def test_space_for_three_databases_is_required():
 def test_a_unit_file_whose_quotes_are_open_is_refused():
     with pytest.raises(InconclusiveError, match="a quote is not closed"):
         check_setup(f'{UNIT}Environment="A=b\n')
+
+
+@pytest.mark.parametrize(
+    ("content", "passes"),
+    [(None, True), ("HOME=/root\nNO_PROXY=x\n", True), ("RKE2_TOKEN=CANARY\n", False)],
+)
+def test_another_environment_file_fails_only_if_it_configures_rke2(tmp_path, content, passes):
+    shell = ShellClient(tmp_path)
+    if content is not None:
+        shell.write("rke2-server.env", content)
+    setup = ServerSetups(wetopi(), shell).on_node(node(HOST))
+    settings = Rke2NodeConfig(HOST, None, {})
+    configuration = Rke2ClusterConfig((settings,), AppliedServers(frozenset({HOST})))
+    findings = check_setup_allows_reset(configuration, setup, node(HOST))
+    assert ["it sets `RKE2_TOKEN`" in finding for finding in findings] == ([] if passes else [True])

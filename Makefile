@@ -11,7 +11,7 @@ long_workers := -n 6
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help rehearse check lint types test external thorough test-rest machines machines-full bench docs lock clean stale
+.PHONY: help rehearse check lint types test external thorough test-rest test-ci machines machines-full bench docs lock clean stale
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-14s %s\n", $$1, $$2 }' Makefile
@@ -41,6 +41,9 @@ external: .venv/.bench ## run the selftests that need Chromium, OpenSSH, Ansible
 
 test-rest: .venv/.bench ## run the long and the external selftests in one session
 	@.ci/step 'long and external selftests' $(selftests) $(long_workers) -m 'thorough or external'
+
+test-ci: .venv/.bench ## run the part of test-rest that fits into CI's time
+	@.ci/step 'a sample of the long and external selftests' $(selftests) $(long_workers) -m '(thorough or external) and not extended'
 
 machines: .venv/.stamp ## as root on Linux: build the machines lab, test the suite on it, and stop it
 	@.ci/step 'machines lab' .ci/machines

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 from collections import Counter
 from typing import TYPE_CHECKING, Any
@@ -31,16 +32,31 @@ _DEFAULT_HANDLERS: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers]
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
-    """Order the tests, and mark all but every eighth case of a `sampled` test as thorough."""
+    """Order the tests, and choose the cases that `make check` and CI run."""
     # These tests mostly wait for timeouts. At the end of a session they would leave the CPUs idle.
     items.sort(key=lambda item: not item.nodeid.startswith("selftests/transport/"))
+    _mark_most_cases(items, "sampled", pytest.mark.thorough)
+    _mark_most_cases(items, "thorough", pytest.mark.extended)
+
+
+def _mark_most_cases(items, marker_name, new_mark):
+    """Add a mark to all but every eighth case of each test that has the named marker."""
     counts = Counter()
     for item in items:
-        if item.get_closest_marker("sampled"):
+        if item.get_closest_marker(marker_name):
             test = item.nodeid.partition("[")[0]
             if counts[test] % _SAMPLE_STEP:
-                item.add_marker(pytest.mark.thorough)
+                item.add_marker(new_mark)
             counts[test] += 1
+
+
+def pytest_collection_finish():
+    """Keep the garbage collector away from the collected tests.
+
+    Scanning them stops every thread, including those of a lab that runs in this process.
+    """
+    gc.freeze()
+    gc.set_threshold(20_000)
 
 
 @pytest.fixture(scope="session", autouse=True)

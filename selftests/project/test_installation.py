@@ -212,6 +212,7 @@ def run_custom_checks(shell):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_the_readmes_runbook_commands_work_in_a_checkout(tmp_path):
     shell = Shell(tmp_path / "shell", Path(sys.executable).parent)
     shell.directory = ROOT

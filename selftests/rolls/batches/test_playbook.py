@@ -121,6 +121,7 @@ def list_events(root):
 
 @pytest.mark.external
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_the_playbook_upgrades_in_batches_and_continues_after_a_failure(tmp_path):
     prepare(tmp_path)
     (tmp_path / "broken-agent-4").touch()

@@ -45,6 +45,7 @@ def wait_until(condition):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_a_playbook_that_runs_the_gates_itself_is_not_disturbed(two_nodes):
     lab = two_nodes
     end = begin_watching(lab)
@@ -63,6 +64,7 @@ def test_a_playbook_that_runs_the_gates_itself_is_not_disturbed(two_nodes):
 
 
 @pytest.mark.thorough
+@pytest.mark.extended
 def test_a_performer_that_does_not_wait_for_the_gates_raises_no_alarm(open_roll):
     lab = open_roll()
     end = begin_watching(lab)

@@ -133,7 +133,7 @@ def _handle_status(options: argparse.Namespace) -> int:
 def _handle_faults(options: argparse.Namespace) -> int:
     """Print all faults that can be injected, mark the active ones, and return 0."""
     del options
-    for fault in faults.FAULTS:
+    for fault in faults.FAULTS_OF_BOTH_MODES:
         print_line(f"{'active' if fault.is_active else '':9} {fault.name:22} {fault.summary}")
     return 0
 

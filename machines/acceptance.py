@@ -53,7 +53,7 @@ from machines.expectations import (
     WORKERS_JOINED_SELECTION,
     build_f0_expectation,
 )
-from machines.pods.stages import POD_STAGES, run_pod_stages
+from machines.pods.stages import POD_SELECTIONS, run_pod_stages
 from machines.stages import STANDALONE_STAGES, Stage, resolve_selection
 from machines.suite import UnexpectedResultError
 from machines.tofu_cases import CASES
@@ -100,7 +100,7 @@ class AcceptanceRun:
 
     def run(self, selected: frozenset[str]) -> None:
         """Run the selected stages and faults, and those that need real pods last."""
-        if with_kwok := selected.difference(POD_STAGES):
+        if with_kwok := selected.difference(POD_SELECTIONS):
             self._run_with_kwok(with_kwok)
         if selected != with_kwok:
             run_pod_stages(selected, self.folder, self.counter.step)

@@ -24,6 +24,7 @@ class Fault:
             `save_state`.
         save_state: Returns what `undo` needs to know. It is called before anything is changed.
         phase: The phase that the lab must have reached.
+        real_pods: Whether the fault needs the lab with real pods instead of the runbook's.
     """
 
     name: str
@@ -32,6 +33,7 @@ class Fault:
     undo: Callable[[str], None]
     save_state: Callable[[], str] = str
     phase: topology.Phase = topology.Phase.C
+    real_pods: bool = False
 
     @property
     def _state_file(self) -> Path:
@@ -51,7 +53,9 @@ class Fault:
                 reached its phase.
         """
         state = lab.LabState.load()
-        if state.real_pods:
+        if self.real_pods and not state.real_pods:
+            raise LabError(f"{self.name} needs real pods: `python -m machines up --pods`")
+        if state.real_pods and not self.real_pods:
             raise LabError(f"{self.name} needs the runbook's lab: `python -m machines up`")
         if not state.phase.includes(self.phase):
             raise LabError(

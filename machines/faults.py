@@ -23,6 +23,7 @@ from machines.console import print_line
 from machines.container import Container
 from machines.errors import LabError
 from machines.fault import Fault
+from machines.pods.faults import POD_FAULTS
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -44,12 +45,12 @@ def get_fault(name: str) -> Fault:
     Raises:
         LabError: No fault has this name.
     """
-    for fault in FAULTS:
+    for fault in FAULTS_OF_BOTH_MODES:
         if fault.name == name:
             return fault
     raise LabError(
         f"no fault is called {name!r}; there are "
-        f"{', '.join(candidate.name for candidate in FAULTS)}"
+        f"{', '.join(candidate.name for candidate in FAULTS_OF_BOTH_MODES)}"
     )
 
 
@@ -248,3 +249,4 @@ FAULTS: Final = (
     *worker_faults.FAULTS,
     *ceph_faults.FAULTS,
 )
+FAULTS_OF_BOTH_MODES: Final = (*FAULTS, *POD_FAULTS)

@@ -25,9 +25,10 @@ class Stage(StrEnum):
         HEALTH: The health command under five faults.
         SSH: `health --ssh` and `init` from an installed wheel.
         UPGRADE: The manual's upgrade playbook, run by Ansible.
-        PODS: On real pods, the overlay and a healthy cluster.
+        PODS: On real pods, the overlay, a healthy cluster and two faults of POD_CAUSES.
         POD_HEALTH: On real pods, the health command with five broken workloads.
         POD_NETWORK: On real pods, the network command under real faults.
+        POD_CAUSES: On real pods, eleven faults whose cause the first card must name.
         HARDENED: On real pods, nodes without TCP forwarding and with a sudo password.
         ROLL_CHECKS: On real pods, a roll that a custom check and the network test stop.
         POD_UPGRADE: On real pods, health, `upgrade check` and the upgrade playbook.
@@ -48,6 +49,7 @@ class Stage(StrEnum):
     PODS = "pods"
     POD_HEALTH = "pod-health"
     POD_NETWORK = "pod-network"
+    POD_CAUSES = "pod-causes"
     HARDENED = "hardened"
     ROLL_CHECKS = "roll-checks"
     POD_UPGRADE = "pod-upgrade"

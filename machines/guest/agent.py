@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from . import certificates, components, containers, journal, kubelet, supervisor, unit
 from .api import ApiClient
-from .paths import AGENT
+from .paths import AGENT, VERSION
 from .runtime import select_runtime
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ def run_agent(config: Config) -> int:
     if config.server is None:
         journal.fatal("Error: --server is required")
         return 1
-    journal.info(f"Starting rke2 agent on {config.node_name} ({config.node_ip})")
+    journal.info(f"Starting rke2 agent {VERSION} (machines-lab)")
     host = str(urlsplit(config.server).hostname)
     containers.remove_stale_manifests()
     config = _join_cluster(config, config.server)

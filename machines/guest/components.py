@@ -107,6 +107,7 @@ def _build_api_server_argv(config: Config) -> tuple[str, ...]:
         "--storage-backend=etcd3",
         f"--tls-cert-file={TLS}/serving-kube-apiserver.crt",
         f"--tls-private-key-file={TLS}/serving-kube-apiserver.key",
+        *config.list_extra_flags("kube-apiserver"),
     )
 
 

@@ -38,6 +38,11 @@ class Config:
         """Return the address of the cluster DNS, the tenth in the service network."""
         return str(IPv4Network(self.service_cidr).network_address + 10)
 
+    def list_extra_flags(self, component: str) -> list[str]:
+        """Return the flags that a setting such as `kubelet-arg` adds to a component's own."""
+        settings = zip(self.arguments[::2], self.arguments[1::2], strict=True)
+        return [f"--{value.lstrip('-')}" for key, value in settings if key == f"--{component}-arg"]
+
 
 def load_config(path: Path) -> Config:
     """Read `config.yaml` and return the node's configuration.

@@ -150,7 +150,7 @@ def promote_to_voter(member: Member, *, server: str | None, token: str) -> None:
         except StopIteration:
             journal.info(f"Waiting for etcd member {member.name} to publish its name")
         except (OSError, http.client.HTTPException, RuntimeError) as error:
-            journal.info(f"Waiting for etcd: {error}")
+            journal.info(f"Failed to test etcd connection: {error}")
         time.sleep(_RETRY_INTERVAL_SECONDS)
 
 

@@ -25,7 +25,7 @@ from . import (
 )
 from .api import ApiClient, ApiError
 from .node import Node
-from .paths import RESET_FLAG, TLS
+from .paths import RESET_FLAG, TLS, VERSION
 from .runtime import select_runtime
 from .supervisor import Supervisor
 
@@ -51,7 +51,7 @@ def run_server(config: Config) -> int:
     The kubelet stops with the server, but the containers keep running.
     """
     unit.install_exit_handlers()
-    journal.info(f"Starting rke2 server on {config.node_name} ({config.node_ip})")
+    journal.info(f"Starting rke2 {VERSION} (machines-lab)")
     try:
         listener = balancer.bind_load_balancer_port()
     except balancer.PortInUseError as error:
@@ -83,12 +83,11 @@ def _run_control_plane(config: Config) -> int:
     with runtime.run_static_pods():
         runtime.wait_until_replaced(etcd_pod.component)
         etcd.promote_to_voter(member, server=config.server, token=config.token)
-        journal.info(f"etcd member {member.name} is a voter")
+        journal.info("ETCD server is now running")
         _ensure_bootstrap_key(config.token)
         runtime.write_manifest(api_pod)
         runtime.wait_until_replaced(api_pod.component)
-        while not api.is_ready():
-            time.sleep(unit.SYNC_INTERVAL_SECONDS / 4)
+        unit.wait_until(api.is_ready, "Waiting for API server to become available")
         journal.info("Kube API server is now running")
         for pod in other_pods:
             runtime.write_manifest(pod)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import itertools
 import signal
 import threading
 import time
@@ -24,6 +25,8 @@ API_ERRORS: Final = (ApiError, OSError, http.client.HTTPException)
 """The exceptions that a failed API request raises."""
 
 _FULL_SYNC_EVERY_ROUNDS: Final = 5
+_POLL_INTERVAL_SECONDS: Final = 0.25
+_POLLS_PER_MESSAGE: Final = 80
 
 
 def install_exit_handlers() -> None:
@@ -42,6 +45,16 @@ def retry_until_success(description: str, action: Callable[[], None]) -> None:
             time.sleep(SYNC_INTERVAL_SECONDS / 2)
         else:
             return
+
+
+def wait_until(condition: Callable[[], bool], message: str) -> None:
+    """Wait until the condition is true, and log the message about every 20 seconds until then."""
+    for polls in itertools.count():
+        if condition():
+            return
+        if polls % _POLLS_PER_MESSAGE == 0:
+            journal.info(message)
+        time.sleep(_POLL_INTERVAL_SECONDS)
 
 
 def wait_until_replaced(component: str) -> None:
@@ -64,7 +77,7 @@ def run_sync_loop(
             full_sync()
         rounds += 1
         time.sleep(SYNC_INTERVAL_SECONDS)
-    journal.fatal(f"Kubelet exited with status {kubelet.returncode}")
+    journal.fatal(f"Kubelet exited: exit status {kubelet.returncode}")
     return 1
 
 
@@ -89,7 +102,7 @@ def _restart_containers_loop(stop_event: threading.Event) -> None:
 
 
 def _exit_on_signal(signal_number: int, frame: FrameType | None) -> NoReturn:
-    """Log the signal that was received, and exit with status 0."""
-    del frame
-    journal.info(f"Received signal {signal.Signals(signal_number).name}, stopping the kubelet")
+    """Log the request to stop, and exit with status 0."""
+    del signal_number, frame
+    journal.info("Shutdown request received")
     raise SystemExit(0)

@@ -77,7 +77,7 @@ _EXPECTED: Final = (
 )
 
 
-def verify_health_is_green(directory: Path, step: Step) -> None:
+def _verify_health_is_green(directory: Path, step: Step) -> None:
     """Run health twice, because the second run also judges the metrics of the kubelets."""
     for ordinal in ("first", "second"):
         with step(f"real pods: the {ordinal} health run is green"):
@@ -87,7 +87,7 @@ def verify_health_is_green(directory: Path, step: Step) -> None:
 def verify_broken_pods(directory: Path, step: Step) -> None:
     """Break five workloads at once, and require that health names each and fails nothing else."""
     findings: list[dict[str, Any]] = []
-    verify_health_is_green(directory, step)
+    _verify_health_is_green(directory, step)
     with step("real pods: health fails on five broken workloads"), _break_workloads(directory):
         result = health.run_health_command(
             directory / "health", "--format=json", limits={"transition": _GRACE_PERIOD_SECONDS}

@@ -1,8 +1,9 @@
-"""Runs `rke2-acceptance network` on real pods: healthy, under seven real faults, and killed."""
+"""Runs `rke2-acceptance network` on real pods: healthy, under real faults, and killed."""
 
 from __future__ import annotations
 
 import json
+import subprocess
 import time
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -29,6 +30,9 @@ _TEST_LABEL: Final = "--selector=rke2-acceptance/test=network"
 _TIMEOUT_SECONDS: Final = 300.0
 _SMALL_MTU: Final = 1300
 _FULL_MTU: Final = 1500
+_DROP_ONE_IN_TEN_RULE: Final = f"numgen random mod 10 == 0 {stage.DROP_OVERLAY_RULE}"
+_REPETITIONS: Final = 3
+"""How often a run is repeated if chance has a part in its result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +97,7 @@ def _get_dns_pod() -> dict[str, Any]:
 
 
 def _list_faults() -> list[NetworkFault]:
-    """Return the faults. CI has time for the first."""
+    """Return the faults."""
     dns_pod = _get_dns_pod()
     dns_node = topology.get_machine(dns_pod["spec"]["nodeName"])
     drop_dns = f"ip daddr {dns_pod['status']['podIP']} udp dport 53 drop"
@@ -187,17 +191,50 @@ def _verify_fault(directory: Path, fault: NetworkFault, step: Step) -> None:
             raise UnexpectedResultError(f"the finding does not say {missing}: {findings}")
 
 
-def verify_basics(directory: Path, step: Step) -> None:
-    """Run the test on the healthy cluster, and under one fault."""
+def verify_healthy(directory: Path, step: Step) -> None:
+    """Run the test on the healthy cluster."""
     with step("real pods: network passes"):
         _require_healthy(directory, "healthy")
-    _verify_fault(directory, _list_faults()[0], step)
+
+
+def _verify_loss(directory: Path, step: Step, number: int) -> None:
+    """Require that the test names a node that drops a tenth of the overlay's incoming packets."""
+    fault = NetworkFault(
+        f"10 percent loss in run {number}",
+        lambda: stage.filter_packets(_NODE, "input", _DROP_ONE_IN_TEN_RULE),
+        f"network.loss {_NODE.name}",
+        (),
+    )
+    _verify_fault(directory, fault, step)
+
+
+def _verify_under_load(directory: Path, step: Step, number: int) -> None:
+    """Require that the test does not mistake a busy host for a faulty network."""
+    name = f"real pods: network passes beside two busy loops in run {number}"
+    with step(name), _run_busy_loop(), _run_busy_loop():
+        _require_healthy(directory, f"busy-{number}")
+
+
+@contextmanager
+def _run_busy_loop() -> Iterator[None]:
+    """Keep one of the host's cores busy during the block."""
+    argv = ["setpriv", "--pdeathsig", "KILL", "--", "sh", "-c", "while :; do :; done"]
+    # The kernel may share the CPU between sessions, so the loop competes with the nodes only if
+    # it has a session of its own, as they do.
+    with subprocess.Popen(argv, start_new_session=True) as loop:
+        try:
+            yield
+        finally:
+            loop.kill()
 
 
 def verify_all(directory: Path, step: Step) -> None:
-    """Run the test under every fault, with a cordoned node, and after a run that was killed."""
+    """Run the test under every fault, under load, with a cordoned node, and after a killed run."""
     for fault in _list_faults():
         _verify_fault(directory, fault, step)
+    for number in range(1, _REPETITIONS + 1):
+        _verify_loss(directory, step, number)
+        _verify_under_load(directory, step, number)
     with step("real pods: network passes on a cordoned node, and cleans up after a killed run"):
         _kill_run_with_pods(directory)
         cluster.kubectl("cordon", _NODE.name)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from machines.topology import Machine
 
 DROP_OVERLAY_RULE: Final = f"udp dport {overlay.PORT} drop"
-_FAULT_TABLE: Final = "inet machines_lab_fault"
+_FAULT_TABLE: Final = "machines_lab_fault"
 
 
 def start_pod_lab(*, needs_old_version: bool = False) -> None:
@@ -33,13 +33,24 @@ def start_pod_lab(*, needs_old_version: bool = False) -> None:
     health.take_snapshots()
 
 
+def add_packet_filter(machine: Machine, hook: str, rule: str, family: str = "inet") -> None:
+    """Apply an nftables rule at a hook of the node, such as `input`."""
+    chain = f"chain fault_{hook} {{ type filter hook {hook} priority -10; {rule}; }}"
+    table = f"table {family} {_FAULT_TABLE} {{\n{chain}\n}}\n"
+    Container(machine).check_output("nft", "-f", "-", stdin=table)
+
+
+def remove_packet_filters(machine: Machine, family: str = "inet") -> None:
+    """Remove the rules that `add_packet_filter` has applied on the node, if there are any."""
+    table = f"table {family} {_FAULT_TABLE}"
+    Container(machine).check_output("nft", f"add {table}; delete {table}")
+
+
 @contextmanager
 def filter_packets(machine: Machine, hook: str, rule: str) -> Iterator[None]:
-    """Apply an nftables rule at a hook of the node, such as `input`, during the block."""
-    container = Container(machine)
-    chain = f"chain fault {{ type filter hook {hook} priority -10; {rule}; }}"
-    container.check_output("nft", "-f", "-", stdin=f"table {_FAULT_TABLE} {{\n{chain}\n}}\n")
+    """Apply an nftables rule at a hook of the node during the block."""
+    add_packet_filter(machine, hook, rule)
     try:
         yield
     finally:
-        container.check_output("nft", f"delete table {_FAULT_TABLE}")
+        remove_packet_filters(machine)

@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from machines import dirs
+from machines.health import require_health_passes
 from machines.pods import (
+    causes,
     controller,
     hardened,
     health,
@@ -28,9 +30,11 @@ def _verify_basics(directory: Path, step: Step) -> None:
     """Run the steps on real pods that CI has time for."""
     with step("real pods: blocking the VXLAN port stops the traffic between two pods"):
         overlay.verify_overlay()
-    health.verify_health_is_green(directory, step)
+    with step("real pods: health is green"):
+        require_health_passes(directory / "health")
     upgrade.verify_readiness(directory, step)
-    network.verify_basics(directory, step)
+    network.verify_healthy(directory, step)
+    causes.verify_causes(directory, step, causes.QUICK_FAULTS)
 
 
 POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
@@ -41,15 +45,22 @@ POD_STAGES: Final[dict[Stage, Callable[[Path, Step], None]]] = {
     Stage.ROLL_CHECKS: roll_checks.verify_roll_checks,
     Stage.POD_UPGRADE: upgrade.verify_upgrade,
     Stage.CONTROLLER: controller.verify_controller,
+    # This stage comes last, because health remembers the restarts that its faults cause.
+    Stage.POD_CAUSES: causes.verify_causes,
 }
+POD_SELECTIONS: Final = frozenset({*POD_STAGES, *causes.EXPECTED_CARDS})
+"""The values of `--fault` that need real pods."""
 
 
 def run_pod_stages(selected: frozenset[str], directory: Path, step: Step) -> None:
-    """Start the lab with real pods, and run each selected stage in a directory of its own."""
+    """Start the lab with real pods, and run the selected stages and then the selected faults."""
     is_up = False
     with step("real pods: up"):
         stage.start_pod_lab()
         is_up = True
+    if not is_up:
+        return
     for name, verify in POD_STAGES.items():
-        if is_up and name in selected:
+        if name in selected:
             verify(dirs.make_private_dir(directory / name), step)
+    causes.verify_causes(directory, step, selected)

@@ -5,16 +5,13 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-import os
 import subprocess
-import threading
 import time
 from typing import TYPE_CHECKING, Final
 
 from .. import certificates, containers, journal, unit
 from ..node import Node
 from ..paths import (
-    AGENT,
     CONFIG,
     DATA,
     KUBELET_KUBECONFIG,
@@ -24,10 +21,10 @@ from ..paths import (
     RELEASE,
     VERSION,
 )
-from . import manifests, settings
+from . import children, manifests, settings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping
 
     from ..api import Api
     from ..config import Config
@@ -36,7 +33,6 @@ if TYPE_CHECKING:
 HELM_JOB_IMAGE: Final = "rancher/klipper-helm:machines-lab"
 _CHARTS_URL_PATH: Final = "/apis/helm.cattle.io/v1/namespaces/kube-system/helmcharts"
 _REFRESH_INTERVAL_SECONDS: Final = 30.0
-_POLL_INTERVAL_SECONDS: Final = 0.25
 
 
 class RealRuntime:
@@ -59,11 +55,11 @@ class RealRuntime:
         if not self._is_server:
             certificates.fetch_client_ca(self._config)
         settings.prepare_machine()
-        _start_child("containerd", ["containerd", f"--config={settings.write_containerd_config()}"])
-        while not _is_cri_ready():
-            time.sleep(_POLL_INTERVAL_SECONDS)
-        _start_child(
-            "kubelet",
+        children.start_containerd(settings.write_containerd_config())
+        settings.write_crictl_config()
+        unit.wait_until(_is_cri_ready, "Waiting for containerd startup")
+        journal.info("containerd is now running")
+        children.start_kubelet(
             [
                 str(RELEASE / "kubelet"),
                 f"--version={VERSION}",
@@ -72,15 +68,19 @@ class RealRuntime:
                 f"--hostname-override={self._config.node_name}",
                 f"--node-ip={self._config.node_ip}",
                 "--housekeeping-interval=30s",
-            ],
+                *self._config.list_extra_flags("kubelet"),
+            ]
         )
         yield
 
     def wait_until_replaced(self, component: str) -> None:
         """Wait until the container of the current manifest has started, and so has a log."""
         pod = f"kube-system_{component}-{self._config.node_name}_{self._uids[component]}"
-        while not any((LOGS / pod / component).glob("*.log")):
-            time.sleep(_POLL_INTERVAL_SECONDS)
+        unit.wait_until(
+            lambda: any((LOGS / pod / component).glob("*.log")),
+            f"Pod for {component} not synced (pod sandbox not found), retrying",
+        )
+        journal.info(f"Pod for {component} is synced")
 
     @contextlib.contextmanager
     def start_node(
@@ -90,8 +90,7 @@ class RealRuntime:
         node = Node(api, self._config)
         unit.retry_until_success("label the node", lambda: node.patch_metadata(labels, annotations))
         if self._is_server:
-            _start_child(
-                "helm-controller",
+            children.start_helm_controller(
                 [
                     str(PROGRAMS / "helm-controller"),
                     f"--kubeconfig={CONFIG.with_name('rke2.yaml')}",
@@ -129,23 +128,6 @@ class RealRuntime:
             }
             path = f"{_CHARTS_URL_PATH}/{archive.stem}?fieldManager=deploy&force=true"
             api.request("PATCH", path, chart, patch="apply")
-
-
-def _start_child(name: str, argv: Sequence[str]) -> None:
-    """Start a child with its log below `agent/logs`. If either process ends, so does the other."""
-    log = AGENT / "logs" / f"{name}.log"
-    log.parent.mkdir(exist_ok=True)
-    with log.open("ab") as stream:
-        child = subprocess.Popen(
-            ["setpriv", "--pdeathsig", "KILL", "--", *argv], stdout=stream, stderr=subprocess.STDOUT
-        )
-
-    def exit_with_child() -> None:
-        journal.fatal(f"{name} exited with status {child.wait()}")
-        # The main thread may be waiting for a pod that will now never start.
-        os._exit(1)
-
-    threading.Thread(target=exit_with_child, daemon=True).start()
 
 
 def _is_cri_ready() -> bool:

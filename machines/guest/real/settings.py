@@ -82,6 +82,11 @@ registry.config_path = "{directory}/certs.d"
     return path
 
 
+def write_crictl_config() -> None:
+    """Write the file that RKE2's manual tells operators to name in `CRI_CONFIG_FILE`."""
+    (AGENT / "etc/crictl.yaml").write_text(f"runtime-endpoint: unix://{SOCKET}\n")
+
+
 def write_kubelet_config(config: Config) -> Path:
     """Write the kubelet's configuration and return its path."""
     values = {

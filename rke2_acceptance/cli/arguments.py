@@ -11,21 +11,19 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, OPTIONS, TESTINFRA_OPTIONS
-from rke2_acceptance.session.rolls.options import ROLL_OPTIONS
+from rke2_acceptance.session.arguments.options import ALL_OPTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_SUITE_OPTIONS: Final = OPTIONS | TESTINFRA_OPTIONS | HEALTH_OPTIONS | ROLL_OPTIONS
 _FLAGS: Final = {"-v", "-vv", "-q", "-x", "-s", "--verbose", "--quiet", "--allow-skips"} | {
-    name for name, settings in _SUITE_OPTIONS.items() if "metavar" not in settings
+    name for name, settings in ALL_OPTIONS.items() if "metavar" not in settings
 }
 
 
 def takes_value(argument: str) -> bool:
     """Return whether the next word is certain to be this option's value."""
-    return argument == "-k" or (argument in _SUITE_OPTIONS and argument not in _FLAGS)
+    return argument == "-k" or (argument in ALL_OPTIONS and argument not in _FLAGS)
 
 
 def may_take_value(argument: str) -> bool:
@@ -67,4 +65,4 @@ def print_help(
 
 def select_options(*names: str) -> dict[str, dict[str, Any]]:
     """Return the settings of the named options of the suite."""
-    return {name: _SUITE_OPTIONS[name] for name in names}
+    return {name: ALL_OPTIONS[name] for name in names}

@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import sys
 from pathlib import Path
-from pkgutil import resolve_name
 
 from rke2_acceptance.cli.usage import (
     SUBCOMMANDS,
@@ -18,6 +17,7 @@ from rke2_acceptance.cli.usage import (
     wants_help,
 )
 from rke2_acceptance.inventory.installation import COMMAND, COMMAND_NAME, SUITE_DIR
+from rke2_acceptance.inventory.run_kinds import load_function
 
 _USAGE_ERROR_STATUS = 4
 
@@ -44,6 +44,9 @@ def _dispatch(arguments: list[str]) -> int:
     if first == "help" and not _contains_tests(Path(first)):
         return _dispatch([*rest[:1], "--help"])
     if first in SUBCOMMANDS and (first in {"log", "lab"} or not _contains_tests(Path(first))):
+        if SUBCOMMANDS[first].describe and wants_help(rest):
+            print(SUBCOMMANDS[first].get_help(rest).format())
+            return 0
         return _call(SUBCOMMANDS[first].function, rest)
     if _is_unknown_word(first) and "--pyargs" not in rest:
         raise UsageError(format_unknown_command(first))
@@ -60,7 +63,7 @@ def _dispatch(arguments: list[str]) -> int:
 
 def _call(function: str, arguments: list[str]) -> int:
     """Import a function only now, so that each subcommand loads no more than it needs."""
-    status: int = resolve_name(f"rke2_acceptance.{function}")(arguments)
+    status: int = load_function(function)(arguments)
     return status
 
 

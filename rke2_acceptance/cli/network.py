@@ -7,28 +7,33 @@ from __future__ import annotations
 
 from typing import Final
 
-from rke2_acceptance.cli.arguments import print_help, select_options, split_positional
-from rke2_acceptance.cli.usage import UsageError, wants_help
+from rke2_acceptance.cli.arguments import select_options, split_positional
+from rke2_acceptance.cli.help import Help
+from rke2_acceptance.cli.usage import UsageError
 from rke2_acceptance.inventory.installation import PACKAGE_DIR
+from rke2_acceptance.inventory.run_kinds import list_shared_options
 from rke2_acceptance.inventory.text import quote_argument
 from rke2_acceptance.session.arguments.options import SUDO_OPTIONS, add_prefixes
 from rke2_acceptance.session.commands import launcher
-from rke2_acceptance.session.health.settings import NETWORK_OPTIONS
 
-_DESCRIPTION: Final = """\
-Test the pod network. This starts one small pod on each Linux node in a temporary namespace, tests
-TCP, UDP, full-size packets, Services and DNS from each, and removes the namespace.
-Exit status: 0 it works; 1 it is broken or a part could not be tested; 2 interrupted;
-3 the log cannot be written; 4 the run was refused."""
+_DESCRIPTION: Final = (
+    "Test the pod network. This starts one small pod on each Linux node in a temporary namespace, "
+    "tests TCP, UDP, full-size packets, Services and DNS from each, and removes the namespace.\n"
+    "Exit status: 0 it works; 1 it is broken or a part could not be tested; 2 interrupted; "
+    "3 the log cannot be written; 4 the run was refused."
+)
 _TARGET_OPTIONS: Final = ("--ssh", "--ssh-config", "--inventory", "--lab", "--reports", "--plan")
+
+
+def describe(_step: str | None) -> Help:
+    """Return the help of the command."""
+    options = select_options(*_TARGET_OPTIONS, *SUDO_OPTIONS, *list_shared_options("network"))
+    options["--print-schema"] = {"action": "store_true", "help": "print the JSON Schema"}
+    return Help("network [OPTIONS]", _DESCRIPTION, options)
 
 
 def main(arguments: list[str]) -> int:
     """Run the network test and return the exit status."""
-    if wants_help(arguments):
-        options = select_options(*_TARGET_OPTIONS, *SUDO_OPTIONS, *NETWORK_OPTIONS)
-        options["--print-schema"] = {"action": "store_true", "help": "print the JSON Schema"}
-        return print_help("network [OPTIONS]", _DESCRIPTION, options)
     if arguments == ["--print-schema"]:
         print((PACKAGE_DIR / "monitoring" / "network.schema.json").read_text("utf-8"), end="")
         return 0

@@ -8,10 +8,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME
+from rke2_acceptance.inventory.run_kinds import load_function
 from rke2_acceptance.inventory.text import find_similar, quote_argument
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
+
+    from rke2_acceptance.cli.help import Help
 
 
 class UsageError(Exception):
@@ -25,15 +28,26 @@ class Subcommand(NamedTuple):
         function: `module:function` below `rke2_acceptance`. It takes the remaining arguments and
             returns the exit status.
         summary: Its line in the help.
+        describe: The function that takes a step or None, and returns its `Help`.
     """
 
     function: str
     summary: str
+    describe: str = ""
+
+    def get_help(self, arguments: Sequence[str] = ()) -> Help:
+        """Return the help of the step that the arguments name, or else of the whole subcommand."""
+        describe: Callable[[str | None], Help] = load_function(self.describe)
+        overview = describe(None)
+        step = next((word for word in arguments if word in overview.step_names), None)
+        return describe(step) if step else overview
 
 
 SUBCOMMANDS: Final = {
     "health": Subcommand("cli.health:main", "check a running cluster without changing it"),
-    "network": Subcommand("cli.network:main", "test the pod network with a pod on each node"),
+    "network": Subcommand(
+        "cli.network:main", "test the pod network with a pod on each node", "cli.network:describe"
+    ),
     "init": Subcommand("cli.init:main", "discover a running cluster and write its inventory"),
     "run": Subcommand("cli.runbook:run", "run gates of the bring-up runbook, or custom checks"),
     "plan": Subcommand("cli.runbook:plan", "print the commands that `run` would send; send none"),

@@ -11,7 +11,6 @@ IS_INSTALLED = (PACKAGE_DIR / "suite").is_dir()
 SUITE_DIR = PACKAGE_DIR / "suite" if IS_INSTALLED else PACKAGE_DIR.parent
 """The directory that contains `tests/`, `fixtures/`, `conftest.py` and `pyproject.toml`."""
 ROLL_TESTS = SUITE_DIR / "tests" / "roll"
-NETWORK_TESTS = SUITE_DIR / "tests" / "network"
 EXAMPLES_DIR = SUITE_DIR / "inventories" / "examples"
 
 

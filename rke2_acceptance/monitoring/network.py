@@ -20,8 +20,8 @@ def build_network_schema() -> dict[str, Any]:
     return build_schema(NetworkResult)
 
 
-def add_matrix(result: Result, record: GateRecord | None) -> NetworkResult:
+def add_matrix(result: Result, records: list[GateRecord]) -> NetworkResult:
     """Return the result with the matrix of the network test's record."""
     return NetworkResult(
-        **msgspec.structs.asdict(result), matrix=get_matrix(record) if record else None
+        **msgspec.structs.asdict(result), matrix=get_matrix(records[0]) if records else None
     )

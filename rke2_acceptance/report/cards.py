@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.state import history
 from rke2_acceptance.applylog.state.drills import UNDO_SUFFIX, build_drill_history
 from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.inventory.installation import COMMAND_NAME
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.inventory.run_kinds import find_run_kind
 from rke2_acceptance.inventory.text import join_abbreviated, shorten
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
@@ -296,7 +296,8 @@ def _format_rerun_advice(
     runbook_gates = [gate for gate in map(gates.find_gate, ids) if gate]
     if not runbook_gates:
         custom_tests = unique_nonempty(name.partition("(")[0] for name in ids if "::" in name)
-        marker = NETWORK_CHECK if ids == [NETWORK_CHECK] else "health"
+        kind = find_run_kind(ids)
+        marker = kind.get_marker(ids[0]) if kind else "health"
         return format_command(*custom_tests or ("-m", marker))
     if with_attestation:
         return format_command(*advice.build_rerun_options(graph, runbook_gates[:1], ids))

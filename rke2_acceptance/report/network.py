@@ -9,14 +9,11 @@ from typing import TYPE_CHECKING, Final
 from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.health.results import get_findings
 from rke2_acceptance.applylog.network import Cell, Matrix, get_matrix
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
 from rke2_acceptance.inventory.text import format_count, format_first_names
 from rke2_acceptance.report.findings import as_list
 
 if TYPE_CHECKING:
     from rke2_acceptance.applylog.record import GateRecord
-
-__all__ = ["NETWORK_CHECK", "MatrixView", "build_view", "describe_passed_network"]
 
 SERVICE_COLUMNS: Final = {"services": "Service", "api": "API", "dns": "DNS"}
 SYMBOLS: Final = {"passed": "✓", "failed": "✕", "lossy": "~", "unknown": "?"}
@@ -25,8 +22,9 @@ _MAX_TABLE_NODES: Final = 20
 _MAX_LISTED_PROBLEMS: Final = 200
 
 
-def describe_passed_network(record: GateRecord) -> tuple[str, dict[str, list[str]]]:
+def describe_passed_network(records: list[GateRecord]) -> tuple[str, dict[str, list[str]]]:
     """Return the headline and the rows of the card for a network test that passed."""
+    record = records[0]
     matrix = get_matrix(record)
     if matrix is None:
         return to_single_line(record.summary), {}

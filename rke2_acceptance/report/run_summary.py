@@ -12,7 +12,7 @@ from rke2_acceptance.applylog.state.gate_status import CriterionState, list_gate
 from rke2_acceptance.applylog.state.history import LoggedRun
 from rke2_acceptance.applylog.state.valid_records import get_line_identity
 from rke2_acceptance.inventory.health_checks import CHECKS
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.inventory.run_kinds import find_run_kind, load_function
 from rke2_acceptance.inventory.text import format_count, format_duration, format_times
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_codes import FindingCode
@@ -29,7 +29,6 @@ from rke2_acceptance.report.cards import (
 from rke2_acceptance.report.findings import as_list
 from rke2_acceptance.report.health.cards import build_health_cards, has_health_cards
 from rke2_acceptance.report.left_out import explain_left_out_check
-from rke2_acceptance.report.network import describe_passed_network
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -92,8 +91,8 @@ def describe_selection(ids: Iterable[str]) -> tuple[str, str]:
     """Return a name for the selected gates and a noun for one of them: `phase C` and `gate`."""
     selected = {key: gates.find_gate(key.partition("[")[0]) for key in ids}
     phases = [phase.value for phase in _list_phases(selected)]
-    if list(selected) == [NETWORK_CHECK]:
-        return NETWORK_CHECK, "check"
+    if kind := find_run_kind(selected):
+        return kind.name, "check"
     if not phases:
         is_custom = any("::" in key for key in selected)
         return "custom checks" if is_custom else _HEALTH_SELECTION, "check"
@@ -189,8 +188,9 @@ def _build_success_card(records: Sequence[GateRecord], log: LogState, run: Logge
         else _covers_entire_phases({record.key for record in records}, graph)
     )
     phases = _list_phases(graph.exclude_repeated_gates(verdicts) or skipped)
-    if selection == NETWORK_CHECK:
-        card.headline, card.rows = describe_passed_network(records[0])
+    kind = find_run_kind(verdicts)
+    if kind and kind.summarize:
+        card.headline, card.rows = load_function(kind.summarize)(list(records))
     if len(phases) > 1 and any(record.adopted for record in records):
         card.status = CardStatus.ADOPTED
     elif verdicts and not is_complete:

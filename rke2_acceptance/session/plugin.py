@@ -9,6 +9,7 @@ import pytest
 
 from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE
 from rke2_acceptance.gates import build_graph
+from rke2_acceptance.inventory.run_kinds import RUN_KINDS, list_selected_kinds
 from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.session import hookspecs, interrupt_hooks, other_plugins, target
 from rke2_acceptance.session.arguments import invocation
@@ -63,8 +64,14 @@ def pytest_configure(config: pytest.Config) -> None:
             "the suite's options are not registered: install the checkout with "
             "`pip install --no-deps -e .` and keep plugin autoloading on"
         )
+    for kind in RUN_KINDS:
+        for marker, description in kind.markers.items():
+            config.addinivalue_line("markers", f"{marker}: {description}")
     if hasattr(config, "workerinput") or not invocation.is_suite_run(config):
         return
+    for kind in list_selected_kinds(config.option.markexpr):
+        if kind.plugin:
+            config.pluginmanager.import_plugin(f"rke2_acceptance.{kind.plugin}")
     target.activate_suite(config)
     if config.option.with_prerequisites and CLUSTER in config.stash:
         selection.collect_all_gates(config)

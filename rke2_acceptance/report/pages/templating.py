@@ -22,6 +22,7 @@ from rke2_acceptance.applylog.state.gate_status import list_gate_statuses
 from rke2_acceptance.applylog.state.log_state import MAX_RECENT_LINES
 from rke2_acceptance.gates import find_gate
 from rke2_acceptance.inventory.installation import COMMAND
+from rke2_acceptance.inventory.run_kinds import RUN_KINDS, find_run_kind
 from rke2_acceptance.inventory.text import format_count, format_duration, shorten
 from rke2_acceptance.report import advice, network, run_summary
 from rke2_acceptance.report.advice import is_suite_command
@@ -150,6 +151,7 @@ def get_jinja_environment() -> jinja2.Environment:
         evidence,
         observations,
         find_gate,
+        find_run_kind,
         format_head_tags,
         format_paragraphs,
         format_phase_names,
@@ -171,6 +173,7 @@ def get_jinja_environment() -> jinja2.Environment:
     environment.globals |= {
         "FAILING_VERDICTS": FAILING_VERDICTS,
         "COMMAND": COMMAND,
+        "RUN_KINDS": RUN_KINDS,
         "MAX_RECENT_LINES": MAX_RECENT_LINES,
     }
     return environment

@@ -10,6 +10,7 @@ from typing import Final
 import pytest
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME, SUITE_DIR, find_project_root
+from rke2_acceptance.inventory.run_kinds import RUN_KINDS
 from rke2_acceptance.session.rolls.options import parse_marker
 
 DEFAULT_INVENTORY: Final = Path("inventories/default.yaml")
@@ -63,8 +64,9 @@ def format_inventory_required(config: pytest.Config) -> str:
         ]
     elif ssh_config := getattr(option, "ssh_config", None):
         words.append(f"--ssh-config={ssh_config}")
+    kinds = ", ".join(kind.name for kind in RUN_KINDS if kind.works_with_ssh)
     return (
-        "--ssh works with health, network, ping, init and upgrade check. "
+        f"--ssh works with health, {kinds}, ping, init and upgrade check. "
         "Gates, drills and plans need an inventory.\n"
         f"To write one: {shlex.join(words)}"
     )

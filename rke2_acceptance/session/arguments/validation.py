@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.gates import GATES
+from rke2_acceptance.inventory.run_kinds import list_selected_kinds
 from rke2_acceptance.inventory.text import sanitize
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.parsing import (
@@ -141,7 +142,8 @@ def _check_ssh_options(config: pytest.Config) -> Iterator[str]:
         refusal = invocation.format_inventory_required(config)
         yield f"--plan contacts nothing, so it cannot discover a cluster.\n{refusal}"
     has_selection = (
-        re.search(r"(?<!not )\b(health|network)\b", option.markexpr)
+        re.search(r"(?<!not )\bhealth\b", option.markexpr)
+        or any(kind.works_with_ssh for kind in list_selected_kinds(option.markexpr))
         or invocation.list_command_options(config)
         or invocation.list_custom_paths(config)
         or any("health" in path for path in config.args)

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from rke2_acceptance.gates import STEPS, Gate, group_nodes_by_role
-from rke2_acceptance.inventory.installation import NETWORK_TESTS, SUITE_DIR
+from rke2_acceptance.inventory.installation import SUITE_DIR
 from rke2_acceptance.inventory.names import expand_host_name
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.inventory.run_kinds import find_kind_of_path
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import skips, with_suite
@@ -336,8 +336,8 @@ def _format_check_id(item: pytest.Item) -> str:
     """Return an id such as `checks/test_time.py::test_in_sync`, with any non-host parameters."""
     if marker := item.get_closest_marker("health_check"):
         return str(marker.args[0])
-    if item.path.is_relative_to(NETWORK_TESTS):
-        return NETWORK_CHECK
+    if kind := find_kind_of_path(item.path):
+        return kind.format_check_id(item.name)
     name, _, parameters = item.nodeid.partition("::")[2].removesuffix("]").partition("[")
     if host := get_host_name(item):
         parameters = f"-{parameters}-".replace(f"-{host}-", "-", 1)[1:-1]

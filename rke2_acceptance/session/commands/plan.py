@@ -10,8 +10,7 @@ from rke2_acceptance.drills.placeholders import render_placeholders
 from rke2_acceptance.drills.plan import PlannedRequests, PlanningClient, PlanNote
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.health.registry import list_run_checks
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
-from rke2_acceptance.network.plan import plan_network_test
+from rke2_acceptance.inventory.run_kinds import RUN_KINDS, load_function
 from rke2_acceptance.queries.prefetch import list_first_requests
 from rke2_acceptance.queries.requests import (
     KUBERNETES,
@@ -72,17 +71,18 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     if health:
         requests = list_first_requests(list_run_checks(cluster, map(get_gate_key, health)))
         batch.append(PlanSection(None, "health", requests, is_complete=False))
-    network = [item for item in items if get_gate_key(item) == NETWORK_CHECK]
-    if network:
-        batch.append(_plan_network_test(cluster))
+    planned = list(health)
+    for kind in RUN_KINDS:
+        own_items = [item for item in items if kind.owns(get_gate_key(item))]
+        if own_items and kind.plan:
+            batch.append(_plan_run_kind(cluster, kind.name, kind.plan))
+            planned += own_items
     sections = [*build_plan_sections(cluster, items), *batch]
     for section in sections:
         yield ""
         yield from format_section(cluster, section)
     if checks := [
-        get_gate_key(item)
-        for item in items
-        if CUSTOM_CHECK in item.stash and item not in health + network
+        get_gate_key(item) for item in items if CUSTOM_CHECK in item.stash and item not in planned
     ]:
         yield ""
         yield "custom checks: a plan does not run them, so their requests are not listed"
@@ -91,12 +91,12 @@ def format_plan(config: pytest.Config, items: Sequence[pytest.Item]) -> Iterator
     yield format_total(sections)
 
 
-def _plan_network_test(cluster: Cluster) -> PlanSection:
-    """Return the section of the network test."""
+def _plan_run_kind(cluster: Cluster, name: str, function: str) -> PlanSection:
+    """Return the section of a `RunKind`, whose requests the named function records."""
     planner = PlanningClient(cluster)
     planner.send(build_identity_requests(cluster))
-    plan_network_test(DryRunSandbox(cluster, planner, NETWORK_CHECK))
-    return PlanSection(None, NETWORK_CHECK, entries=planner.pop_entries())
+    load_function(function)(DryRunSandbox(cluster, planner, name))
+    return PlanSection(None, name, entries=planner.pop_entries())
 
 
 def format_total(sections: Sequence[PlanSection]) -> str:

@@ -23,9 +23,8 @@ from rke2_acceptance.applylog.escaping import to_single_line
 from rke2_acceptance.applylog.private_directory import write_all
 from rke2_acceptance.applylog.redaction import environment_secrets
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.inventory.run_kinds import list_selected_kinds, load_function
 from rke2_acceptance.monitoring import state
-from rke2_acceptance.monitoring.network import add_matrix
 from rke2_acceptance.monitoring.publish import Publisher
 from rke2_acceptance.monitoring.result import Result, build_result
 from rke2_acceptance.session.arguments import invocation
@@ -82,10 +81,9 @@ class Monitor:
         if host := getattr(self._option, "ssh", None):
             inventory = f"ssh:{host}"
         self._publisher = Publisher(reports, to_single_line(inventory))
-        # The metrics and the webhook are health's: a network test must not resolve its findings.
-        self._is_network_only = settings.selects_network(config) and not settings.selects_health(
-            config
-        )
+        self._kinds = list_selected_kinds(self._option.markexpr)
+        # The metrics and the webhook are health's: another run must not resolve its findings.
+        self._is_health = settings.selects_health(config) or not self._kinds
         self._publisher.metrics_file = Path(metrics).expanduser().absolute() if metrics else None
 
     def wrap_session(self) -> Generator[None, int, int]:
@@ -124,7 +122,7 @@ class Monitor:
         self._config.pluginmanager.register(self)
         previous = signal.signal(signal.SIGTERM, signal.default_int_handler)
         self._stack.callback(signal.signal, signal.SIGTERM, previous)
-        if settings.has_webhook(self._config) and not self._is_network_only:
+        if settings.has_webhook(self._config) and self._is_health:
             self._publisher.use_webhook(option.rke2_webhook_file)
         if seconds := settings.get_deadline(self._config):
             self._deadline = _Deadline(seconds, self._abort)
@@ -189,7 +187,7 @@ class Monitor:
             self._deadline.cancel()
         result = self._build_result(status, usage_error)
         # The run that holds the lock reports for both.
-        is_published = not (self._overlaps_another_run or self._is_network_only)
+        is_published = self._is_health and not self._overlaps_another_run
         problems = self._publisher.publish(result) if is_published else []
         result.notes += problems
         run, is_json = self._config.stash.get(RUN, None), self._option.rke2_format == "json"
@@ -222,9 +220,9 @@ class Monitor:
             error = f"interrupted by {stash[SIGNAL_HANDLER].received_signal}"
         elif not error and run is None:
             error = (
-                "the network test was not run"
-                if self._is_network_only
-                else "no health check was run"
+                "no health check was run"
+                if self._is_health
+                else f"{self._kinds[0].title} was not run"
             )
         records = {record.key: redact_record(record) for record in run.records} if run else {}
         notes = dict.fromkeys([*(run.notes if run else ()), *stash.get(REPORT_ERRORS, ())])
@@ -240,8 +238,10 @@ class Monitor:
             report=report if report and Path(report).is_file() else None,
             notes=[to_single_line(redact(note)) for note in notes],
         )
-        if settings.selects_network(self._config):
-            return add_matrix(result, records.get(NETWORK_CHECK))
+        for kind in self._kinds:
+            if kind.extend_json:
+                own_records = [record for key, record in records.items() if kind.owns(key)]
+                result = load_function(kind.extend_json)(result, own_records)
         return result
 
 

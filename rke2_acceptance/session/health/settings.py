@@ -9,14 +9,13 @@ from typing import Final
 
 import pytest
 
+from rke2_acceptance.inventory.run_kinds import list_shared_options
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.arguments.options import HEALTH_OPTIONS, add_prefixes
 
 UNKNOWN_OPTIONS: Final = pytest.StashKey[list[str]]()
 LEFT_OUT_CHECKS: Final = pytest.StashKey[Mapping[str, str]]()
 """The reason why each selected check that does not apply to the cluster was left out, by id."""
-NETWORK_OPTIONS: Final = ("--format", "--fail-on")
-"""The health options that also apply to the network test."""
 _CHOICES: Final = {"fail-on": ("failure", "warning"), "format": ("text", "json")}
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,5})([smh]?)")
 _SECONDS_PER_UNIT: Final = {"": 1, "s": 1, "m": 60, "h": 3600}
@@ -32,12 +31,6 @@ def list_given_options(config: pytest.Config) -> list[str]:
 def selects_health(config: pytest.Config) -> bool:
     """Return whether `-m` asks for the health checks."""
     return re.search(r"(?<!not )\bhealth\b", config.option.markexpr) is not None
-
-
-def selects_network(config: pytest.Config) -> bool:
-    """Return whether `-m` asks for the network test."""
-    selected = re.sub(r"\bnot\s*(\(.*?\)|\s\w+)", "", config.option.markexpr)
-    return "network" in re.findall(r"\w+", selected)
 
 
 def runs_checks(config: pytest.Config) -> bool:
@@ -81,9 +74,8 @@ def require_valid_health_options(config: pytest.Config) -> None:
         raise pytest.UsageError(
             "--webhook-file takes a file that holds the URL: other users can read a command line"
         )
-    health_options = list_given_options(config)
-    if selects_network(config):
-        health_options = [name for name in health_options if name not in NETWORK_OPTIONS]
+    shared = list_shared_options(option.markexpr)
+    health_options = [name for name in list_given_options(config) if name not in shared]
     if health_options and not selects_health(config):
         raise pytest.UsageError(
             f"{health_options[0]} applies to health checks only: use it with -m health"

@@ -12,13 +12,14 @@ import pytest
 
 from rke2_acceptance.applylog.record import LineKind
 from rke2_acceptance.gates import GATES, build_graph
-from rke2_acceptance.inventory.installation import COMMAND, NETWORK_TESTS, ROLL_TESTS, SUITE_DIR
+from rke2_acceptance.inventory.installation import COMMAND, ROLL_TESTS, SUITE_DIR
+from rke2_acceptance.inventory.run_kinds import find_kind_of_path, list_selected_kinds
 from rke2_acceptance.report.left_out import describe_left_out, describe_left_out_failures
 from rke2_acceptance.session import target
 from rke2_acceptance.session.arguments.invocation import uses_suite_fixture
 from rke2_acceptance.session.arguments.parsing import parse_gate_ids
 from rke2_acceptance.session.checks.with_suite import collect_gate_file, list_custom_checks
-from rke2_acceptance.session.health.settings import selects_health, selects_network
+from rke2_acceptance.session.health.settings import selects_health
 from rke2_acceptance.session.marks import GATE, get_gate, get_gate_key
 from rke2_acceptance.session.order import attesting, dependencies
 from rke2_acceptance.session.order.prerequisites import get_gate_nodes, lookup_gate_by_key
@@ -104,9 +105,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if collection_path == SUITE_DIR / "tests" / "health":
         # The runbook has no such phase: health checks run only when selected.
         return "health" not in option.markexpr or None
-    if collection_path == NETWORK_TESTS:
-        # It creates pods on every node, so it too runs only when selected.
-        return not selects_network(config) or None
+    if (kind := find_kind_of_path(collection_path)) and collection_path == kind.directory:
+        return kind not in list_selected_kinds(option.markexpr) or None
     if collection_path == ROLL_TESTS:
         # A step of a roll names this directory itself, and then pytest does not ask.
         return True

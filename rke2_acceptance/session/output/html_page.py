@@ -3,7 +3,7 @@
 The result goes into its summary, and the evidence into its rows. pytest-html draws those rows with
 JavaScript, so the summary also has a static copy of them for viewers that run no scripts.
 
-Health runs, the network test and rolls have pages of their own, which are rendered from the log
+Health runs, rolls and each `RunKind` have pages of their own, which are rendered from the log
 and keep only pytest-html's data.
 """
 
@@ -20,7 +20,7 @@ from pytest_metadata.plugin import metadata_key  # type: ignore[import-untyped]
 from rke2_acceptance.applylog.describe import format_value
 from rke2_acceptance.applylog.redaction.redact import REDACTOR, redact
 from rke2_acceptance.inventory.health_checks import are_all_health_checks
-from rke2_acceptance.inventory.ownership import NETWORK_CHECK
+from rke2_acceptance.inventory.run_kinds import find_run_kind
 from rke2_acceptance.report.health.page import render_health_page
 from rke2_acceptance.report.pages import render, templating
 from rke2_acceptance.report.pages.evidence import escape_html
@@ -96,13 +96,13 @@ class ReportPagePlugin:
             self._path.chmod(0o600)
 
     def _is_gate_run(self, run: Run) -> bool:
-        """Return whether the run is neither a roll, a health run nor the network test."""
+        """Return whether the run is neither a roll, a health run nor of a `RunKind`."""
         keys = [key for _, _, key in run.selected]
         is_roll = ROLL_REQUEST in self._config.stash
-        return not (is_roll or are_all_health_checks(keys) or keys == [NETWORK_CHECK])
+        return not (is_roll or are_all_health_checks(keys) or find_run_kind(keys))
 
     def _render_from_log(self, run: Run, data: list[str]) -> str:
-        """Return the page of a roll, a health run or the network test."""
+        """Return the page of a roll, a health run or a `RunKind`."""
         context = self._build_context(run)
         keys = (key for _, _, key in run.selected)
         if ROLL_REQUEST in self._config.stash or not are_all_health_checks(keys):

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rke2_acceptance.inventory.installation import COMMAND_NAME, ROLL_TESTS
+from rke2_acceptance.inventory.run_kinds import list_shared_options
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.rolls import options
 from rke2_acceptance.session.state import ROLL_MODULES, ROLL_REQUEST
@@ -35,7 +36,8 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError(f"a step of a roll is selected on its own, {_HOW_TO_SELECT}")
     elif invocation.is_suite_run(config):
         for name in options.list_given_options(config):
-            raise pytest.UsageError(f"{name} belongs to a step of a roll, {_HOW_TO_SELECT}")
+            if name not in list_shared_options(markexpr):
+                raise pytest.UsageError(f"{name} belongs to a step of a roll, {_HOW_TO_SELECT}")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -54,6 +54,7 @@ machines-full: .venv/.bench ## as root on Linux: run the longer tests on the mac
 	@.ci/step 'the upgrade playbook' $(python) -m machines acceptance --fault upgrade
 	@.ci/step 'health on broken pods' $(python) -m machines acceptance --fault pod-health
 	@.ci/step 'the network test under real faults' $(python) -m machines acceptance --fault pod-network
+	@.ci/step 'the causes of real faults' $(python) -m machines acceptance --fault pod-causes
 	@.ci/step 'hardened hosts' $(python) -m machines acceptance --fault hardened
 	@.ci/step 'checks between the nodes of a roll' $(python) -m machines acceptance --fault roll-checks
 	@.ci/step 'the upgrade playbook on real pods' $(python) -m machines acceptance --fault pod-upgrade

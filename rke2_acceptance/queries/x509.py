@@ -64,6 +64,14 @@ def parse_certificates(pem: str) -> list[Certificate]:
     return [_parse_block(block) for block in blocks]
 
 
+def has_public_key(pem: str, public_key: bytes) -> bool:
+    """Return whether the first of these valid certificates has this SubjectPublicKeyInfo in DER."""
+    elements = _split_der(_unwrap(_unwrap(base64.b64decode(_PEM_BLOCK.findall(pem)[0]))))
+    fields = [content for tag, content in elements if tag != _VERSION_TAG]
+    _serial, _algorithm, _issuer, _validity, _subject, certified_key, *_ = fields
+    return certified_key == _unwrap(public_key)
+
+
 @lru_cache(maxsize=64)
 def _parse_block(block: str) -> Certificate:
     """Return the certificate that the Base64 text of a PEM block encodes."""

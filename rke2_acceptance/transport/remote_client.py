@@ -283,6 +283,23 @@ class RemoteClient:
         self.record_evidence(result)
         return result
 
+    def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result:
+        """Run a command, and pass its output of any size to `on_data` instead of keeping it."""
+        self.bastion.load_credentials()
+        stopwatch = Stopwatch()
+        result: Result
+        try:
+            result = self.bastion.get_host(request.host).run(request, on_stdout=on_data)
+        except TransportError as error:
+            result = NoResponse(
+                request, build_error_finding(error, request.host), *stopwatch.read()
+            )
+        else:
+            placeholder = f"({len(result.stdout) + result.cut} bytes, which are not recorded)"
+            result = replace(result, stdout=placeholder.encode(), cut=0)
+        self._evidence[result.request, result.at] = result
+        return result
+
     def record_evidence(self, result: Result) -> None:
         """Record a result as evidence, replacing secret output with a placeholder.
 

@@ -13,7 +13,7 @@ from selftests.project.tree import ROOT, imports, modules
 COMPONENTS = [
     f"components.{name}"
     for name in (
-        *("nodes", "pods", "etcd", "vip", "control_plane", "workers", "preconditions"),
+        *("nodes", "pods", "etcd", "backup", "vip", "control_plane", "workers", "preconditions"),
         *("cilium", "argocd", "secrets", "ceph", "restore"),
     )
 ]

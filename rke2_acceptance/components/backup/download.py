@@ -1,0 +1,50 @@
+"""Verifies a snapshot that is on a server, by streaming it to the workstation."""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+from rke2_acceptance.components.backup.verify import ignore_progress, verify_snapshot
+from rke2_acceptance.queries.prefetch import end_speculation
+from rke2_acceptance.queries.requests import HostCommand
+from rke2_acceptance.queries.results import require_success
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rke2_acceptance.components.backup.image import Progress
+    from rke2_acceptance.components.backup.saved_token import SavedToken
+    from rke2_acceptance.components.backup.verify import Verification
+    from rke2_acceptance.inventory.cluster import Cluster
+    from rke2_acceptance.queries.context import Context
+    from rke2_acceptance.queries.requests import Result
+
+
+@runtime_checkable
+class _Downloader(Protocol):
+    def download(self, request: HostCommand, on_data: Callable[[bytes], None]) -> Result: ...
+
+
+def build_download_request(cluster: Cluster, host: str, path: str) -> HostCommand:
+    """Return the command that prints the snapshot at an absolute path."""
+    command = f"sudo -n cat {shlex.quote(path)}"
+    return HostCommand(host, command, cluster.limits.snapshot_copy, secret=True)
+
+
+def verify_on_server(
+    ctx: Context, host: str, path: str, token: SavedToken, progress: Progress = ignore_progress
+) -> Verification:
+    """Download and verify a snapshot. A speculative run of a check ends here.
+
+    Raises:
+        InconclusiveError: The download failed, which says nothing about the snapshot.
+    """
+    client = ctx.client
+    if not isinstance(client, _Downloader):
+        end_speculation()
+
+    def download(on_data: Callable[[bytes], None]) -> None:
+        require_success(client.download(build_download_request(ctx.cluster, host, path), on_data))
+
+    return verify_snapshot(download, token, progress)

@@ -9,6 +9,7 @@ from machines.guest import (
     __main__ as commands,
 )
 from machines.guest import (
+    bootstrap,
     client,
     config,
     containers,
@@ -31,6 +32,7 @@ CONFIG: Final = config.Config(
     node_ip=str(FIRST.address),
 )
 _MODULES: Final = (
+    bootstrap,
     *(client, commands, containers, encryption, etcd, podlog, reset, snapshots, supervisor),
 )
 

@@ -131,9 +131,6 @@ objects:
   - {kind: Namespace, name: old, merge: {metadata: {deletionTimestamp: now-3h}, status: {phase: Terminating}}}
   - {kind: PersistentVolume, name: released, merge: {spec: {persistentVolumeReclaimPolicy: Delete}, status: {phase: Released, lastPhaseTransitionTime: now-3h}}}
   # The token was rotated. The newest snapshots use the current token, and an old one does not.
-  - {kind: ETCDSnapshotFile, labels: {etcd.rke2.cattle.io/snapshot-storage-node: rke-cp01}, merge: &current-token {metadata: {annotations: {etcd.rke2.cattle.io/snapshot-token-hash: bbbbbbbbbbbb}}}}
-  - {kind: ETCDSnapshotFile, labels: {etcd.rke2.cattle.io/snapshot-storage-node: rke-cp02}, merge: *current-token}
-  - {kind: ETCDSnapshotFile, labels: {etcd.rke2.cattle.io/snapshot-storage-node: rke-cp03}, merge: *current-token}
   - kind: ETCDSnapshotFile
     name: local-before-the-rotation
     merge:

@@ -209,11 +209,11 @@ class ObjectStore:
 
     def list_all(self) -> list[KubeObject]:
         """Return a copy of every object."""
-        return [
-            self.copy_for_reader(item)
-            for items in self._objects.values()
-            for item in items.values()
-        ]
+        return list(map(self.copy_for_reader, self.peek_all()))
+
+    def peek_all(self) -> list[KubeObject]:
+        """Return every stored object itself. The caller must not modify them."""
+        return [item for items in self._objects.values() for item in items.values()]
 
     def copy_for_dry_run(self) -> "ObjectStore":
         """Return a copy without watchers, on which a dry run can be carried out."""

@@ -398,7 +398,7 @@ def _render_admin_kubeconfig(world: World, pki: Pki, endpoint: Endpoint) -> byte
 
 def get_join_secret(world: World) -> str:
     """Return the secret part of the join token, which the workstation's token file holds."""
-    return world.seed.derive_hex("token", digits=32)
+    return world.seed.join_secret
 
 
 def _get_server_token(world: World) -> str:

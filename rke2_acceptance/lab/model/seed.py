@@ -30,6 +30,11 @@ class Seed:
     # When the cluster was created. Certificates and creation times are relative to it.
     created_at: datetime
 
+    @property
+    def join_secret(self) -> str:
+        """Return the password in the cluster's token."""
+        return self.derive_hex("token", digits=32)
+
     def derive_bytes(self, *names: str, size: int = 32) -> bytes:
         """Return `size` bytes derived from the seed and these names."""
         return hashlib.shake_256(self.value + "\0".join(names).encode()).digest(size)

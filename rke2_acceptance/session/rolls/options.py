@@ -38,6 +38,10 @@ GATE_OPTIONS: Final[dict[str, dict[str, Any]]] = {
         "metavar": "PATH",
         "help": "before: where the off-node copy of the snapshot is",
     },
+    "--token-file": {
+        "metavar": "PATH",
+        "help": "before: your saved server token, with which the snapshot is verified in full",
+    },
     "--checks": {
         "action": "append",
         "metavar": "PATH",

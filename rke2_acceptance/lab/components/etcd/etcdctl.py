@@ -1,11 +1,13 @@
 """A simulation of etcdctl 3.6.14 inside the etcd pod (captures: etcd-3.6.14.out)."""
 
 import re
+from base64 import b64encode
 
 from rke2_acceptance.lab.api.objects import KubeObject
 from rke2_acceptance.lab.components.ceph.storage import encode_secret_for_etcd
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster, EtcdMember
 from rke2_acceptance.lab.components.etcd.listeners import get_loopback
+from rke2_acceptance.lab.components.etcd.stored_objects import get_etcd_key, get_revision
 from rke2_acceptance.lab.components.pods.in_container import container_not_found_error
 from rke2_acceptance.lab.tools.call import (
     Invocation,
@@ -31,9 +33,11 @@ async def run_etcdctl_in_pod(call: Invocation, _pod: KubeObject) -> int:
 
 
 async def etcdctl(call: Invocation) -> int:
-    """Simulate `member list`, `endpoint health`, `endpoint status` and `get` of a Secret."""
-    flags = "--cluster --print-value-only --hex"
-    options = parse_go_flags("etcdctl", call.arguments, flags, f"{_VALUE_OPTIONS} --consistency")
+    """Simulate `member list`, `endpoint health`, `endpoint status` and `get`."""
+    flags = "--cluster --print-value-only --hex --keys-only"
+    options = parse_go_flags(
+        "etcdctl", call.arguments, flags, f"{_VALUE_OPTIONS} --consistency --limit"
+    )
     for path in map(options.get, ("--cert", "--key", "--cacert")):
         directory, _, name = (path or "").rpartition("/")
         is_mounted = directory == f"{call.host.data_dir}/server/tls/etcd"
@@ -84,9 +88,10 @@ def _run_subcommand(
             return _print_endpoint_health(call, cluster, endpoints, output_format)
         case ["endpoint", "status"]:
             return _print_endpoint_status(call, cluster, endpoints, output_format)
-        case ["get", key] if output_format == "simple":
+        case ["get", *keys] if (len(keys), output_format) in {(1, "simple"), (2, "json")}:
+            print_result = _print_secret_value if len(keys) == 1 else _print_keys
             return (
-                _print_secret_value(call, cluster, key, options)
+                print_result(call, cluster, keys[0], options)
                 if can_read
                 else _fail_with_timeout(call, "KV/Range")
             )
@@ -236,6 +241,23 @@ def _print_endpoint_status(
     if output_format == "json":
         call.print_lines(format_compact_json(rows or None))
     return int(len(rows) < len(endpoints))
+
+
+def _print_keys(call: Invocation, cluster: EtcdCluster, first: str, options: ParsedOptions) -> int:
+    """Print a range of keys with their revisions. The lab does not track when one was created."""
+    if "--keys-only" not in options:
+        raise UsageError("etcdctl: the lab supports a range only with --keys-only")
+    items = call.world.get_cluster_store(cluster).peek_all()
+    revisions = {get_etcd_key(item): get_revision(item) for item in items}
+    rows = [
+        {"key": b64encode(key.encode()).decode(), "create_revision": 2, "mod_revision": revision}
+        for key, revision in sorted(revisions.items())
+        if first <= key < options.positional[-1]
+    ]
+    limit = int(options.get("--limit") or len(rows))
+    page = _omit_empty(kvs=rows[:limit], more=len(rows) > limit, count=len(rows))
+    call.print_lines(format_compact_json(page))
+    return 0
 
 
 def _print_secret_value(

@@ -1,18 +1,20 @@
 """The objects and files, including /proc, that a quiet cluster has after running for a while."""
 
-import hashlib
+from collections.abc import Callable
 from datetime import datetime, timedelta
+from functools import cache, partial
 from typing import Any, Final
 
 from rke2_acceptance.inventory.parts import Cni, Part
 from rke2_acceptance.lab.api import objects
 from rke2_acceptance.lab.api.objects import RESOURCE_TYPES
+from rke2_acceptance.lab.components.etcd.stored_objects import hash_token
+from rke2_acceptance.lab.components.restore.snapshots import build_snapshot_of
 from rke2_acceptance.lab.components.secrets.kube_secret import build_secret, encode_base64
 from rke2_acceptance.lab.model.phase import Phase
 from rke2_acceptance.lab.model.world import World
 
-_SNAPSHOT_PAGES: Final = bytes(651_264)
-_SNAPSHOT_CONTENT: Final = _SNAPSHOT_PAGES + hashlib.sha256(_SNAPSHOT_PAGES).digest()
+_SIZE_OF_FILE: Final = "filled in when the object is read"
 _LEADER_LEASES: Final = ("kube-scheduler", "kube-controller-manager")
 _KUBE_VIP_LEASE: Final = "plndr-cp-lock"
 
@@ -51,7 +53,6 @@ def set_up_steady_state(world: World) -> None:
         host.files.add_file("/proc/vmstat", b"pgfault 88211034\noom_kill 0\n")
         for directory in ("/var/lib/kubelet", "/var/log"):
             host.files.add_directory(directory)
-    add_scheduled_snapshots(world)
     _add_leader_leases(world)
     aggregated = ["v1beta1.metrics.k8s.io"] if world.layout.has(Part.METRICS_SERVER) else []
     for name in ("v1.", "v1.apps", *aggregated):
@@ -62,6 +63,7 @@ def set_up_steady_state(world: World) -> None:
     if world.phase.has_reached(Phase.G):
         data = {"tls.key": encode_base64("lab-only-no-key-at-all")}
         world.objects.put(build_secret(world, "kube-system", "rke2-serving", data))
+    add_scheduled_snapshots(world)
 
 
 def populate_unlisted_node(world: World, name: str, model: str, *, is_server: bool) -> None:
@@ -114,31 +116,52 @@ def add_scheduled_snapshots(world: World) -> None:
     """Add a recent scheduled snapshot to each etcd node, and its copy if the layout keeps any."""
     created_at = world.now().replace(minute=0, second=0, microsecond=0)
     created_at -= timedelta(hours=created_at.hour % 12)
+    # The file is built only when it or its size is first read, which keeps the lab's start fast.
+    content = cache(partial(_build_past_snapshot, world, world.objects.peek_all(), created_at))
+    token_hash = {"etcd.rke2.cattle.io/snapshot-token-hash": hash_token(world.seed.join_secret)}
+
+    def add_size(item: dict[str, Any]) -> None:
+        if item.get("status", {}).get("size") == _SIZE_OF_FILE:
+            item["status"]["size"] = str(len(content()))
+
+    world.objects.read_hooks["ETCDSnapshotFile"] = add_size
     for machine in world.layout.etcd_nodes:
         host = world.hosts[machine.name]
         name = f"etcd-snapshot-{host.name}-{created_at.timestamp():.0f}"
         path = f"{machine.paths.data_dir}/server/db/snapshots/{name}"
-        host.files.add_file(path, _SNAPSHOT_CONTENT, 0o600)
+        host.files.add_file(path, content, 0o600)
         if directory := world.layout.get_operations_path("snapshots"):
-            _copy_snapshot_to_admin_host(world, directory, name, created_at)
-        location, size = f"file://{path}", str(len(_SNAPSHOT_CONTENT))
-        spec = {"snapshotName": name, "nodeName": host.name, "location": location}
+            _copy_snapshot_to_admin_host(world, directory, name, created_at, content)
+        spec = {"snapshotName": name, "nodeName": host.name, "location": f"file://{path}"}
         status = {
-            "size": size,
+            "size": _SIZE_OF_FILE,
             "creationTime": f"{created_at:%Y-%m-%dT%H:%M:%SZ}",
             "readyToUse": True,
         }
         labels = {"etcd.rke2.cattle.io/snapshot-storage-node": host.name}
         _put_object(world, "ETCDSnapshotFile", f"local-{name}", labels, spec=spec, status=status)
+        patch = {"metadata": {"annotations": token_hash}}
+        world.objects.merge("ETCDSnapshotFile", "", f"local-{name}", patch)
+
+
+def _build_past_snapshot(world: World, items: list[dict[str, Any]], taken_at: datetime) -> bytes:
+    """Return a snapshot of these objects, in which the Leases were last renewed at that time."""
+    renewal = {"spec": {"renewTime": objects.format_micro_timestamp(taken_at)}}
+    past_items = [
+        objects.apply_merge_patch(item, renewal) if item["kind"] == "Lease" else item
+        for item in items
+        if item["kind"] != "ETCDSnapshotFile"
+    ]
+    return build_snapshot_of(world, past_items)
 
 
 def _copy_snapshot_to_admin_host(
-    world: World, directory: str, name: str, created_at: datetime
+    world: World, directory: str, name: str, created_at: datetime, content: Callable[[], bytes]
 ) -> None:
     """Put a copy of a scheduled snapshot into a directory of the admin host."""
     files, machine = world.bastion.files, world.bastion.machine
     files.add_directory(directory, 0o700, machine.user)
-    files.add_file(f"{directory}/{name}", _SNAPSHOT_CONTENT, 0o600, machine.user)
+    files.add_file(f"{directory}/{name}", content, 0o600, machine.user)
     files.update_entry(f"{directory}/{name}", modified=created_at.timestamp())
 
 

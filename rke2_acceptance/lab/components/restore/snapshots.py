@@ -1,16 +1,19 @@
 """Snapshot files, and `rke2 etcd-snapshot save|ls|delete` (captures: k3s-snapshot.out).
 
-A snapshot contains the cluster's objects, followed by etcd's checksum.
+A snapshot has etcd's real format. It contains the cluster's objects and RKE2's bootstrap data.
 """
 
 import hashlib
+import io
 import json
+import zipfile
 from contextlib import suppress
 from datetime import UTC, datetime
 
 import yaml
 
 from rke2_acceptance.lab.api.objects import KubeObject, ObjectStore, format_timestamp
+from rke2_acceptance.lab.components.etcd import database, stored_objects
 from rke2_acceptance.lab.components.etcd.etcd import EtcdCluster
 from rke2_acceptance.lab.model import journal
 from rke2_acceptance.lab.model.filesystem import FileError, FileType
@@ -18,10 +21,8 @@ from rke2_acceptance.lab.model.injected_faults import SnapshotSaveOutcome
 from rke2_acceptance.lab.model.world import World
 from rke2_acceptance.lab.tools.call import Invocation, UsageError, format_table, parse_arguments
 
-# The file starts with the header of a database page, so that it resembles a real snapshot.
-_FILE_HEADER = b"\0\0\0\0\0\0\0\0\4\0\0\0\0\0\0\0\xed\xda\x0c\xed\2\0\0\0lab snapshot\n"
 _PAGE_BYTES = 512
-_MIN_BODY_BYTES = 651_264
+_MIN_DATABASE_PAGES = 159
 _CHECKSUM_BYTES = 32
 
 # The subcommand accepts these keys. All other keys in config.yaml are only for the server.
@@ -38,11 +39,30 @@ def build_snapshot(world: World, cluster: EtcdCluster) -> bytes:
 
     Its size modulo 512 is 32, and the last 32 bytes are the SHA-256 digest of the rest.
     """
-    objects = world.get_cluster_store(cluster).list_all()
-    text = json.dumps({"cluster": cluster.key, "objects": objects}).encode()
-    body = _FILE_HEADER + text
-    body = body.ljust(max(_MIN_BODY_BYTES, -(-len(body) // _PAGE_BYTES) * _PAGE_BYTES), b"\0")
-    return body + hashlib.sha256(body).digest()
+    return build_snapshot_of(world, world.get_cluster_store(cluster).list_all())
+
+
+def build_snapshot_of(world: World, objects: list[KubeObject]) -> bytes:
+    """Return the content of a snapshot with these objects."""
+    files = stored_objects.list_bootstrap_files(world.pki)
+    plaintext = stored_objects.format_bootstrap_data(files, world.seed.created_at)
+    bootstrap = stored_objects.encrypt_bootstrap_data(plaintext, world.seed.join_secret)
+    records = [database.build_record(2, *bootstrap)]
+    for item in objects:
+        key = stored_objects.get_etcd_key(item)
+        value = stored_objects.encode_object(item)
+        records.append(database.build_record(stored_objects.get_revision(item), key, value))
+    # The version of an etcd cluster is that of its oldest member.
+    version = min(host.rke2.etcd for host in world.control_planes)
+    return database.write_snapshot(database.build_buckets(records, version), _MIN_DATABASE_PAGES)
+
+
+def _compress(name: str, content: bytes) -> bytes:
+    """Return a ZIP archive whose only member is the snapshot."""
+    buffer = io.BytesIO()
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr(name.removesuffix(".zip"), content)
+    return buffer.getvalue()
 
 
 def load_snapshot(path: str, content: bytes) -> ObjectStore:
@@ -61,7 +81,9 @@ def load_snapshot(path: str, content: bytes) -> ObjectStore:
     if actual != expected:
         raise SnapshotError(f"expected sha256 [{expected}], got [{actual}]")
     store = ObjectStore()
-    for item in json.loads(body.removeprefix(_FILE_HEADER).rstrip(b"\0"))["objects"]:
+    for item in filter(None, map(stored_objects.decode_object, database.read_values(body))):
+        # A restore keeps the revision of each object.
+        store.version = stored_objects.get_revision(item) - 1
         store.put(item)
     return store
 
@@ -126,6 +148,8 @@ def save_snapshot(call: Invocation, name_prefix: str, now: datetime) -> int:
     name = f"{name_prefix}-{host.name}-{int(now.timestamp())}{suffix}"
     path = f"{call.host.snapshots_dir}/{name}"
     content = b"" if outcome is SnapshotSaveOutcome.EMPTY else build_snapshot(world, cluster)
+    if outcome is SnapshotSaveOutcome.COMPRESSED:
+        content = _compress(name, content)
     if "/" in name or outcome is SnapshotSaveOutcome.SILENT or host.free_disk_bytes < len(content):
         reason = "no such file or directory" if "/" in name else "no space left on device"
         text = (

@@ -7,6 +7,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from rke2_acceptance.applylog.escaping import to_single_line
+from rke2_acceptance.applylog.explanations import get_explanations
 from rke2_acceptance.applylog.health import results
 from rke2_acceptance.applylog.record import GateRecord, list_or_empty
 from rke2_acceptance.inventory.health_checks import find_check
@@ -14,6 +15,7 @@ from rke2_acceptance.inventory.verdicts import Verdict
 from rke2_acceptance.queries.finding_catalog import list_repair_steps
 from rke2_acceptance.queries.findings import Finding as CheckFinding
 from rke2_acceptance.queries.findings import Level as FindingLevel
+from rke2_acceptance.report.explanations import explain_finding
 from rke2_acceptance.report.health.cards import group_by_cause
 from rke2_acceptance.report.left_out import LeftOut, list_left_out
 
@@ -133,7 +135,8 @@ def build_result(
 
 def _list_findings(key: str, record: GateRecord) -> list[CheckFinding]:
     """Return the findings of a record. A custom or a crashed check has only its summary."""
-    findings = results.get_findings(record)
+    explanations = get_explanations([record])
+    findings = [explain_finding(finding, explanations) for finding in results.get_findings(record)]
     if not record.verdict.satisfies_dependents and all(
         finding.level is FindingLevel.WARN for finding in findings
     ):

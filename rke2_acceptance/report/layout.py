@@ -21,7 +21,9 @@ HANGING_INDENT: Final = " " * 12
 _MAX_ROWS: Final = 8
 _MAX_CARDS: Final = 4
 _MAX_HEADLINES: Final = 8
-_WIDE_LABELS: Final = frozenset({"observed", "diagnose", "effects", "re-run", "selector"})
+_WIDE_LABELS: Final = frozenset(
+    {"observed", "examined", "diagnose", "effects", "re-run", "selector"}
+)
 # A line for known_hosts, or the command that appends one.
 _HOST_KEY = re.compile(r"\S+ [\w@.-]+ AAAA\S+|echo .* >> .*")
 _STEP_COMMAND = re.compile(r"(on [^:]+: |kubectl |sudo )")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -10,7 +11,7 @@ import pytest
 from rke2_acceptance.applylog.errors import EXIT_LOG_UNWRITABLE
 from rke2_acceptance.gates import build_graph
 from rke2_acceptance.inventory.run_kinds import RUN_KINDS, list_selected_kinds
-from rke2_acceptance.inventory.verdicts import Verdict
+from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.session import hookspecs, interrupt_hooks, other_plugins, target
 from rke2_acceptance.session.arguments import invocation
 from rke2_acceptance.session.checks import collection, execution
@@ -191,6 +192,19 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
             )
         except NotRunError as reason:
             attempt.skip(reason.verdict, reason.reason)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
+    """Examine the nodes whose failure has kept a gate or a health check from passing."""
+    try:
+        return (yield)
+    except (AssertionError, InconclusiveError) as error:
+        if (run := get_run(item)) and run.current:
+            # The verdict has been reached. The signal handler still ends the run after it.
+            with suppress(KeyboardInterrupt):
+                run.examiner.explain_failure(run.current, error)
+        raise
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

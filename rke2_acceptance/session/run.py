@@ -17,6 +17,7 @@ from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.inventory.verdicts import InconclusiveError, Verdict
 from rke2_acceptance.report.drill_advice import list_due_undos
 from rke2_acceptance.session.batch import prefetch_phase
+from rke2_acceptance.session.examining import Examiner
 from rke2_acceptance.session.leftovers import objects, other_runs, unfinished_drills
 from rke2_acceptance.session.order import attesting
 from rke2_acceptance.session.order.prerequisites import describe_skipped_phases
@@ -44,9 +45,11 @@ class Run(RunState):
     drills: DrillManager = field(init=False)
     liveness: RunLock = field(init=False)
     recorder: Recorder = field(init=False)
+    examiner: Examiner = field(init=False)
 
     def __post_init__(self) -> None:
         self.liveness, self.recorder = RunLock(self.ledger.folder, self.ledger.run), Recorder(self)
+        self.examiner = Examiner(self)
 
     def unlock(self) -> None:
         """Release the drill lock if this run holds it."""

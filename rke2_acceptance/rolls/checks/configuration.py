@@ -12,6 +12,10 @@ from rke2_acceptance.components.nodes.rke2_config import (
 )
 from rke2_acceptance.components.nodes.setting_keys import get_long_key, get_value, is_credential
 from rke2_acceptance.components.nodes.setting_values import quote_value, reduce_settings
+from rke2_acceptance.components.nodes.start_rules.shared_settings import (
+    ServerSettings,
+    check_shared_settings,
+)
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.tokens import Tokens
 from rke2_acceptance.inventory.cluster import Role
@@ -23,10 +27,6 @@ from rke2_acceptance.queries.kube.nodes import ARGUMENTS_ANNOTATION, Nodes, pars
 from rke2_acceptance.queries.results import ParseError, excerpt
 from rke2_acceptance.rolls.checks.maintenance import find_peer, format_advice
 from rke2_acceptance.rolls.checks.startup.nodes import get_running_settings
-from rke2_acceptance.rolls.checks.startup.shared_settings import (
-    ServerSettings,
-    check_shared_settings,
-)
 from rke2_acceptance.transport.adaptation import DATA_DIR
 from rke2_acceptance.transport.routes import get_known_names
 

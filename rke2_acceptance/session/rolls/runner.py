@@ -357,6 +357,7 @@ class RollRunner:
             self.run.client.drop_repeated_evidence()
             self.screen.flush_rows()
             self.on_wait()
+            self.run.examiner.explain_wait()
 
         wait = RollWait(self.run, description, within, before_pause=before_pause)
         if self._has_failure:

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import re
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import urlsplit
 
 from rke2_acceptance.components.nodes.setting_keys import (
     FORMS,
@@ -18,6 +15,18 @@ from rke2_acceptance.components.nodes.setting_keys import (
     is_enabled,
 )
 from rke2_acceptance.components.nodes.setting_values import quote_value, reduce_value
+from rke2_acceptance.components.nodes.start_rules.identity import (
+    check_identity,
+    check_same_datastore,
+)
+from rke2_acceptance.components.nodes.start_rules.server_url import check_server_url, split_url
+from rke2_acceptance.components.nodes.start_rules.shared_settings import (
+    SHARED_KEYS,
+    ServerSettings,
+    check_shared_settings,
+    get_effective_value,
+)
+from rke2_acceptance.components.nodes.start_rules.values import CHOICES, check_values
 from rke2_acceptance.components.nodes.startup import (
     Startup,
     StartupSettings,
@@ -31,7 +40,6 @@ from rke2_acceptance.queries.host.tcp import Ports
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.results import require_known
 from rke2_acceptance.rolls.checks.endpoint import covers_name, get_shared_host
-from rke2_acceptance.rolls.checks.startup.identity import check_identity, check_same_datastore
 from rke2_acceptance.rolls.checks.startup.nodes import (
     check_nodes_to_restart,
     find_running_settings,
@@ -39,13 +47,7 @@ from rke2_acceptance.rolls.checks.startup.nodes import (
     list_nodes_to_restart,
     read_registered_nodes,
 )
-from rke2_acceptance.rolls.checks.startup.shared_settings import (
-    SHARED_KEYS,
-    ServerSettings,
-    check_shared_settings,
-    get_effective_value,
-)
-from rke2_acceptance.rolls.checks.startup.values import CHOICES, check_values
+from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
@@ -62,7 +64,6 @@ _SHOWN_KEYS: Final = frozenset(
     {*SHARED_KEYS, *CHOICES, "tls-san", "disable", "data-dir", "node-ip", "node-taint"}
 )
 """The settings whose pending changes are shown with their values."""
-_HOST: Final = re.compile(r"[a-z0-9:][a-z0-9.:-]{0,252}")
 
 
 def check_configuration(roll: RollContext) -> Query[Findings]:
@@ -110,7 +111,8 @@ def _check_node(
         yield from check_shared_settings(node, startup, servers)
         yield from check_same_datastore(startup, servers)
         yield from _check_certificate_names(roll, node, startup)
-    yield from _check_server_url(roll, node, startup, proven)
+    yield from check_server_url(roll.cluster, node, startup, proven)
+    yield from _check_server_reachable(roll, node, startup)
     try:
         running = get_running_settings(registered, node)
     except InconclusiveError:
@@ -119,7 +121,14 @@ def _check_node(
             raise
         yield Finding("its files could not be compared with its last start", level=Level.WARN)
         return
-    yield from check_identity(roll, node, startup, running, require_known(registered)[node.name])
+    yield from check_identity(
+        roll,
+        node,
+        startup,
+        running,
+        require_known(registered)[node.name],
+        will_reboot=roll.state.kind is RollKind.REBOOT,
+    )
     if changes := list(_describe_changes(node, startup.values, running)):
         yield Finding(f"a restart will change {'; '.join(changes)}", level=Level.WARN)
 
@@ -138,32 +147,12 @@ def _check_certificate_names(
         )
 
 
-def _check_server_url(
-    roll: RollContext, node: Node, startup: StartupSettings, proven: ConfigValues
+def _check_server_reachable(
+    roll: RollContext, node: Node, startup: StartupSettings
 ) -> Generator[Any, Any, None]:
-    """Yield a finding unless `server` is a supervisor's URL, and a warning if it is unreachable."""
-    url = get_value(startup.values, "server")
-    network = roll.cluster.network
-    peer = roll.cluster.control_planes[0]
-    target = network.endpoint.host if network.endpoint else str(peer.address)
-    target = f"[{target}]" if ":" in target else target
-    example = f"https://{target}:{network.supervisor_port}"
-    hint = Fix(f"set `server` in {startup.locate('server')}, for example to {example}")
-    if not url:
-        needs_other_etcd = is_enabled(startup.values, "disable-etcd") and roll.cluster.etcd_nodes
-        if node.role is Role.WORKER:
-            yield Finding("it has no `server`, without which an agent does not start", hint=hint)
-        elif needs_other_etcd:
-            observed = "it has `disable-etcd` but no `server`, so it would use an empty database"
-            yield Finding(observed, hint=hint)
-        return
-    host, port = _split_url(url)
-    if not _HOST.fullmatch(host) or port == network.api_port:
-        observed = "its `server` is not the https:// URL of a supervisor"
-        if url == get_value(proven, "server"):
-            yield Finding(observed, level=Level.WARN)
-        else:
-            yield Finding(observed, hint=hint)
+    """Yield a warning if the node cannot reach the supervisor that its `server` names."""
+    host, port = split_url(get_value(startup.values, "server"))
+    if not host or port == roll.cluster.network.api_port:
         return
     address = f"{host}/{port}"
     probe = roll.query(Ports).find_closed.subquery(node.name, [address], roll.limits.connect)
@@ -172,15 +161,6 @@ def _check_server_url(
     if closed:
         observed = f"its `server`, port {port} of {host}, could not be reached from there"
         yield Finding(observed, level=Level.WARN)
-
-
-def _split_url(url: str) -> tuple[str, int]:
-    """Return the host and the port of an https:// URL. The host is "" for any other text."""
-    with suppress(ValueError):
-        parts = urlsplit(url)
-        if parts.scheme == "https":
-            return parts.hostname or "", parts.port or 443
-    return "", 0
 
 
 def _describe_changes(node: Node, settings: ConfigValues, running: ConfigValues) -> Iterator[str]:

@@ -13,6 +13,7 @@ from rke2_acceptance.components.nodes.setting_keys import (
     get_items,
     get_value,
 )
+from rke2_acceptance.components.nodes.start_rules.named_files import read_kubelet_drop_ins
 from rke2_acceptance.components.nodes.startup import Startup
 from rke2_acceptance.components.nodes.yaml_file import parse_yaml_file
 from rke2_acceptance.queries.findings import Finding, Fix, Level
@@ -21,7 +22,6 @@ from rke2_acceptance.queries.kube.workloads import DaemonSets
 from rke2_acceptance.queries.query import or_unknown
 from rke2_acceptance.queries.results import Unknown, require_executed
 from rke2_acceptance.rolls.checks.maintenance import build_command
-from rke2_acceptance.rolls.checks.startup.named_files import read_kubelet_drop_ins
 from rke2_acceptance.rolls.checks.startup.nodes import check_nodes_to_restart
 from rke2_acceptance.rolls.checks.target import get_target
 from rke2_acceptance.rolls.releases import load_releases

@@ -10,18 +10,17 @@ from rke2_acceptance.components.nodes.private_files import (
     sort_drop_ins,
 )
 from rke2_acceptance.queries.findings import Finding, Fix, Level
+from rke2_acceptance.queries.query import Observer
 from rke2_acceptance.queries.results import (
     excerpt,
     require_success,
 )
-from rke2_acceptance.rolls.checks.maintenance import build_command
-from rke2_acceptance.rolls.events import RollKind
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable
 
     from rke2_acceptance.inventory.cluster import Node
-    from rke2_acceptance.rolls.checks.context import RollContext
+    from rke2_acceptance.queries.context import Context
 
 _KERNEL_PARAMETERS: Final = {
     "vm.overcommit_memory": "1",
@@ -36,13 +35,18 @@ _MAIN_FILE_LINK: Final = "/etc/sysctl.d/99-sysctl.conf"
 _ADVISED_FILE: Final = "/etc/sysctl.d/60-rke2-cis.conf"
 
 
-def check_kernel_parameters(roll: RollContext, node: Node) -> Generator[Any, Any, None]:
+def check_kernel_parameters(
+    ctx: Context, node: Node, *, will_reboot: bool
+) -> Generator[Any, Any, None]:
     """Yield a finding for each protected kernel parameter that is wrong now or after a boot."""
     paths = {name: f"/proc/sys/{name.replace('.', '/')}" for name in _KERNEL_PARAMETERS}
     patterns = [_MAIN_FILE, *(f"{directory}/sysctl.d/*.conf" for directory in _DIRECTORIES)]
     values, files = yield (
-        {name: build_command(roll.cluster, node, f"cat {path}") for name, path in paths.items()},
-        roll.query(PrivateFiles).read.subquery(node, patterns),
+        {
+            name: ctx.query(Observer).command_on(node.name, f"cat {path}")
+            for name, path in paths.items()
+        },
+        ctx.query(PrivateFiles).read.subquery(node, patterns),
     )
     lines = ", ".join(f"`{name}={value}`" for name, value in _KERNEL_PARAMETERS.items())
     # `sysctl --system` would also load a hardening file that turns forwarding off under the pods.
@@ -52,7 +56,7 @@ def check_kernel_parameters(roll: RollContext, node: Node) -> Generator[Any, Any
         observed = "RKE2 would refuse its kernel parameters, which its settings protect"
         details = [f"{name} is {excerpt(actual[name])}" for name in wrong]
         yield Finding(observed, details=details, hint=hint)
-    level = Level.FAIL if roll.state.kind is RollKind.REBOOT else Level.WARN
+    level = Level.FAIL if will_reboot else Level.WARN
     consequence = "so RKE2 would not start after a reboot"
     stored = parse_stored_parameters(files.values())
     for name, (value, path) in stored.items():

@@ -20,26 +20,25 @@ from rke2_acceptance.components.nodes.setting_values import (
 from rke2_acceptance.inventory.cluster import Role
 from rke2_acceptance.queries.findings import Finding, Fix, Level
 from rke2_acceptance.queries.json_models import JsonModel, as_json
+from rke2_acceptance.queries.query import Observer, Query
 from rke2_acceptance.queries.results import (
     excerpt,
     parse_stdout,
     require_executed,
     require_success,
 )
-from rke2_acceptance.rolls.checks.maintenance import build_command
-from rke2_acceptance.rolls.events import RollKind
 from rke2_acceptance.transport.adaptation import DATA_DIR
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Iterator
 
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+    from rke2_acceptance.components.nodes.start_rules.shared_settings import ServerSettings
     from rke2_acceptance.components.nodes.startup import StartupSettings
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.kube.nodes import RegisteredNode
     from rke2_acceptance.queries.requests import Result
-    from rke2_acceptance.rolls.checks.context import RollContext
-    from rke2_acceptance.rolls.checks.startup.shared_settings import ServerSettings
 
 
 class _Address(JsonModel, frozen=True):
@@ -59,26 +58,36 @@ class _Route(JsonModel, frozen=True):
 
 
 def check_identity(
-    roll: RollContext,
+    ctx: Context,
     node: Node,
     startup: StartupSettings,
     running: ConfigValues,
-    registered: RegisteredNode,
+    registered: RegisteredNode | None,
+    *,
+    will_reboot: bool = False,
 ) -> Generator[Any, Any, None]:
     """Yield a finding for each change after which the node would not be the same one."""
     yield from _check_settings(node, startup, running)
     commands = ("uname -n", "cat /etc/hostname", "ip -j addr show", "ip -j -4 route")
     current_name, stored_name, interfaces, routes = yield [
-        build_command(roll.cluster, node, command) for command in commands
+        ctx.query(Observer).command_on(node.name, command) for command in commands
     ]
     if _is_named_after_host(startup.values):
-        yield from _check_host_name(roll, node, startup, current_name, stored_name)
+        yield from _check_host_name(
+            node, startup, current_name, stored_name, will_reboot=will_reboot
+        )
     links = parse_stdout(require_success(interfaces), as_json(list[_Interface]))
     if get_items(startup.values, "node-ip"):
         yield from _check_configured_address(node, startup, running, links)
-    elif "bind-address" not in startup.values:
+    elif registered and "bind-address" not in startup.values:
         table = parse_stdout(require_success(routes), as_json(list[_Route]))
         yield from _check_default_address(node, startup, registered, links, table)
+
+
+def query_addresses(ctx: Context, node: Node) -> Query[set[str]]:
+    """Return the addresses of the node's host."""
+    result = yield ctx.query(Observer).command_on(node.name, "ip -j addr show")
+    return _list_addresses(parse_stdout(require_success(result), as_json(list[_Interface])))
 
 
 def _check_settings(
@@ -142,7 +151,7 @@ def _is_named_after_host(settings: ConfigValues) -> bool:
 
 
 def _check_host_name(
-    roll: RollContext, node: Node, startup: StartupSettings, current: Result, stored: Result
+    node: Node, startup: StartupSettings, current: Result, stored: Result, *, will_reboot: bool
 ) -> Iterator[Finding]:
     """Yield a finding if the host's name is not the Node's, now or after a reboot."""
     expected = node.name.lower()
@@ -162,7 +171,7 @@ def _check_host_name(
             f"/etc/hostname has {excerpt(names_at_boot[0])}, so it would register as another node "
             "after a reboot",
             hint=hint,
-            level=Level.FAIL if roll.state.kind is RollKind.REBOOT else Level.WARN,
+            level=Level.FAIL if will_reboot else Level.WARN,
         )
 
 

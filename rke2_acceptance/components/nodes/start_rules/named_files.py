@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from rke2_acceptance.components.nodes.setting_keys import ConfigValues
     from rke2_acceptance.components.nodes.startup import StartupSettings
     from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.context import Context
     from rke2_acceptance.queries.query import Query
-    from rke2_acceptance.rolls.checks.context import RollContext
 
 REGISTRIES_PATH: Final = f"{RKE2_CONFIG}/registries.yaml"
 _FILE_KEYS: Final = (
@@ -65,7 +65,7 @@ _GENERATED_DROP_INS: Final = ("/00-rke2-defaults.conf", "/10-cli-config.conf")
 
 
 def check_named_files(
-    roll: RollContext, node: Node, startup: StartupSettings
+    ctx: Context, node: Node, startup: StartupSettings
 ) -> Generator[Any, Any, None]:
     """Yield a finding for each file that the start needs and that is missing or invalid."""
     unit = startup.unit
@@ -86,11 +86,11 @@ def check_named_files(
         elif path and _YAML_SETTING.fullmatch(setting):
             documents[path] = setting in _TYPED_SETTINGS
     registries = get_value(startup.values, "private-registry") or REGISTRIES_PATH
-    find_missing = roll.query(Startup).missing_paths
+    find_missing = ctx.query(Startup).missing_paths
     missing, files, drop_ins = yield (
         find_missing.subquery(node, sources),
-        roll.query(PrivateFiles).read.subquery(node, [*documents, registries]),
-        read_kubelet_drop_ins(roll, node, startup.values),
+        ctx.query(PrivateFiles).read.subquery(node, [*documents, registries]),
+        read_kubelet_drop_ins(ctx, node, startup.values),
     )
     for file in (*(files[path] for path in documents), *drop_ins):
         if file.exists:
@@ -115,14 +115,14 @@ def check_named_files(
 
 
 def read_kubelet_drop_ins(
-    roll: RollContext, node: Node, settings: ConfigValues
+    ctx: Context, node: Node, settings: ConfigValues
 ) -> Query[list[PrivateFile]]:
     """Return the operator's drop-ins for the kubelet, in the order in which it reads them."""
     data_dir = get_value(settings, "data-dir") or DATA_DIR
     named = get_component_flags(settings, "kubelet-arg").get("config-dir", "")
     directories = filter(is_plain_path, (f"{data_dir}/agent/etc/kubelet.conf.d", named))
     patterns = [f"{directory}/*.conf" for directory in directories]
-    files = yield from roll.query(PrivateFiles).read.subquery(node, patterns)
+    files = yield from ctx.query(PrivateFiles).read.subquery(node, patterns)
     return [file for file in files.values() if not file.path.endswith(_GENERATED_DROP_INS)]
 
 

@@ -1,0 +1,67 @@
+"""Checks that a node has the files, the user and the kernel parameters that its settings need."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rke2_acceptance.components.nodes.setting_keys import get_value, is_enabled
+from rke2_acceptance.components.nodes.start_rules.named_files import check_named_files
+from rke2_acceptance.components.nodes.start_rules.sysctls import check_kernel_parameters
+from rke2_acceptance.components.nodes.startup import Startup
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.queries.findings import Diagnose, Finding, Fix, Level
+from rke2_acceptance.queries.host.units import get_rke2_unit_name
+from rke2_acceptance.queries.query import Observer
+from rke2_acceptance.queries.results import require_executed, require_success
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from rke2_acceptance.components.nodes.startup import StartupSettings
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.context import Context
+
+
+def check_node_prerequisites(
+    ctx: Context, node: Node, *, will_reboot: bool = False
+) -> Generator[Any, Any, None]:
+    """Yield a finding for everything that the node's settings need and that the node lacks."""
+    startup: StartupSettings = yield ctx.query(Startup).settings.subquery(node)
+    settings = startup.values
+    unit = get_rke2_unit_name(node)
+    if not startup.unit.program:
+        observed = f"{unit} is missing or masked, or has no ExecStart"
+        yield Finding(observed, hint=Diagnose(f"systemctl cat {unit}"))
+    elif not startup.unit.binary and startup.unit.program.endswith("bin/rke2"):
+        observed = f"the ExecStart of {unit} has neither `server` nor `agent`"
+        yield Finding(observed, hint=Diagnose(f"systemctl cat {unit}"))
+    elif not startup.unit.binary:
+        observed = f"{unit} starts RKE2 through a script, whose flags are not checked"
+        yield Finding(observed, level=Level.WARN)
+    yield from check_named_files(ctx, node, startup)
+    profile = get_value(settings, "profile")
+    if profile == "cis" or is_enabled(settings, "protect-kernel-defaults"):
+        yield from check_kernel_parameters(ctx, node, will_reboot=will_reboot)
+    if profile in {"cis", "etcd"} and node.role is Role.CONTROL_PLANE:
+        yield from _check_etcd_account(ctx, node, profile)
+
+
+def _check_etcd_account(ctx: Context, node: Node, profile: str) -> Generator[Any, Any, None]:
+    """Yield a finding unless the user and the group `etcd` exist."""
+    results = yield [
+        ctx.query(Observer).command_on(node.name, f"getent {database} etcd")
+        for database in ("passwd", "group")
+    ]
+    # getent exits 2 for a name that it does not find.
+    missing = [require_executed(result).rc == 2 for result in results]
+    if not any(missing):
+        for result in results:
+            require_success(result)
+        return
+    commands = ["sudo groupadd -f -r etcd"]
+    if missing[0]:
+        commands.append("sudo useradd -r -M -s /sbin/nologin -g etcd etcd")
+    yield Finding(
+        f"it lacks the user or the group etcd, which `profile: {profile}` requires",
+        hint=Fix(" && ".join(commands)),
+    )

@@ -1,0 +1,265 @@
+"""Collects the evidence about a failed node: its state, logs, settings, ports and etcd member."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from rke2_acceptance.components.etcd.etcd import Etcd, MemberList, find_member_nodes
+from rke2_acceptance.components.etcd.members import EtcdMetrics
+from rke2_acceptance.components.nodes.api import Api
+from rke2_acceptance.components.nodes.journal import build_timestamp_command, parse_epoch_timestamp
+from rke2_acceptance.components.nodes.path_lookup import query_paths
+from rke2_acceptance.components.nodes.setting_keys import get_value
+from rke2_acceptance.components.nodes.setting_values import reduce_settings
+from rke2_acceptance.components.nodes.start_rules import identity, server_url, tokens
+from rke2_acceptance.components.nodes.start_rules.prerequisites import check_node_prerequisites
+from rke2_acceptance.components.nodes.start_rules.shared_settings import (
+    ServerSettings,
+    check_shared_settings,
+)
+from rke2_acceptance.components.nodes.start_rules.values import check_values
+from rke2_acceptance.components.nodes.startup import Startup, StartupSettings
+from rke2_acceptance.components.nodes.yaml_file import InvalidFileError
+from rke2_acceptance.health.examination.log_reader import build_log_requests
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.queries.context import collect_findings
+from rke2_acceptance.queries.findings import Finding, Fix, Level, split_into_findings
+from rke2_acceptance.queries.host.tcp import Ports, TcpResult
+from rke2_acceptance.queries.host.units import Units
+from rke2_acceptance.queries.kube.nodes import Nodes, RegisteredNode, build_node_list_request
+from rke2_acceptance.queries.query import or_unknown
+from rke2_acceptance.queries.results import ParseError, Unknown, parse_stdout, require_success
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Mapping
+
+    from rke2_acceptance.components.nodes.setting_keys import ConfigValues
+    from rke2_acceptance.health.examination.known_causes import Log
+    from rke2_acceptance.inventory.access import Rke2Paths
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.context import Context
+    from rke2_acceptance.queries.host.units import Unit
+    from rke2_acceptance.queries.prefetch import BatchClient
+    from rke2_acceptance.queries.query import Query
+    from rke2_acceptance.queries.requests import Result
+
+_MAX_PROBED_SERVERS: Final = 5
+_PROBE_SECONDS: Final = 3.0
+_ETCD_PORTS: Final = (2379, 2380)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeState:
+    """Whether RKE2 works on a node. `registered` is None if the node has no Node object."""
+
+    unit: Unit
+    is_api_ready: bool
+    registered: RegisteredNode | Unknown | None
+    paths: Rke2Paths
+
+    @property
+    def is_running(self) -> bool:
+        """Return whether RKE2 has told systemd that it has started, and still runs."""
+        return self.unit.sub == "running"
+
+    @property
+    def has_started(self) -> bool:
+        """Return whether RKE2 runs, and so does its API server if it has one."""
+        return self.is_running and self.is_api_ready
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What was read about a failed node.
+
+    Attributes:
+        now: The time on the node's clock.
+        violations: The findings of the rules for a start of RKE2.
+        ports: The result of the connection from the node to each `address/port`.
+        peers_have_quorum: Whether etcd is known to have quorum without this node.
+    """
+
+    state: NodeState
+    now: float
+    logs: Mapping[Log, Result] = field(repr=False)
+    violations: list[Finding]
+    ports: Mapping[str, TcpResult] | Unknown
+    peers_have_quorum: bool
+
+
+def query_state(ctx: Context, node: Node) -> Query[NodeState]:
+    """Return the node's state, or raise `InconclusiveError` if its host does not answer."""
+    unit, readyz, registered, paths = yield (
+        ctx.query(Units).rke2.subquery(node),
+        or_unknown(ctx.query(Api).local_readyz.subquery(node)) if node.runs_api_server else None,
+        or_unknown(_query_node_object(ctx, node)),
+        # This reads the settings, and so registers their secrets before any line is quoted.
+        query_paths(ctx.query(Startup), node),
+    )
+    is_api_ready = readyz is None or (not isinstance(readyz, Unknown) and readyz.ready)
+    return NodeState(unit, is_api_ready, registered, node.paths or paths)
+
+
+def query_evidence(ctx: Context, node: Node, state: NodeState) -> Query[Evidence]:
+    """Return the evidence. A part that cannot be read does not hide the others."""
+    rules = [_check_identity(ctx, node, state), _check_etcd_member(ctx, node)]
+    if not state.has_started:
+        # Otherwise RKE2 has started with other settings than those that are on disk now.
+        rules += [
+            _check_settings(ctx, node, state),
+            _check_token(ctx, node),
+            check_node_prerequisites(ctx, node),
+        ]
+    clock, logs, results, ports, peers_have_quorum = yield (
+        build_timestamp_command(ctx.cluster, node.name),
+        build_log_requests(ctx.cluster, node),
+        [or_unknown(collect_findings(rule)) for rule in rules],
+        or_unknown(_probe_ports(ctx, node)),
+        _query_peer_quorum(ctx, node),
+    )
+    findings = [Finding(row) for rows in results if not isinstance(rows, Unknown) for row in rows]
+    violations = [finding for finding in findings if finding.level is Level.FAIL]
+    now = parse_stdout(require_success(clock), parse_epoch_timestamp)
+    return Evidence(state, now, logs, violations, ports, peers_have_quorum)
+
+
+def _query_node_object(ctx: Context, node: Node) -> Query[RegisteredNode | Unknown | None]:
+    """Return the node's Node object, from the list of all nodes if that has been requested."""
+    if ctx.cluster.api_was_down or ctx.cluster.is_partial:
+        return Unknown("the API is not available")
+    if cast("BatchClient", ctx.client).get_cached(build_node_list_request(ctx.cluster)):
+        return (yield from ctx.query(Nodes).via_api.subquery()).find_node(node.name)
+    return (yield from ctx.query(Nodes).node_object.subquery(node))
+
+
+def _get_last_settings(registered: RegisteredNode | Unknown | None) -> ConfigValues | None:
+    """Return the settings of RKE2's last good start, if its Node has recorded them."""
+    with suppress(ParseError):
+        if isinstance(registered, RegisteredNode) and registered.has_settings:
+            return reduce_settings(registered.read_settings())
+    return None
+
+
+def _list_other_servers(ctx: Context, node: Node) -> list[Node]:
+    """Return the other servers, except those whose addresses discovery has rejected."""
+    servers = ctx.cluster.control_planes
+    return [server for server in servers if server != node and not server.unreachable_reason]
+
+
+def _check_identity(ctx: Context, node: Node, state: NodeState) -> Generator[Any, Any, None]:
+    """Yield a finding if the host's name or address is not that of its Node."""
+    if ctx.cluster.is_partial:
+        return  # The node is named after its SSH alias.
+    startup = yield ctx.query(Startup).settings.subquery(node)
+    registered = state.registered if isinstance(state.registered, RegisteredNode) else None
+    last_settings = _get_last_settings(registered)
+    running = startup.values if last_settings is None else last_settings
+    yield from identity.check_identity(ctx, node, startup, running, registered)
+
+
+def _check_settings(ctx: Context, node: Node, state: NodeState) -> Generator[Any, Any, None]:
+    """Yield a finding for each setting that is invalid, or does not fit the other servers."""
+    read_settings = ctx.query(Startup).settings.subquery
+    try:
+        startup = yield read_settings(node)
+    except InvalidFileError as error:
+        yield from split_into_findings(error)
+        return
+    proven = _get_last_settings(state.registered) or {}
+    yield from check_values(startup, proven)
+    yield from server_url.check_server_url(ctx.cluster, node, startup, proven)
+    if node.role is not Role.CONTROL_PLANE:
+        return
+    results = yield {
+        server: (or_unknown(read_settings(server)), or_unknown(_query_node_object(ctx, server)))
+        for server in _list_other_servers(ctx, node)
+    }
+    on_disk = {}
+    running = {}
+    for server, (files, registered) in (*results.items(), (node, (startup, state.registered))):
+        # A server on which RKE2 has not been set up yet has no say.
+        if isinstance(files, StartupSettings) and files.files:
+            on_disk[server] = files.values
+        if (last_settings := _get_last_settings(registered)) is not None:
+            running[server] = last_settings
+    yield from check_shared_settings(node, startup, ServerSettings(on_disk, running))
+
+
+def _check_token(ctx: Context, node: Node) -> Generator[Any, Any, None]:
+    """Yield a finding if the node's token is not the cluster's."""
+    cluster_tokens = yield tokens.read_cluster_tokens(ctx, [node])
+    yield from tokens.check_node_token(ctx, cluster_tokens, node)
+
+
+def _probe_ports(ctx: Context, node: Node) -> Query[dict[str, TcpResult]]:
+    """Connect from the node to its `server`, and to the ports that it needs on other servers."""
+    network = ctx.cluster.network
+    targets = []
+    startup = yield or_unknown(ctx.query(Startup).settings.subquery(node))
+    if isinstance(startup, StartupSettings):
+        host, port = server_url.split_url(get_value(startup.values, "server"))
+        targets += [f"{host}/{port}"] if host else []
+    for server in _list_other_servers(ctx, node)[:_MAX_PROBED_SERVERS]:
+        ports = [network.supervisor_port]
+        ports += [network.api_port] if server.runs_api_server else []
+        ports += _ETCD_PORTS if server.runs_etcd and node.runs_etcd else []
+        targets += [f"{server.address}/{port}".lower() for port in ports]
+    if not targets:
+        return {}
+    timeout = min(_PROBE_SECONDS, ctx.limits.connect)
+    unique = list(dict.fromkeys(targets))
+    return (yield from ctx.query(Ports).probe.subquery(node.name, unique, timeout))
+
+
+def _list_etcd_peers(ctx: Context, node: Node) -> list[Node]:
+    """Return the other servers with etcd, if the node has etcd itself."""
+    return [peer for peer in _list_other_servers(ctx, node) if node.runs_etcd and peer.runs_etcd]
+
+
+def _query_member_list(ctx: Context, node: Node) -> Query[MemberList | None]:
+    """Return etcd's members, if the node's peers that answer agree on them."""
+    query = ctx.query(Etcd).member_list.subquery
+    results = yield [or_unknown(query(peer)) for peer in _list_etcd_peers(ctx, node)]
+    lists = {result for result in results if isinstance(result, MemberList)}
+    return lists.pop() if len(lists) == 1 else None
+
+
+def _check_etcd_member(ctx: Context, node: Node) -> Generator[Any, Any, None]:
+    """Yield a finding if the node's etcd member has an address that its host does not have."""
+    listing, addresses = yield _query_member_list(ctx, node), identity.query_addresses(ctx, node)
+    for member in listing.members if listing else ():
+        if node.name not in find_member_nodes(member, ctx.cluster):
+            continue
+        for url in member.peer_urls:
+            try:
+                address = ip_address(server_url.split_url(url)[0])
+            except ValueError:
+                continue
+            if str(address) not in addresses:
+                yield Finding(
+                    f"its etcd member has the address {address}, which the host does not have",
+                    hint=Fix("give the host that address again, and set it as `node-ip`"),
+                )
+
+
+def _query_peer_quorum(ctx: Context, node: Node) -> Query[bool]:
+    """Return whether most of etcd's voters are on other servers and follow a leader."""
+    read_metrics = ctx.query(EtcdMetrics).metrics.subquery
+    listing, metrics = yield (
+        _query_member_list(ctx, node),
+        {peer.name: or_unknown(read_metrics(peer)) for peer in _list_etcd_peers(ctx, node)},
+    )
+    if listing is None:
+        return False
+    with_leader = {
+        name
+        for name, result in metrics.items()
+        if not isinstance(result, Unknown) and result.count("etcd_server_has_leader")
+    }
+    voters = [member for member in listing.members if not member.learner]
+    voting_nodes = {name for member in voters for name in find_member_nodes(member, ctx.cluster)}
+    # A peer that has founded a cluster of its own is a majority only of its own list.
+    return 2 * len(with_leader & voting_nodes) > max(len(voters), len(ctx.cluster.etcd_nodes))

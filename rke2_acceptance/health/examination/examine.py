@@ -1,0 +1,72 @@
+"""Examines several nodes at once, in shared rounds of requests."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.explanations import Explanation
+from rke2_acceptance.components.nodes.path_lookup import PathLookupClient
+from rke2_acceptance.health.examination.evidence import query_evidence, query_state
+from rke2_acceptance.health.examination.explain import explain_node, summarize_reason
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.verdicts import InconclusiveError
+from rke2_acceptance.queries.context import Context
+from rke2_acceptance.queries.prefetch import prefetch
+from rke2_acceptance.queries.query import run_query
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from rke2_acceptance.health.examination.evidence import Evidence, NodeState
+    from rke2_acceptance.inventory.cluster import Cluster, Node
+    from rke2_acceptance.queries.requests import Client
+
+MAX_NODES: Final = 5
+"""The most nodes that are examined together. Many failed nodes usually share their cause."""
+
+
+def examine_nodes(
+    cluster: Cluster,
+    client: Client,
+    nodes: Iterable[Node],
+    *,
+    limit: int = MAX_NODES,
+    has_failed: Callable[[Node, NodeState], bool] = lambda _node, _state: True,
+) -> list[Explanation]:
+    """Return an explanation for each failed node. It says so if the node was not examined.
+
+    Args:
+        cluster: The inventory.
+        client: A `BatchClient`.
+        nodes: The nodes. The servers among them are examined first.
+        limit: How many of them may be contacted.
+        has_failed: Returns whether a node in this state needs an explanation.
+    """
+
+    def collect(node: Node, source: Client) -> Evidence | None:
+        ctx = Context(cluster, PathLookupClient(cluster, source), "", datetime.now(UTC), {})
+        state = run_query(ctx.client, query_state(ctx, node))
+        if not has_failed(node, state):
+            return None
+        return run_query(ctx.client, query_evidence(ctx, node, state))
+
+    def examine(node: Node) -> Explanation | None:
+        try:
+            evidence = collect(node, client)
+            return explain_node(node, evidence) if evidence else None
+        except InconclusiveError as error:
+            reason = summarize_reason(error)
+        except Exception as error:
+            # An examination must never change a verdict. The message might quote a log.
+            reason = f"a bug in this suite, please report it ({type(error).__name__})"
+        return Explanation(node.name, examined=(f"its logs could not be read: {reason}",))
+
+    ordered = sorted(nodes, key=lambda node: node.role is not Role.CONTROL_PLANE)
+    prefetch(client, [partial(collect, node) for node in ordered[:limit]], include_secrets=True)
+    omitted = f"its logs were not read, because {MAX_NODES} other nodes were examined first"
+    return [
+        *filter(None, map(examine, ordered[:limit])),
+        *(Explanation(node.name, examined=(omitted,)) for node in ordered[limit:]),
+    ]

@@ -1,0 +1,85 @@
+"""Loads `known_causes.yaml`, which says what the log lines of a failed node mean."""
+
+import re
+from enum import StrEnum
+from functools import cache
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+import yaml
+
+from rke2_acceptance.inventory.document import FastSafeLoader
+
+
+class Log(StrEnum):
+    """The logs of a node. Each program depends on those before it."""
+
+    JOURNAL = "journal"
+    CONTAINERD = "containerd"
+    KUBELET = "kubelet"
+    ETCD = "etcd"
+    API_SERVER = "kube-apiserver"
+
+
+class Patterns:
+    """One regular expression, or several of which any may match."""
+
+    def __init__(self, patterns: str | list[str]) -> None:
+        alternatives = [patterns] if isinstance(patterns, str) else patterns
+        self._compiled = [re.compile(pattern) for pattern in alternatives]
+
+    def matches(self, text: str) -> bool:
+        """Return whether one of the patterns occurs in the text."""
+        return any(pattern.search(text) for pattern in self._compiled)
+
+
+class KnownCause(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """One reason for which nodes fail.
+
+    Attributes:
+        match: The lines that show it.
+        meaning: What is wrong. `{program}` stands for the program that wrote the line.
+        repair: What to do. It must lose no data, even if the cause is another one. `{unit}` stands
+            for RKE2's unit, and `{settings}` for the place of the program's flags.
+        source: The public report, manual or source file in which it is described.
+        diagnose: A command that shows more on the node.
+        logs: The logs in which the lines have this meaning.
+        other_line: A further line that the same log must have.
+        when: `fatal` if the program must have exited with the line, or `started` if the line is
+            normal until RKE2 has started.
+        is_symptom: Whether it often follows from another cause, which is then preferred.
+        is_logged_once: Whether the line is not repeated although the problem lasts.
+        needs_rejoin: Whether the server has to join etcd again without its data. That is advised
+            only while the other members have quorum.
+    """
+
+    match: Patterns
+    meaning: str
+    repair: str
+    source: str
+    diagnose: str = ""
+    logs: frozenset[Log] = frozenset(Log)
+    other_line: Patterns | None = None
+    when: Literal["always", "fatal", "started"] = "always"
+    is_symptom: bool = False
+    is_logged_once: bool = False
+    needs_rejoin: bool = False
+
+
+class KnownLines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The content of the data file, whose comments describe each part."""
+
+    harmless: Patterns
+    waiting: Patterns
+    pointers: dict[Log, Patterns]
+    progress: dict[Log, Patterns]
+    causes: dict[str, KnownCause]
+
+
+@cache
+def load_known_lines() -> KnownLines:
+    """Return the content of the data file."""
+    text = Path(__file__).with_suffix(".yaml").read_bytes()
+    document = yaml.load(text, FastSafeLoader)  # noqa: S506
+    return msgspec.convert(document, KnownLines, dec_hook=lambda _, value: Patterns(value))

@@ -1,0 +1,513 @@
+# What the log lines of a failed node mean. known_causes.py describes the fields.
+#
+# Each pattern is a regular expression, and is searched for in a line's text in lower case, without
+# its time, its level and its backslashes. The first cause that matches a line wins, so specific
+# causes come before general ones. A source is a GitHub issue, or a repository and a file in it.
+
+# These lines say nothing about this node's failure, whatever error they contain.
+harmless:
+  # They are about other machines, or about workloads.
+  - 'tls handshake error from|sending http\S* \d+ response|unable to authenticate the request'
+  - '^rejected connection|unable to verify (password|hash) for node|proxy error: write failed'
+  - 'pod="(?!kube-system/|calico-system/)|,namespace:(?!kube-system|calico-system)'
+  - 'mountvolume|unmountvolume|orphaned pod|probe failed|execsync|nameserver limits'
+  - 'openapi|metrics\.k8s\.io|failed to process config|error syncing ''|failed to sync etcd snapshots'
+  # Every start prints them.
+  - '^\+ |^running |^flag |has been deprecated|not running in cis|failed to get unit file state'
+  - 'failed to load runtime image \S+ from tarball|found invalid file under data directory'
+  - 'does not include a ca hash|^unknown flag \S+ found in|^modprobe: |failed to load kernel module'
+  - 'failed to set sysctl|left-over process|remains running after|usually indicates unclean'
+  - 'skip(ping)? (loading )?plugin|devmapper|tracing processor|failed to load cni during init'
+  - 'registration of the \w+ container factory|image garbage collection failed once'
+  - 'failed to read data from checkpoint|may not have completed yet|pleg has yet to be successful'
+  - 'skipping api |failed to check if we have separate container filesystem|flexvolume'
+  - 'runtimeconfig from runtime service|unable to find data in memory cache" mountpoint'
+  # etcd recovers from these, or prints them whenever it is busy.
+  - '^repair(ing|ed)|snap file is corrupt|failed to read a snap file|^request stats|^trace\['
+  - '^apply request took too long|check file permission|failed to (detect|update) storage'
+  # They only accompany the line that has the cause.
+  - '^\[signal sig|^unexpected fault address|^failed to start (rke2|k3s|rancher|lightweight)'
+  - 'failed with result ''(?!oom-kill)|process exited, code=exited, status=\d\d?/|service failed\.$'
+  - 'entered failed state|start request repeated too quickly'
+
+# These lines only say that something else is not up. They count only if they have a known cause.
+waiting:
+  - '(127\.0\.0\.1|\[::1\]|localhost):\d+: (connect: connection refused|read: connection reset|i/o t)'
+  - '(127\.0\.0\.1|\[::1\]|localhost):\d+\S* (eof|net/http|context deadline|unexpected eof)'
+  - '500 internal server error|502 bad gateway|503 service unavailable|: starting"?$'
+  - '(runtime core|apiserver|server) not ready|apiserver disabled|node not ready'
+  - '^(pod|container) for \S+ not (synced|found)|waiting for (cri connection|containerd startup)'
+  - 'retrying of unary invoker|auto sync endpoints|for learner management|addrconn\.createtransport'
+  - 'failed to (test|get) (data store|temporary data store|etcd).*(deadline exceeded|canceled)'
+  - 'failed to get (recorded learner|apiserver address|etcd client urls)|datastore is not started'
+  - 'remotedialer|failed to connect to proxy|error writing ping|tunnel (server|endpoints|authorizer)'
+  - '^(kubelet|containerd) exited: (exit status \d+|<nil>|signal: terminated)$'
+  - 'shutdown request received(: context canceled)?$|context canceled"?$|use of closed network conn'
+  - 'nodes? "[^"]*" not found|nodes have not yet been read|update node status exceeds retry count'
+  - 'network plugin returns error|cni plugin not initialized|no network config found'
+  - 'crashloopbackoff|code = notfound|failed (creating a|to get status for|deleting a) (mirror )?pod'
+  - 'failed to (list|watch) \*|"failed to watch"|unable to write event|watch of \S+ ended'
+  - '(retrieving|update|release) (resource )?lock|failed to renew lease|for caches to sync'
+  - 'unable to handle the request|polling for api server|waiting for (control-plane node|apiserver)'
+  - 'failed to publish local member|etcdserver: (request timed out|leader changed|server stopped)'
+  - 'handler timeout|post-timeout activity|stats" err=|container stats|from failed (dial|health)'
+  - 'rpc not supported for learner|learner member which is in sync|object has been modified'
+
+# These lines of the journal say in which log the cause is, the most definite one first.
+pointers:
+  containerd: 'containerd exited|waiting for containerd startup'
+  kubelet: 'kubelet exited'
+  etcd: 'waiting for etcd|failed to test (data store|etcd)|(pod|container) for etcd not'
+  kube-apiserver: 'waiting for api ?server|(pod|container) for kube-apiserver not'
+
+# With these lines a program gets past a stage of its start, so its earlier errors are over.
+progress:
+  journal: 'containerd is now running|etcd data store connection ok|(etcd|api) server is now running'
+  containerd: 'containerd successfully booted'
+  kubelet: 'successfully registered node|event="nodeready"|just became ready'
+  etcd: 'ready to serve client requests'
+  kube-apiserver: 'serving securely on'
+
+causes:
+  # The host's resources
+
+  inotify-limit:
+    match: ['inotify.*(too many open files|no space left)', 'watcher.*too many open files']
+    meaning: the host has reached its limit of inotify instances or watches
+    repair: Raise fs.inotify.max_user_instances to 8192 and fs.inotify.max_user_watches to 524288 in /etc/sysctl.d, load that file, and restart {unit}.
+    source: rancher/rke2-docs:docs/install/requirements.md
+    is_logged_once: true
+  disk-full:
+    match: ['no space left on device', 'disk quota exceeded']
+    meaning: a file system that {program} writes to has no space or no inodes left
+    diagnose: sudo df -h /var/lib/rancher/rke2 /var/log
+    repair: Free or add space. Delete nothing in server/db, which holds etcd's data and snapshots.
+    source: kairos-io/kairos#2682
+  memory-too-small:
+    match: ['reclaim resources: .*res: (memory|cpu)']
+    meaning: the host has too little memory or CPU for the kubelet to admit a system pod
+    repair: Give the machine more of the quoted resource, without ballooning, and restart it.
+    source: rancher/rke2#3859
+    is_logged_once: true
+  reservation-too-large:
+    match: ['invalid node allocatable configuration']
+    meaning: the kubelet is to reserve more than the host has
+    repair: Lower kube-reserved, system-reserved or the eviction thresholds in `kubelet-arg`, and restart {unit}.
+    source: kubernetes/kubernetes:pkg/kubelet/cm/node_container_manager_linux.go
+  port-in-use:
+    match: ['address already in use']
+    meaning: a port that {program} needs is in use by another process
+    diagnose: sudo ss -ltnp
+    repair: Find the process that holds the port, and stop it unless it belongs to RKE2. If it is RKE2's own etcd, leave it running and remove the `etcd-arg` that names the port.
+    source: rancher/rke2#4479
+
+  # The operating system
+
+  both-units:
+    match: ['rke2-(agent|server) is running!']
+    meaning: rke2-server and rke2-agent were both started on this host
+    repair: Stop and disable the unit of the role that this node should not have.
+    source: rancher/rke2:bundle/lib/systemd/system/rke2-server.service
+  cgroup-v1:
+    match: ['not run on a host using cgroup v1']
+    meaning: the host uses cgroup v1, on which this kubelet does not start
+    repair: 'Boot the host with cgroup v2, or set `failCgroupV1: false` in a drop-in of the kubelet.'
+    source: kubernetes/kubernetes:pkg/kubelet/apis/config/validation/validation_linux.go
+  cgroup-missing:
+    match: ['failed to find \w+ cgroup', 'find subsystem mount for required', 'cgroup.*missing controllers']
+    meaning: the kernel does not provide a cgroup controller that the kubelet needs
+    repair: Enable the quoted controller on the kernel's command line, and reboot.
+    source: k3s-io/k3s#10755
+  swap:
+    match: ['running with swap on is not supported']
+    meaning: swap is on, and the kubelet is set to refuse that
+    repair: Turn swap off, also in /etc/fstab, or remove fail-swap-on from `kubelet-arg`.
+    source: kubernetes/kubernetes:pkg/kubelet/cm/container_manager_linux.go
+  kernel-parameters:
+    match: ['invalid kernel (parameter value|flag:)']
+    meaning: the CIS profile or protect-kernel-defaults requires other kernel parameters
+    repair: Copy RKE2's rke2-cis-sysctl.conf to /etc/sysctl.d, load only that file, and restart {unit}.
+    source: rancher/rke2:pkg/cli/cmds/profile_linux.go
+  etcd-user:
+    match: ['unknown (user|group) etcd']
+    meaning: the CIS profile requires the user and the group etcd, which the host lacks
+    repair: Create the system user and the group `etcd`, and restart {unit}.
+    source: rancher/rke2:pkg/cli/cmds/profile_linux.go
+  apparmor-parser:
+    match: ['apparmor_parser.*(not found|no such file)']
+    meaning: AppArmor is on, but apparmor_parser is not installed, so no container starts
+    repair: Install the package with apparmor_parser, and restart {unit}.
+    source: rancher/rke2#1773
+  iptables-missing:
+    match: ['"ip6?tables": executable file not found']
+    meaning: iptables is not installed, and the CNI needs it for host ports
+    repair: Install the package iptables or xtables-nft.
+    source: rancher/rke2-docs:docs/known_issues.md
+    is_symptom: true
+  execution-blocked:
+    match: ['(fork/exec|^exec) \S+: (exec format error|permission denied|operation not permitted)']
+    meaning: the host refuses to execute one of RKE2's programs
+    repair: Check that the quoted file is complete and for this architecture, and that no noexec mount, fapolicyd or IMA policy covers it.
+    source: rancher/rke2#5469
+  no-default-route:
+    match: ['no default routes? found', 'unable to (select an ip from|find) default route']
+    meaning: the host has no default route, from which RKE2 takes the node's address
+    diagnose: ip route
+    repair: Add a default route. Without a gateway, one through a dummy interface is enough.
+    source: rancher/rke2-docs:docs/install/airgap.md
+  address-not-on-host:
+    match: ['bind: cannot assign requested address', 'failed to validate (secondary)?nodeip']
+    meaning: '{program} is set to use an address that the host does not have'
+    diagnose: ip addr
+    repair: Give the host its address back, or correct `node-ip` and `bind-address`. An etcd member has to keep its address.
+    source: kubernetes/kubernetes:pkg/kubelet/nodestatus/setters.go
+  resolv-conf:
+    match: ['could not open resolv conf', 'resolv\.conf: no such file']
+    meaning: the resolver file that the kubelet gives to pods is missing
+    repair: Restore the file, or name an existing one in `resolv-conf` and restart {unit}.
+    source: kubernetes/kubernetes:pkg/kubelet/network/dns/dns.go
+
+  # containerd and images
+
+  containerd-template:
+    match: ['template: compiled_template', 'failed to (load|unmarshal) toml', 'invalid plugin config']
+    meaning: containerd's configuration or its custom template is not valid for this release
+    repair: Rebuild the template in agent/etc/containerd from this release's, or move it aside, which drops what it adds. Without a template, check registries.yaml. Then restart {unit}.
+    source: k3s-io/k3s#4571
+    is_logged_once: true
+  overlayfs:
+    match: ['snapshotter cannot be enabled', 'does not support d_type', 'failed to mount rootfs.*invalid arg']
+    meaning: the file system of RKE2's data directory does not support overlayfs
+    repair: Load the module overlay, and keep the data directory on ext4, or on XFS with ftype=1.
+    source: k3s-io/k3s#495
+    is_logged_once: true
+  runtime-image:
+    match: ['failed to get runtime image']
+    meaning: RKE2's runtime image is in no local archive and cannot be pulled from the registry
+    repair: Check the registry's address, scheme, CA and credentials in registries.yaml, and the host's DNS and proxy. Without a registry, put this version's archive into agent/images.
+    source: rancher/rke2#4744
+  system-image:
+    match:
+      - 'failed to get sandbox image'
+      - '(failed to pull( and unpack)?|back-off pulling) image "\S*(hardened-(etcd|kubernetes)|pause)'
+    meaning: an image that the static pods need is not on the host and cannot be pulled
+    repair: Check registries.yaml, DNS and the proxy. Without a registry, put this version's archive into agent/images. Then restart {unit}.
+    source: rancher/rke2-docs:docs/install/airgap.md
+
+  # Tokens, certificates and joining
+
+  token-of-datastore:
+    match: ['encrypted with different token']
+    meaning: the server's token is not the one that encrypts the cluster's bootstrap data
+    repair: Set `token` to the cluster's current one in every configuration file, and keep earlier tokens for older snapshots. Do not delete the database.
+    source: rancher/rke2#6250
+  token-of-other-ca:
+    match: ['token ca hash does not match']
+    meaning: the token belongs to another cluster or CA than the server that the node contacts
+    repair: Check that `server` leads only to this cluster, copy `token` from server/node-token on a running server, and restart {unit}.
+    source: rancher/rke2#3214
+  token-malformed:
+    match: ['invalid token (format|ca hash length)', 'token (must not be empty|is required)', 'failed to normalize (server )?token']
+    meaning: the join token is missing or incomplete
+    repair: Copy `token` from server/node-token on a running server, and restart {unit}.
+    source: k3s-io/k3s:pkg/clientaccess/token.go
+  server-is-api-port:
+    match: ['cacerts"?: (401 )?unauthorized', 'failed to get ca certs: unauthorized']
+    meaning: '`server` leads to the Kubernetes API (6443) instead of the supervisor (9345)'
+    repair: Use port 9345 in `server` and behind the load balancer, and restart {unit}.
+    source: rancher/rke2#165
+  token-rejected:
+    match: ['/v1-(rke2|k3s)/\S+ 401 unauthorized', '(from server|configuration|bootstrap|preparing server).*not authorized']
+    meaning: the servers reject the node's token
+    repair: Copy `token` from server/node-token on a running server, and restart {unit}.
+    source: FootprintAI/Containarium#1446
+  server-url:
+    match: ['only https:// urls are supported', 'invalid server url', '--server is required']
+    meaning: '`server` is missing or is not an https:// URL'
+    repair: Set `server` to the https:// URL of a running server with port 9345, and restart {unit}.
+    source: k3s-io/k3s:pkg/clientaccess/token.go
+  node-password:
+    match: ['node password rejected', 'unable to verify local node password']
+    meaning: the cluster knows this node name with another password, as after a reinstall or with a duplicate host name
+    repair: If another live machine has this name, set a unique `node-name`. Otherwise restore /etc/rancher/node/password, or delete the node's Secret NAME.node-password.rke2 in kube-system.
+    source: k3s-io/k3s#6054
+  clock-behind:
+    match: ['not yet valid: current time \S+ is before']
+    meaning: a certificate is not valid yet, so this host's clock or its issuer's is wrong
+    diagnose: date -u
+    repair: Synchronize the clocks of this host and of the servers, and restart {unit}.
+    source: rancher/rke2#8379
+  certificate-expired:
+    match: ['certificate has expired']
+    meaning: a certificate has expired, or the host's clock is wrong
+    diagnose: date -u
+    repair: Check the clock, and restart RKE2 where the certificate is. If that does not renew the one on port 9345, delete the Secret rke2-serving, move server/tls/dynamic-cert.json aside, and restart again. Leave the CA files alone.
+    source: rancher/rke2#8379
+  certificate-name:
+    match: ['ca cert validation failed.*certificate is (valid for|not valid for)']
+    meaning: the servers' certificate lacks the name or address in this node's `server`
+    repair: Add it to `tls-san` on the servers, and restart them one at a time.
+    source: k3s-io/k3s:pkg/clientaccess/token.go
+  certificate-authority:
+    match: ['(cacerts|:6443|:9345|:6444).*signed by unknown authority']
+    meaning: the server's certificate is not from the CA that this node trusts
+    repair: Check that `server` leads only to this cluster, that no load balancer or proxy terminates TLS, and that the node has no data of an earlier cluster.
+    source: k3s-io/k3s:pkg/clientaccess/token.go
+  server-name-unknown:
+    match: ['failed to get ca certs.*lookup ']
+    meaning: the host cannot resolve the name in its `server` or of its proxy
+    repair: Correct the name, its DNS record or the host's resolver.
+    source: k3s-io/k3s:pkg/clientaccess/token.go
+  proxy-in-the-way:
+    match: ['failed to get ca certs.*(proxyconnect|": forbidden|proxy authentication)']
+    meaning: the node's requests to the servers go to an HTTP proxy, which does not pass them on
+    repair: Add the servers' names and addresses to NO_PROXY in the environment file of {unit}, and restart it.
+    source: rancher/rke2-docs:docs/advanced.md
+  supervisor-unreachable:
+    match: ['failed to get ca certs(?!.*127\.0\.0\.1:9345).*(reset by peer|refused|no route|timeout|deadline|eof|unreachable)']
+    meaning: the node cannot reach a supervisor on port 9345 at the address in its `server`
+    repair: Check that `server` names a running server, and that the firewall and the load balancer pass port 9345.
+    source: rancher/rke2#3275
+  critical-settings:
+    match: ['critical configuration']
+    meaning: a setting that must be equal on all servers differs on this one
+    repair: Give this server the value that the others have, and restart {unit}. Do not change the others.
+    source: k3s-io/k3s#6448
+  newer-than-datastore:
+    match: ['newer than datastore']
+    meaning: the quoted files were changed on disk, and differ from the cluster's copies
+    repair: Move them out of the data directory, keep them, and restart {unit}. RKE2 then writes the cluster's copies.
+    source: rancher/rke2#4034
+  reset-setting-left:
+    match: ['remove the cluster-reset flag', 'restart without --cluster-reset']
+    meaning: RKE2 is still started with `cluster-reset`
+    repair: Remove `cluster-reset` and its restore path from the configuration and the unit, and start {unit}. Do not delete the file reset-flag.
+    source: k3s-io/k3s:pkg/cluster/managed.go
+
+  # etcd
+
+  etcd-address-changed:
+    match: ['not a member of the etcd cluster']
+    meaning: etcd lists this server under another address or name than it has now
+    repair: Give the host the address that etcd lists, set it as `node-ip`, and restart {unit}.
+    source: kingsd041/kingsd041.github.io:_posts/k3s/2022-04-11-k3s-change-ip.md
+  etcd-duplicate-name:
+    match: ['duplicate node names?', 'peer urls already exists']
+    meaning: etcd still has a member with this server's name or address
+    repair: If that member is another live machine, give this one a unique `node-name` and do nothing else.
+    source: k3s-io/k3s#10408
+    needs_rejoin: true
+  etcd-member-removed:
+    match: ['permanently removed from the cluster', 'has been removed from the cluster']
+    meaning: this server's etcd member was removed from the cluster, and its data is out of date
+    repair: Find out whether the server was meant to be removed.
+    source: rancher/rke2#1874
+    needs_rejoin: true
+  etcd-learners:
+    match: ['too many learner members']
+    meaning: another server is still joining, and etcd admits one learner at a time
+    repair: Let that server finish, or repair it first. Add servers one at a time.
+    source: k3s-io/k3s#7000
+  etcd-unhealthy-cluster:
+    match: ['etcdserver: unhealthy cluster', 'not enough started members']
+    meaning: etcd admits no new member while one of its members is unreachable
+    repair: Bring that member back first, and check ports 2379 and 2380 between the servers.
+    source: rancher/rke2#5080
+  etcd-other-cluster:
+    match: ['cluster id mismatch']
+    meaning: the servers' databases belong to different etcd clusters, as after a reset of one of them
+    repair: Find out which servers have the data that you want to keep. Go on only if this is not one of them.
+    source: etcd-io/etcd:server/etcdserver/api/rafthttp/http.go
+    needs_rejoin: true
+  etcd-data-lost:
+    match: ['is out of range \[lastindex', 'has already been bootstrapped']
+    meaning: this etcd member has lost data that its peers know it had, as after the rollback of a disk
+    repair: Check that the right disk is mounted at the data directory.
+    source: etcd-io/raft:log.go
+    needs_rejoin: true
+  etcd-downgrade:
+    match: ['invalid downgrade', 'cluster cannot be downgraded']
+    meaning: this version of etcd is older than its data
+    repair: Install the version of RKE2 that the server last ran, and restart {unit}.
+    source: etcd-io/etcd:server/etcdserver/version/downgrade.go
+  etcd-permissions:
+    match: ['server/(db|tls)/etcd\S*: permission denied']
+    meaning: etcd may not open its own files, as after the CIS profile or SELinux was turned on
+    diagnose: sudo ls -l /var/lib/rancher/rke2/server/db
+    repair: With a CIS profile, give server/db/etcd to the user etcd. With SELinux, restore its labels. Do not delete or restore the data.
+    source: rancher/rke2#1494
+  etcd-locked:
+    match: ['db file is flocked', 'file already locked']
+    meaning: another process holds etcd's database, or the database is very slow to open
+    repair: Look for a second etcd or a running `rke2 server` outside the unit, and let it finish or stop it.
+    source: etcd-io/etcd:server/storage/backend.go
+  etcd-quota:
+    match: ['database space exceeded', 'alarm:nospace']
+    meaning: etcd's database has reached its quota, and refuses writes
+    repair: Compact and defragment etcd and disarm its alarm, or raise quota-backend-bytes in `etcd-arg`.
+    source: k3s-io/k3s#4787
+  etcd-damaged:
+    match:
+      - 'wal(pb)?: (crc mismatch|file not found|slice bounds|max entry)|failed to read wal'
+      - 'data inconsistency with peers|recover(ing)? (v3 )?backend from snapshot'
+      - 'failed to open database.*(invalid database|checksum|file size too small|version mismatch)'
+    logs: [journal, etcd]
+    meaning: &damaged the etcd database on this server is damaged
+    repair: &check-disk Check the disk for errors.
+    source: etcd-io/etcd:server/etcdserver/bootstrap.go
+    needs_rejoin: true
+  etcd-damaged-pages:
+    match: ['freepages: failed|invalid (freelist )?page|page \d+ already freed|page expected to be|^fatal error: fault']
+    logs: [etcd]
+    meaning: *damaged
+    repair: *check-disk
+    source: rancher/rke2#5094
+    needs_rejoin: true
+  etcd-panic-on-opening:
+    match: ['^panic: .*(out of range|page)|^fatal error: fault']
+    other_line: 'startembeddedtemporary|starting temporary etcd|go\.etcd\.io/bbolt'
+    logs: [journal, etcd]
+    meaning: *damaged
+    repair: *check-disk
+    source: rancher/rke2#5094
+    needs_rejoin: true
+
+  # Settings of RKE2, the kubelet and the API server
+
+  audit-policy:
+    match: ['loading audit policy file']
+    meaning: the API server cannot load its audit policy
+    repair: Correct the quoted file, whose apiVersion must be audit.k8s.io/v1, and restart {unit}.
+    source: rancher/rke2#3813
+  admission-settings:
+    match: ['admission-plugins plugin \S+ is unknown', 'failed to read plugin config', 'failed to (initialize|apply) admission']
+    meaning: the API server refuses an admission plugin or its configuration
+    repair: Correct `kube-apiserver-arg` or the admission configuration for this version, and restart {unit}.
+    source: kubernetes/apiserver:pkg/server/options/admission.go
+  encryption-settings:
+    match: ['encryption provider config', 'no matching (key was|prefix) found']
+    meaning: the API server's encryption configuration is invalid or lacks a key
+    repair: Compare server/cred/encryption-config.json with that of a working server, and keep every copy. Restart no other server yet.
+    source: kubernetes/apiserver:pkg/server/options/encryptionconfig/config.go
+  feature-gate:
+    match: ['unrecognized feature gate', 'cannot set feature gate']
+    meaning: '{program} is given a feature gate that this version does not accept'
+    repair: Remove the quoted feature gate from {settings}, and restart {unit}.
+    source: rancher/rke2#5107
+  node-label:
+    match: ['labels specified with --node-labels', 'invalid node labels']
+    meaning: '`node-label` has a label that a kubelet may not give itself'
+    repair: Remove it from `node-label`, restart {unit}, and set the label through the API.
+    source: kubernetes/kubernetes:cmd/kubelet/app/options/options.go
+  flag:
+    match: ['unknown (shorthand )?flag:', 'flag provided but not defined', 'invalid (argument|value|boolean value) "[^"]*" for ', 'bad flag syntax']
+    meaning: '{program} refuses one of its flags'
+    repair: Remove or correct the quoted flag in {settings}, and restart {unit}.
+    source: kubernetes/kubernetes:cmd/kubelet/app/server.go
+  kubelet-configuration:
+    match: ['failed to (load|validate|merge) kubelet config']
+    meaning: the kubelet's configuration is missing or invalid
+    repair: Correct `kubelet-arg`, the file that it names or the kubelet's drop-ins, and restart {unit}.
+    source: kubernetes/kubernetes:cmd/kubelet/app/server.go
+  kubelet-checkpoint:
+    match: ['could not restore state from checkpoint', 'remove policy state file']
+    meaning: a state file of the kubelet is damaged, or was written under another CPU or memory policy
+    repair: Drain the node, move that state file out of /var/lib/kubelet, and restart {unit}.
+    source: kubernetes/kubernetes#95041
+  static-pod-manifest:
+    match: ['could not process manifest file']
+    meaning: the kubelet cannot read the manifest of a static pod
+    repair: Correct the settings from which RKE2 writes it, or move a foreign file out of agent/pod-manifests.
+    source: kubernetes/kubernetes:pkg/kubelet/config/file.go
+    is_symptom: true
+  profile:
+    match: ['invalid value provided for --profile', 'must be true when using --profile']
+    meaning: this version does not accept the `profile`, or another setting contradicts it
+    repair: 'Use `profile: cis`, do not turn off `protect-kernel-defaults`, and restart {unit}.'
+    source: rancher/rke2:pkg/cli/cmds/profile_linux.go
+  address-settings:
+    match: ['must share the same ip version', 'invalid (cluster-cidr|service-cidr|cluster-dns|node-ip|node-external-ip)']
+    meaning: the node's addresses and the cluster's ranges are invalid or do not fit together
+    repair: Give `node-ip`, `cluster-cidr` and `service-cidr` valid values with the same IP families in the same order, and restart {unit}.
+    source: k3s-io/k3s:pkg/cli/server/server.go
+  conflicting-settings:
+    match: ['invalid flag use', 'while using cloud provider', 'requires --cloud-provider-name']
+    meaning: two of RKE2's settings contradict each other, or one requires another
+    repair: Correct the quoted settings, and restart {unit}.
+    source: k3s-io/k3s:pkg/cli/server/server.go
+  yaml:
+    match: ['yaml: (line \d+|unmarshal errors|mapping values|found |did not find|control char)']
+    meaning: a file that {program} reads is not valid YAML
+    repair: Correct the quoted line. If no file is named, it is in config.yaml, a drop-in or registries.yaml.
+    source: rancher/rke2:pkg/cli/cmds/root.go
+    when: fatal
+  datastore:
+    match: ['creating storage endpoint']
+    meaning: RKE2 cannot open its external or SQLite datastore
+    repair: Check the database, and the address, credentials and certificates in the `datastore-` settings.
+    source: rancher/rke2-docs:docs/datastore/external.md
+  file-missing:
+    match: ['(open|stat) /\S+: no such file or directory']
+    meaning: a file that {program} needs is missing
+    repair: Check that its disk is mounted. Then restore the quoted file, or correct the setting that names it.
+    source: rancher/rke2#2682
+    when: fatal
+
+  # Symptoms, the most telling one first
+
+  etcd-peers-unreachable:
+    match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):(2380|2379): (connect: (no route|connection|network)|i/o timeout)']
+    meaning: this server cannot reach the etcd of another server
+    repair: Start the other servers, and check that ports 2379 and 2380 are open between them. Do not remove a member or reset the cluster.
+    source: k3s-io/k3s#3651
+    is_symptom: true
+  etcd-slow-disk:
+    match: ['slow fdatasync', 'overloaded likely from slow disk']
+    meaning: the disk is too slow for etcd
+    repair: Take other load off that disk, or give etcd a faster one.
+    source: etcd-io/etcd#15247
+    is_symptom: true
+  runtime-unresponsive:
+    match: ['pleg was last seen active', 'container runtime is down', 'container runtime sanity check failed']
+    meaning: containerd does not answer the kubelet in time
+    repair: Look for an overloaded host or a hung mount. A restart of {unit} also restarts containerd.
+    source: k3s-io/k3s#497
+    is_symptom: true
+  api-unreachable:
+    match: ['(?<!127\.0\.0\.1)(?<!\[::1\]):6443: (connect: (no route|connection|network)|i/o timeout)']
+    meaning: '{program} cannot reach the API server at the quoted address'
+    repair: If that server still exists, start it and open port 6443. Otherwise correct `server`, and restart {unit}.
+    source: rancher/rke2-docs:docs/install/requirements.md
+    is_symptom: true
+  registration-refused:
+    match: ['unable to register node.*(is forbidden|is invalid|unauthorized)']
+    meaning: the API server refuses to register the node
+    repair: Check the node's name, labels and clock, and restart {unit}, which fetches new credentials.
+    source: kubernetes/kubernetes:pkg/kubelet/kubelet_node_status.go
+    is_symptom: true
+  resource-pressure:
+    match: ['eviction manager: (attempting to reclaim|must evict)']
+    meaning: the node is so short of the quoted resource that the kubelet evicts pods
+    repair: Free or add disk space or memory.
+    source: kubernetes/kubernetes:pkg/kubelet/eviction/eviction_manager.go
+    is_symptom: true
+  cni-not-ready:
+    match: ['container runtime network not ready']
+    meaning: the CNI has not been set up on this node
+    repair: Read the events and the log of the CNI's pod on this node, or install a CNI if `cni` is none.
+    source: rancher/rke2#1926
+    is_symptom: true
+    when: started
+  etcd-unavailable:
+    match: ['error creating (leases|storage factory)', 'unable to create storage backend', '^error: context deadline exceeded$']
+    logs: [kube-apiserver]
+    meaning: the API server exits because etcd does not answer
+    repair: Repair etcd first. The API server then starts by itself.
+    source: rancher/rke2#6644
+    is_symptom: true
+  leader-election-lost:
+    match: ['leader ?election lost']
+    meaning: RKE2 exited because etcd or the API server did not answer in time
+    repair: Check etcd's quorum, its disk's latency and the host's load.
+    source: rancher/rke2#4142
+    is_symptom: true

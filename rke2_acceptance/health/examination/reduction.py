@@ -1,0 +1,315 @@
+"""Reduces a node's logs to the few lines that show why it has failed. It does no I/O."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import TYPE_CHECKING, Final
+
+from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.health.examination.known_causes import KnownCause, Log, load_known_lines
+from rke2_acceptance.inventory.text import sanitize
+from rke2_acceptance.queries.log_lines import LogLevel, parse_log_line
+from rke2_acceptance.queries.secrets import without_traceback
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from rke2_acceptance.components.nodes.journal import LogEntry
+
+MAX_QUOTE_LENGTH: Final = 480
+_MAX_QUOTES: Final = 3
+_MAX_MATCHED_LENGTH: Final = 2000
+_RECENT_SECONDS: Final = 600
+"""A problem that lasts is logged again within this time, which is twice the longest back-off."""
+_END_SECONDS: Final = 120
+"""The last part of a log. An error that does not occur in it has ended."""
+_EXIT_SECONDS: Final = 15
+"""The lines with which a program exits are written within this time."""
+
+_UNIT: Final = r"(rke2-|k3s|rancher kubernetes|lightweight kubernetes)(?! v1)"
+_STARTING: Final = re.compile(rf"starting {_UNIT}|starting (rke2|k3s)( agent)? v\d")
+_STARTED: Final = re.compile(rf"started {_UNIT}|rke2( agent)? is up and running")
+_STOPPING: Final = re.compile(rf"stopping {_UNIT}")
+_EXITED: Final = re.compile(r"\S+\.service: (main process exited|failed with result)")
+# Programs exit with these lines, although their level does not say so.
+_EXIT_MESSAGE: Final = re.compile(
+    r'"?(command failed|failed to (run kubelet|start (containermanager|cadvisor)|listen and serve))'
+    r"|error: |containerd: |incorrect usage|(kubelet|containerd) exited: (?!exit status|signal)"
+    r"|flag provided but|shutdown request received: |failed to verify flags|exec /"
+    r"|\S+\.service: (failed (at step|to )|.*(oom.kill|code=(killed|dumped)))|fatal glibc"
+)
+_FAILURE_WORD: Final = re.compile(
+    r"\b(fail(ed|ure)|error|unable|cannot|can't|could(n't| not)|invalid|denied|refused|not ready"
+    r"|waiting for file)\b"
+)
+_VARIABLE_PART: Final = re.compile(r"\b[0-9a-f]{8,}\b|\d+")
+_IDENTIFIER: Final = re.compile(r"[0-9a-f]{24,}")
+_ESCAPED_QUOTE: Final = re.compile(r'(?<!\\)\\++"')
+
+
+class Strength(IntEnum):
+    """How well a line explains a failure, best first."""
+
+    KNOWN_EXIT = 1
+    """The program has exited for a known cause."""
+    EXIT = 2
+    """The program has exited with an error that is not known."""
+    KNOWN_ERROR = 3
+    SYMPTOM = 4
+    ERROR = 5
+    """An error that is not known goes on until the end of the log."""
+
+
+@dataclass(frozen=True, slots=True)
+class DecisiveLine:
+    """A line that explains the failure. Its `quote` is redacted, shortened and printable."""
+
+    log: Log
+    quote: str
+    strength: Strength
+    cause: KnownCause | None
+    lines_from_end: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Line:
+    """A parsed line. `key` is its text in the form in which patterns are matched against it."""
+
+    log: Log
+    at: float
+    level: LogLevel | None
+    lines_from_end: int
+    text: str = field(repr=False)
+    key: str = field(repr=False)
+
+    @property
+    def is_exit(self) -> bool:
+        """Return whether its program exits after writing it."""
+        return self.level in {LogLevel.FATAL, LogLevel.PANIC} or bool(_EXIT_MESSAGE.match(self.key))
+
+    @property
+    def shape(self) -> str:
+        """Return what its repetitions have in common."""
+        return _VARIABLE_PART.sub("0", self.key)
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    """A line that may explain the failure."""
+
+    line: _Line
+    strength: Strength
+    cause: KnownCause | None = None
+
+
+@without_traceback
+def find_decisive_lines(
+    logs: Mapping[Log, Sequence[LogEntry]], now: float, *, has_started: bool = False
+) -> list[DecisiveLine]:
+    """Return the lines that show the cause, best first, or none if the logs do not show it.
+
+    Args:
+        logs: The end of each log, oldest entry first.
+        now: The time on the node's clock.
+        has_started: Whether RKE2 and its API server are up, so that nothing is waiting for them.
+    """
+    journal, since = _select_attempts(_parse_lines(Log.JOURNAL, logs.get(Log.JOURNAL, ())), now)
+    pointed_to = [
+        log
+        for log, pointer in load_known_lines().pointers.items()
+        if any(pointer.matches(line.key) for line in journal if line.at >= now - _END_SECONDS)
+    ]
+    # A unit that systemd no longer restarts may have failed long ago.
+
+    end = journal[-1].at if _has_ended(journal) and not has_started else now
+    candidates = list(_list_candidates(journal, end, has_started, is_suspected=not has_started))
+    for log in logs.keys() - {Log.JOURNAL}:
+        lines = [line for line in _parse_lines(log, logs[log]) if line.at >= since]
+        candidates += _list_candidates(lines, end, has_started, is_suspected=log in pointed_to)
+    order = [Log.JOURNAL, *pointed_to, *Log]
+    candidates.sort(key=lambda candidate: _rank(candidate, order))
+    return [
+        DecisiveLine(
+            candidate.line.log,
+            _format_quote(candidate.line.text),
+            candidate.strength,
+            candidate.cause,
+            candidate.line.lines_from_end,
+        )
+        for candidate in _choose(candidates)
+    ]
+
+
+def _parse_lines(log: Log, entries: Sequence[LogEntry]) -> list[_Line]:
+    """Parse the entries, without the indented lines of stack traces and of usage texts."""
+    lines = []
+    for index, entry in enumerate(entries):
+        raw = entry.text or ""
+        if raw.endswith(("=<", ":")):
+            # The error itself is on the next lines.
+            following = (later.text or "" for later in entries[index + 1 : index + 4])
+            raw += "".join(text for text in following if text[:1].isspace())
+        parsed = parse_log_line(raw)
+        if parsed.level is LogLevel.DEBUG or (parsed.level is None and raw[:1].isspace()):
+            continue
+        key = _elide(parsed.text, _MAX_MATCHED_LENGTH).lower().replace("\\", "").replace("\n", " ")
+        distance = len(entries) - index
+        lines.append(_Line(log, entry.timestamp, parsed.level, distance, parsed.text, key))
+    return lines
+
+
+def _select_attempts(journal: list[_Line], now: float) -> tuple[list[_Line], float]:
+    """Return the journal's lines that still matter, and the time from which other logs matter.
+
+    Those are the lines since the last good start, of the last attempt to start. While that attempt
+    has not yet got as far as the one before it, that one counts too.
+    """
+    previous: list[_Line] = []
+    current: list[_Line] = []
+    since = 0.0
+    is_stopping = False
+    for line in journal:
+        if _STARTED.match(line.key):
+            previous = []
+            current = []
+            since = line.at
+            is_stopping = False
+        elif _STARTING.match(line.key):
+            if is_stopping or _has_ended(current):
+                previous = [] if is_stopping else current
+                current = []
+            current.append(line)
+            is_stopping = False
+        elif _STOPPING.match(line.key):
+            # The errors of a shutdown are not its cause.
+            is_stopping = True
+        elif not is_stopping:
+            current.append(line)
+    if previous and not _has_ended(current):
+        time_to_failure = min(previous[-1].at - previous[0].at, 2 * _RECENT_SECONDS)
+        if now - current[0].at <= time_to_failure + _END_SECONDS:
+            current = previous + current
+    if current and _STARTING.match(current[0].key):
+        # Static pods outlive the unit, and may be waiting in their back-off.
+        since = max(since, current[0].at - _RECENT_SECONDS)
+    return current, since
+
+
+def _has_ended(attempt: list[_Line]) -> bool:
+    """Return whether RKE2 has exited in this attempt."""
+    return any(line.is_exit or _EXITED.match(line.key) for line in reversed(attempt))
+
+
+def _list_candidates(
+    lines: list[_Line], now: float, has_started: bool, *, is_suspected: bool
+) -> Iterator[_Candidate]:
+    """Yield the last occurrence of each line of one log that may explain the failure.
+
+    In a log that `is_suspected`, an unknown error counts even if it occurs only once.
+    """
+    if not lines:
+        return
+    known = load_known_lines()
+    progress = known.progress[lines[0].log]
+    last_progress = next((line for line in reversed(lines) if progress.matches(line.key)), None)
+    causes = [
+        cause
+        for cause in known.causes.values()
+        if lines[0].log in cause.logs
+        and (has_started or cause.when != "started")
+        and (not cause.other_line or any(cause.other_line.matches(line.key) for line in lines))
+    ]
+    shapes = [line.shape for line in lines]
+    counts = Counter(shapes)
+    last_exit = max((line.at for line in lines if line.is_exit), default=0.0)
+    for shape, line in dict(zip(shapes, lines, strict=True)).items():
+        if known.harmless.matches(line.key):
+            continue
+        cause = _find_cause(line, causes)
+        is_over = line.at < now - _RECENT_SECONDS or line.at < lines[-1].at - _END_SECONDS
+        if line.is_exit:
+            # The journal has been cut to the attempts that matter, so its last exit always does.
+            is_over = (is_over and line.log is not Log.JOURNAL) or (
+                line.at < last_exit - _EXIT_SECONDS
+            )
+        if last_progress and last_progress.lines_from_end < line.lines_from_end:
+            is_over = is_over or not (line.is_exit and line.log is Log.JOURNAL)
+        if is_over:
+            if cause and cause.is_logged_once and not (line.is_exit or has_started):
+                yield _Candidate(line, Strength.SYMPTOM, cause)
+        elif cause:
+            is_at_exit = 0 <= last_exit - line.at <= _EXIT_SECONDS
+            strength = Strength.KNOWN_EXIT if is_at_exit else Strength.KNOWN_ERROR
+            yield _Candidate(line, Strength.SYMPTOM if cause.is_symptom else strength, cause)
+        elif unknown := _rate_unknown(line, recurs=counts[shape] > 1, is_suspected=is_suspected):
+            yield _Candidate(line, unknown)
+
+
+def _find_cause(line: _Line, causes: list[KnownCause]) -> KnownCause | None:
+    """Return the first of the causes that the line shows."""
+    matching = (cause for cause in causes if cause.match.matches(line.key))
+    return next((cause for cause in matching if cause.when != "fatal" or line.is_exit), None)
+
+
+def _rate_unknown(line: _Line, *, recurs: bool, is_suspected: bool) -> Strength | None:
+    """Return how well a line without a known cause explains the failure, if it does at all."""
+    if load_known_lines().waiting.matches(line.key):
+        return None
+    if line.is_exit:
+        # A timeout only says that something else has failed.
+        is_timeout = re.search("deadline exceeded|timed out waiting", line.key)
+        return Strength.ERROR if is_timeout else Strength.EXIT
+    # Only RKE2 itself logs its failures as information.
+    is_routine = line.level is LogLevel.INFO and line.log is not Log.JOURNAL
+    is_error = line.level is LogLevel.ERROR or (not is_routine and _FAILURE_WORD.search(line.key))
+    return Strength.ERROR if is_error and (recurs or is_suspected) else None
+
+
+def _rank(candidate: _Candidate, order: list[Log]) -> tuple[int, ...]:
+    """Return the key that sorts the best explanation first."""
+    line = candidate.line
+    symptom_index = 0
+    if candidate.cause and candidate.strength is Strength.SYMPTOM:
+        symptom_index = list(load_known_lines().causes.values()).index(candidate.cause)
+    severity = 0 if line.is_exit else 1 if line.level is LogLevel.ERROR else 2
+    return candidate.strength, symptom_index, severity, order.index(line.log), line.lines_from_end
+
+
+def _choose(ranked: list[_Candidate]) -> list[_Candidate]:
+    """Return the best line, and those of the next best that add something to it."""
+    if not ranked:
+        return []
+    best, *others = ranked
+    is_certain = best.strength is Strength.KNOWN_EXIT
+    chosen = [best]
+    for candidate in others:
+        if is_certain and candidate.strength > Strength.EXIT:
+            break
+        if best.strength is Strength.KNOWN_ERROR and candidate.strength > best.strength:
+            break
+        ending = candidate.line.shape.removeprefix("panic: ").rstrip('"')[-40:]
+        if not any(ending in earlier.line.shape for earlier in chosen):
+            chosen.append(candidate)
+        if len(chosen) == _MAX_QUOTES:
+            break
+    return chosen
+
+
+def _format_quote(text: str) -> str:
+    """Return a line as it may be shown and stored. Its end is kept, where Go puts the cause."""
+    # A secret may be recognizable only with its escapes, or only without them.
+    redacted = redact(_ESCAPED_QUOTE.sub('"', redact(text)))
+    compact = _IDENTIFIER.sub("…", " ".join(redacted.split()))
+    printable = sanitize(_elide(compact, MAX_QUOTE_LENGTH), 10 * MAX_QUOTE_LENGTH)
+    return _elide(printable, MAX_QUOTE_LENGTH)
+
+
+def _elide(text: str, limit: int) -> str:
+    """Return at most `limit` characters, from the text's beginning and from its end."""
+    if len(text) <= limit:
+        return text
+    head = limit * 2 // 5
+    return f"{text[:head]}…{text[head + 1 - limit :]}"

@@ -1,0 +1,65 @@
+"""The fault of a node on which RKE2 never finishes starting, with the logs that say why."""
+
+import re
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from rke2_acceptance.lab.components.nodes import layers, servers
+from rke2_acceptance.lab.components.nodes.faults import inject_node_ready_status
+from rke2_acceptance.lab.faults.registry import fault, require_host
+from rke2_acceptance.lab.model.host import Host, JournalEntry
+from rke2_acceptance.lab.model.world import World
+
+_SYSTEMD_MESSAGE = re.compile(r"\S+\.service: |(Start(ing|ed)|Stopp(ing|ed)|Failed to start) ")
+
+
+@fault("start-fails", "RKE2 keeps starting on the node, and each of its logs ends with this text")
+def inject_start_failure(
+    world: World,
+    node: str,
+    *,
+    journal: str = "",
+    kubelet: str = "",
+    containerd: str = "",
+    etcd: str = "",
+    kube_apiserver: str = "",
+) -> None:
+    """Leave RKE2's unit activating and its programs down, and write the logs up to now."""
+    host = require_host(world, node)
+    name = layers.get_rke2_unit(host)
+    if name not in host.units:
+        return
+    world.faults.start_failure_nodes.add(host.name)
+    unit = host.units[name] = replace(host.units[name], active="activating", sub="start")
+    host.processes -= servers.UNIT_PROCESSES | servers.STATIC_POD_PROCESSES
+    inject_node_ready_status(world, node)
+    now = world.now(host)
+    for at, line in _date_lines(f"Starting {name} - {unit.description}...\n{journal}", now):
+        program, pid = ("systemd", 1) if _SYSTEMD_MESSAGE.match(line) else ("rke2", unit.pid)
+        host.journal.append(JournalEntry(at, name, program, pid, line))
+    _write_log(host, f"{host.data_dir}/agent/logs/kubelet.log", kubelet, now)
+    _write_log(host, f"{host.data_dir}/agent/containerd/containerd.log", containerd, now)
+    for container, text in (("etcd", etcd), ("kube-apiserver", kube_apiserver)):
+        uid = world.seed.derive_hex("failing pod", container, host.name, digits=32)
+        path = f"/var/log/pods/kube-system_{container}-{host.name}_{uid}/{container}/1.log"
+        lines = [f"{at:%FT%T.%f}000Z stderr F {line}\n" for at, line in _date_lines(text, now)]
+        if lines:
+            _write_log(host, path, "".join(lines), now)
+    # The container that served before the failure has been removed, with its log.
+    while host.etcd_logs:
+        host.files.remove(host.etcd_logs.pop())
+
+
+def _date_lines(text: str, now: datetime) -> list[tuple[datetime, str]]:
+    """Return the lines with times that are a tenth of a second apart and end now."""
+    lines = text.splitlines()
+    return [
+        (now - timedelta(seconds=(len(lines) - index) / 10), line)
+        for index, line in enumerate(lines)
+    ]
+
+
+def _write_log(host: Host, path: str, text: str, now: datetime) -> None:
+    """Write a log file that only root may read."""
+    host.files.add_file(path, text.encode(), 0o600)
+    host.files.update_entry(path, modified=now.timestamp())

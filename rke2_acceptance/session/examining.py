@@ -1,0 +1,158 @@
+"""Decides which nodes to examine when a check or a gate does not pass, and records the result."""
+
+from __future__ import annotations
+
+import json
+import time
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rke2_acceptance.applylog.explanations import EXPLANATIONS, Explanation
+from rke2_acceptance.applylog.redaction.redact import redact
+from rke2_acceptance.applylog.state.drills import find_running_drills
+from rke2_acceptance.inventory.cluster import Role
+from rke2_acceptance.inventory.health_checks import find_check
+from rke2_acceptance.queries.findings import Level, mentions_all, split_into_findings
+from rke2_acceptance.queries.prefetch import RefreshingClient
+from rke2_acceptance.queries.results import Unknown
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rke2_acceptance.health.examination.evidence import NodeState
+    from rke2_acceptance.inventory.cluster import Node
+    from rke2_acceptance.queries.findings import Finding
+    from rke2_acceptance.queries.polling import Clock
+    from rke2_acceptance.session.outcomes import GateAttempt
+    from rke2_acceptance.session.run_state import RunState
+
+_NODE_FAILURE_CODES: Final = frozenset(
+    {
+        *("H8.no-leader", "H10.quorum", "H10.stopped", "H10.unresponsive"),
+        *("H13.runtime", "H13.stopped", "H16.heartbeat", "H16.missing", "H16.not-ready"),
+        *("H35.down", "H35.not-ready"),
+    }
+)
+_WAIT_INTERVAL_SECONDS: Final = 30.0
+
+
+@dataclass
+class Examiner:
+    """Examines the failed nodes of one run. A run in which nothing fails imports no more of it."""
+
+    run: RunState
+    clock: Clock = time.monotonic
+    _health_results: dict[str, Explanation] = field(default_factory=dict)
+    _waiting_gate: GateAttempt | None = None
+    _due_at: float = 0.0
+    _announced: set[tuple[str, str]] = field(default_factory=set)
+
+    def explain_failure(self, attempt: GateAttempt, error: Exception) -> None:
+        """Add the explanations of the nodes that the error is about to the attempt's facts."""
+        findings = split_into_findings(error)
+        if attempt.gate.examines_nodes:
+            explanations = self._examine_for_gate(attempt, findings)
+        elif find_check(attempt.gate.id):
+            explanations = self._examine_for_health(findings)
+        else:
+            return
+        if explanations:
+            attempt.facts[EXPLANATIONS] = json.loads(msgspec.json.encode(explanations))
+
+    def explain_wait(self) -> None:
+        """Now and then, examine the node for which a gate is waiting, and print a new cause."""
+        attempt = self.run.current
+        if attempt is None or not attempt.gate.examines_nodes:
+            return
+        if attempt is self._waiting_gate:
+            if self.clock() < self._due_at:
+                return
+            for explanation in self._examine_for_gate(attempt, ()):
+                self._announce(explanation)
+        self._waiting_gate = attempt
+        self._due_at = self.clock() + _WAIT_INTERVAL_SECONDS
+
+    def _announce(self, explanation: Explanation) -> None:
+        """Print a suspected cause once. Its repair is left to the card, as it may yet go away."""
+        key = (explanation.node, explanation.suspect)
+        if not explanation.suspect or key in self._announced:
+            return
+        self._announced.add(key)
+        for line in (
+            *(f"logged: {quote}" for quote in explanation.logged),
+            *(f"examined: {text}" for text in explanation.examined),
+            f"suspect: {explanation.suspect}",
+        ):
+            self.run.live.print_notice(redact(f"{explanation.node}: {line}"))
+
+    def _examine_for_health(self, findings: Sequence[Finding]) -> list[Explanation]:
+        """Explain the nodes that these findings report as failed. Each is examined once a run."""
+        cluster = self.run.cluster
+        ids_by_node: dict[str, list[str]] = {}
+        for finding in findings:
+            for name in self._list_failed_nodes(finding):
+                ids_by_node.setdefault(name, []).append(finding.id)
+        if not ids_by_node:
+            return []
+        from rke2_acceptance.health.examination.examine import MAX_NODES, examine_nodes
+
+        drills = find_running_drills(self.run.ledger.folder, self.run.ledger.run)
+        disrupted = {name for drill in drills for name in drill.nodes}
+        results = self._health_results
+        names = ids_by_node.keys() - results.keys() - disrupted
+        nodes = [node for node in cluster.nodes if node.name in names]
+        # The agents that an earlier check has reported must not use up the turn of a server.
+        for role in Role:
+            used = sum(cluster.node(name).role is role for name in results)
+            of_role = [node for node in nodes if node.role is role]
+            limit = max(0, MAX_NODES - used)
+            for explanation in examine_nodes(cluster, self.run.client, of_role, limit=limit):
+                results[explanation.node] = explanation
+        return [
+            msgspec.structs.replace(results[name], findings=tuple(ids))
+            for name, ids in ids_by_node.items()
+            if name in results
+        ]
+
+    def _list_failed_nodes(self, finding: Finding) -> Sequence[str]:
+        """Return the names of the nodes that a health finding calls for examining."""
+        cluster = self.run.cluster
+        if finding.code == "H35.down" and cluster.api_was_down:
+            return finding.suspects or [cluster.admin_host]
+        if finding.level is Level.FAIL and finding.code in _NODE_FAILURE_CODES:
+            return finding.suspects or [finding.where]
+        # Nothing tells whether a lone agent is Ready, so it is examined even if its unit runs.
+        if cluster.is_partial and finding.id == "H13.unknown cluster":
+            return [node.name for node in cluster.workers]
+        return []
+
+    def _examine_for_gate(
+        self, attempt: GateAttempt, findings: Sequence[Finding]
+    ) -> list[Explanation]:
+        """Explain the gate's own node, or else the servers and the nodes that its findings name.
+
+        A gate can fail for other reasons too, so a node on which RKE2 works is left alone.
+        """
+        from rke2_acceptance.health.examination.examine import examine_nodes
+
+        cluster = self.run.cluster
+        text = " ".join(finding.headline for finding in findings)
+        named = [node for node in cluster.nodes if mentions_all(text, node.name)]
+        suspects = [attempt.node] if attempt.node else named
+        servers = () if attempt.node else cluster.control_planes
+
+        def has_failed(node: Node, state: NodeState) -> bool:
+            if not state.has_started:
+                # During a bring-up, the later servers have not been set up yet.
+                return node in suspects or state.unit.enabled or state.unit.active != "inactive"
+            if node not in suspects or isinstance(state.registered, Unknown):
+                return False
+            # Servers are NotReady by design until the CNI is installed.
+            must_be_ready = attempt.node is not None or node.role is Role.WORKER
+            return state.registered is None or (must_be_ready and not state.registered.is_ready)
+
+        nodes = dict.fromkeys([*suspects, *servers])
+        client = RefreshingClient(self.run.client)
+        return examine_nodes(cluster, client, nodes, has_failed=has_failed)
